@@ -1,7 +1,7 @@
 import { Packr } from "msgpackr";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import type { PacketMessage } from "#wire/swim-messages.js";
-import { inTurns, printRatios } from "./measure.js";
+import { measureInterleaved, printRatios } from "./measure.js";
 
 const ip = Buffer.from([192, 168, 0, 200]);
 
@@ -27,7 +27,7 @@ const messages: Record<string, PacketMessage> = {
 };
 
 /** Converts a message to the plain object that msgpackr encodes. */
-function plain(message: PacketMessage): Record<string, unknown> {
+function toPlainObject(message: PacketMessage): Record<string, unknown> {
   return Object.fromEntries(Object.entries(message).filter(([name]) => name !== "kind"));
 }
 
@@ -38,7 +38,7 @@ const packr = new Packr({
 });
 
 /** Returns the mean duration of `run` in nanoseconds. */
-function time(run: () => unknown): number {
+function measureCall(run: () => unknown): number {
   const calls = 20_000;
   const start = process.hrtime.bigint();
   for (let call = 0; call < calls; call += 1) run();
@@ -48,17 +48,17 @@ function time(run: () => unknown): number {
 /** Compares the gossip codec with msgpackr on the most frequent message types. */
 export async function benchCodec(): Promise<void> {
   for (const [name, message] of Object.entries(messages)) {
-    const object = plain(message);
-    const ours = encodePacketMessage(message);
-    const theirs = packr.pack(object);
-    const encode = await inTurns(15, {
-      gossipd: () => time(() => encodePacketMessage(message)),
-      msgpackr: () => time(() => packr.pack(object)),
+    const object = toPlainObject(message);
+    const gossipdBytes = encodePacketMessage(message);
+    const msgpackrBytes = packr.pack(object);
+    const encode = await measureInterleaved(15, {
+      gossipd: () => measureCall(() => encodePacketMessage(message)),
+      msgpackr: () => measureCall(() => packr.pack(object)),
     });
-    printRatios(`encode ${name} (${ours.length} bytes)`, "ns", encode, "msgpackr");
-    const decode = await inTurns(15, {
-      gossipd: () => time(() => decodePacket(ours)),
-      msgpackr: () => time(() => packr.unpack(theirs)),
+    printRatios(`encode ${name} (${gossipdBytes.length} bytes)`, "ns", encode, "msgpackr");
+    const decode = await measureInterleaved(15, {
+      gossipd: () => measureCall(() => decodePacket(gossipdBytes)),
+      msgpackr: () => measureCall(() => packr.unpack(msgpackrBytes)),
     });
     printRatios(`decode ${name}`, "ns", decode, "msgpackr");
   }

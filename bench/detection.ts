@@ -6,7 +6,7 @@ import type { SimProcess } from "#sim/process.js";
 import { World, type WorldNode } from "#sim/world.js";
 
 /** A fault scenario for measuring detection latency and false positives. */
-type Ordeal =
+type FaultScenario =
   /** One process is killed while its host stays up. */
   | { readonly kind: "kill" }
   /** One process is killed and restarted at the same address after `after`. */
@@ -25,7 +25,7 @@ type Ordeal =
 export interface DetectionOptions {
   readonly seed: number;
   readonly members: number;
-  readonly ordeal: Ordeal;
+  readonly scenario: FaultScenario;
   /** See {@link SwimConfig.refusals}. */
   readonly refusals: boolean;
   /** Fraction of packets that are dropped. */
@@ -36,10 +36,10 @@ export interface DetectionOptions {
    */
   readonly refusing?: number;
   /** How long to simulate after the scenario starts. */
-  readonly watched?: Millis;
+  readonly duration?: Millis;
 }
 
-export interface Detection {
+export interface DetectionResult {
   /**
    * Time from the kill until the first and the last member detected it. Undefined if that never
    * happened.
@@ -50,11 +50,11 @@ export interface Detection {
    * Number of `member-failed` events for a process that had been up for longer than
    * `propagationTime`.
    */
-  readonly falseAlarms: number;
+  readonly falsePositives: number;
   /** The subset of `falsePositives` whose subject was not affected by any fault. */
-  readonly falseAlarmsOfHealthy: number;
+  readonly healthyFalsePositives: number;
   /** Number of `member-failed` events for a process that had only just restarted. */
-  readonly lateAlarms: number;
+  readonly staleFailures: number;
   /** Total datagrams sent and TCP connections opened during the scenario. */
   readonly packets: number;
   readonly dials: number;
@@ -63,19 +63,19 @@ export interface Detection {
 }
 
 /** Time for the cluster to converge and for its broadcast queues to drain. */
-const calmTime: Millis = seconds(40);
+const warmUpTime: Millis = seconds(40);
 
 /** Larger clusters start already converged instead of joining. */
-const largestJoin = 100;
+const maxJoinedClusterSize = 100;
 
 /** Time allowed for a dead message to propagate. */
-const newsTime: Millis = seconds(1);
+const propagationTime: Millis = seconds(1);
 
 /** Faults start at a random time within this window after {@link warmUpTime}. */
-const spread: Millis = seconds(3);
+const faultWindow: Millis = seconds(3);
 
 /** Simulates one scenario. The result is deterministic for given options. */
-export function detect(options: DetectionOptions): Detection {
+export function measureDetection(options: DetectionOptions): DetectionResult {
   return new DetectionRun(options).run();
 }
 
@@ -84,12 +84,12 @@ class DetectionRun {
   readonly #world: World;
   readonly #random: SeededRandom;
   /** Names of the nodes that a fault was injected into. */
-  readonly #touched = new Set<string>();
-  readonly #told = new Map<string, Instant>();
+  readonly #affected = new Set<string>();
+  readonly #detectedAt = new Map<string, Instant>();
   #killed: { readonly name: string; readonly at: Instant } | undefined;
-  #falseAlarms = 0;
-  #lateAlarms = 0;
-  #falseAlarmsOfHealthy = 0;
+  #falsePositives = 0;
+  #staleFailures = 0;
+  #healthyFalsePositives = 0;
 
   constructor(options: DetectionOptions) {
     const { refusals, seed } = options;
@@ -99,61 +99,61 @@ class DetectionRun {
     this.#world = new World({ seed, config, conditions: defaultNetworkConditions });
   }
 
-  run(): Detection {
+  run(): DetectionResult {
     const world = this.#world;
-    const { loss = 0, members, refusing = 0, watched = seconds(60) } = this.#options;
+    const { loss = 0, members, refusing = 0, duration = seconds(60) } = this.#options;
     const names = Array.from({ length: members }, (_, index) => `n${index}`);
-    if (members > largestJoin) world.populate(names);
+    if (members > maxJoinedClusterSize) world.populate(names);
     else for (const node of names.map((name) => world.add(name))) this.#start(node);
-    world.run(calmTime);
-    world.observer = { onEvent: (process, event) => this.#hear(process, event) };
-    const before = this.#count();
+    world.run(warmUpTime);
+    world.observer = { onEvent: (process, event) => this.#handleEvent(process, event) };
+    const before = this.#sumCounters();
     world.network.conditions = { ...world.network.conditions, loss };
     if (refusing > 0) {
       const refusers = this.#pick(Math.ceil(members * refusing)).map(({ index }) => index);
       world.network.injectFault(world.now, { kind: "refusal", nodes: refusers });
     }
-    this.#begin();
-    world.run(watched);
-    const after = this.#count();
-    const told = [...this.#told.values()].sort((one, other) => one - other);
+    this.#injectFaults();
+    world.run(duration);
+    const after = this.#sumCounters();
+    const detectionTimes = [...this.#detectedAt.values()].sort((a, b) => a - b);
     const killedAt = this.#killed?.at ?? 0;
-    const all = told.length >= members - 1;
-    const [first] = told;
+    const isDetectedByAll = detectionTimes.length >= members - 1;
+    const [first] = detectionTimes;
     return {
       first: first === undefined ? undefined : first - killedAt,
-      last: all ? (told.at(-1) ?? 0) - killedAt : undefined,
-      falseAlarms: this.#falseAlarms,
-      falseAlarmsOfHealthy: this.#falseAlarmsOfHealthy,
-      lateAlarms: this.#lateAlarms,
+      last: isDetectedByAll ? (detectionTimes.at(-1) ?? 0) - killedAt : undefined,
+      falsePositives: this.#falsePositives,
+      healthyFalsePositives: this.#healthyFalsePositives,
+      staleFailures: this.#staleFailures,
       packets: after.packets - before.packets,
       dials: after.dials - before.dials,
       shortened: after.shortened - before.shortened,
     };
   }
 
-  #begin(): void {
+  #injectFaults(): void {
     const world = this.#world;
-    const { members, ordeal } = this.#options;
+    const { members, scenario } = this.#options;
     const third = Math.ceil(members / 3);
-    const soon = (): Instant => world.now + this.#random.next() * spread;
-    switch (ordeal.kind) {
+    const randomStart = (): Instant => world.now + this.#random.next() * faultWindow;
+    switch (scenario.kind) {
       case "kill":
       case "restart":
-        for (const node of this.#pick(1)) this.#kill(node, soon(), ordeal);
+        for (const node of this.#pick(1)) this.#kill(node, randomStart(), scenario);
         return;
       case "restart storm":
         for (const node of world.nodes) {
-          this.#kill(node, world.now + 5 * this.#random.next() * spread, ordeal);
+          this.#kill(node, world.now + 5 * this.#random.next() * faultWindow, scenario);
         }
         return;
       case "pause":
       case "block": {
-        const { kind, time } = ordeal;
+        const { kind, time } = scenario;
         for (const node of this.#pick(third)) {
-          this.#touched.add(node.name);
-          for (const turn of [0, 1, 2]) {
-            const at = soon() + turn * (time + spread);
+          this.#affected.add(node.name);
+          for (const cycle of [0, 1, 2]) {
+            const at = randomStart() + cycle * (time + faultWindow);
             world.at(at, () => (kind === "pause" ? world.pause(node) : world.block(node)));
             world.at(at + time, () =>
               kind === "pause" ? world.resume(node) : world.unblock(node),
@@ -163,67 +163,68 @@ class DetectionRun {
         return;
       }
       case "partition": {
-        const cut = this.#pick(third).map(({ index }) => index);
-        const rest = world.nodes.map(({ index }) => index).filter((index) => !cut.includes(index));
-        const links = { from: cut, to: rest, both: true };
+        const minority = this.#pick(third).map(({ index }) => index);
+        const rest = world.nodes
+          .map(({ index }) => index)
+          .filter((index) => !minority.includes(index));
+        const links = { from: minority, to: rest, both: true };
         const fault: NetworkFault = { kind: "partition", period: 0, ...links };
-        for (const { name } of world.nodes) this.#touched.add(name);
+        for (const { name } of world.nodes) this.#affected.add(name);
         world.network.injectFault(world.now, fault);
-        world.at(world.now + ordeal.time, () => world.network.clearFault(fault));
+        world.at(world.now + scenario.time, () => world.network.clearFault(fault));
         return;
       }
       case "calm":
     }
   }
 
-  #kill(node: WorldNode, at: Instant, ordeal: Ordeal): void {
+  #kill(node: WorldNode, at: Instant, scenario: FaultScenario): void {
     const world = this.#world;
-    this.#touched.add(node.name);
+    this.#affected.add(node.name);
     world.at(at, () => {
-      if (ordeal.kind === "kill") this.#killed = { name: node.name, at: world.now };
+      if (scenario.kind === "kill") this.#killed = { name: node.name, at: world.now };
       world.crash(node);
     });
-    if ("after" in ordeal) world.at(at + ordeal.after, () => this.#start(node));
+    if ("after" in scenario) world.at(at + scenario.after, () => this.#start(node));
   }
 
   /** Starts a node and joins it through a random running peer. */
   #start(node: WorldNode): void {
     const world = this.#world;
-    const others = world.nodes.filter(
-      (other) => other !== node && other.process?.isRunning === true,
-    );
+    const peers = world.nodes.filter((peer) => peer !== node && peer.process?.isRunning === true);
     const process = world.start(node);
-    const other = others[randomIntBelow(this.#random, Math.max(1, others.length))];
-    if (other !== undefined) process.join([other], true);
+    const seedNode = peers[randomIntBelow(this.#random, Math.max(1, peers.length))];
+    if (seedNode !== undefined) process.join([seedNode], true);
   }
 
-  #hear(process: SimProcess, event: SerfEvent): void {
+  #handleEvent(process: SimProcess, event: SerfEvent): void {
     if (event.kind !== "member-failed") return;
     for (const { name } of event.members) {
       if (name === this.#killed?.name) {
-        if (!this.#told.has(process.name)) this.#told.set(process.name, this.#world.now);
+        if (!this.#detectedAt.has(process.name))
+          this.#detectedAt.set(process.name, this.#world.now);
         continue;
       }
-      const node = this.#world.nodes.find((one) => one.name === name);
+      const node = this.#world.nodes.find((candidate) => candidate.name === name);
       if (node?.process?.up !== true) continue;
-      if (this.#world.now - node.process.startedAt < newsTime) {
-        this.#lateAlarms += 1;
+      if (this.#world.now - node.process.startedAt < propagationTime) {
+        this.#staleFailures += 1;
         continue;
       }
-      this.#falseAlarms += 1;
-      if (!this.#touched.has(name)) this.#falseAlarmsOfHealthy += 1;
+      this.#falsePositives += 1;
+      if (!this.#affected.has(name)) this.#healthyFalsePositives += 1;
     }
   }
 
   #pick(count: number): WorldNode[] {
-    const left = [...this.#world.nodes];
+    const remaining = [...this.#world.nodes];
     return Array.from({ length: count }, () => {
-      const [node] = left.splice(randomIntBelow(this.#random, left.length), 1);
+      const [node] = remaining.splice(randomIntBelow(this.#random, remaining.length), 1);
       return node as WorldNode;
     });
   }
 
-  #count(): { packets: number; dials: number; shortened: number } {
+  #sumCounters(): { packets: number; dials: number; shortened: number } {
     const sums = { packets: 0, dials: 0, shortened: 0 };
     for (const { serf } of this.#world.processes()) {
       sums.packets += serf.swimCounters.packetsSent;

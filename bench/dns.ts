@@ -5,11 +5,11 @@ import { freshNet } from "#kit/loopback.js";
 import { exitOnSignals } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { BenchAgent } from "./peers/bench-agent.js";
-import { Crowd } from "./peers/crowd.js";
-import { cpuOf } from "./peers/proc.js";
+import { FakeMembers } from "./peers/crowd.js";
+import { readCpuMillis } from "./peers/proc.js";
 
 const port = 8_600;
-const members = 10;
+const memberCount = 10;
 const seconds = 20;
 
 /** Query rates per second, just below the agent's rate limit and far above it. */
@@ -31,23 +31,23 @@ export async function benchDns(): Promise<void> {
     const ip = freshNet();
     const args = [`-dns-addr=${ip(1)}:${port}`];
     const agent = await BenchAgent.start({ kind: "gossipd", name: "n1", ip: ip(1), args });
-    const crowd = new Crowd(
-      Array.from({ length: members }, (_, index) => ip(index + 2)),
-      members,
+    const fakeMembers = new FakeMembers(
+      Array.from({ length: memberCount }, (_, index) => ip(index + 2)),
+      memberCount,
     );
-    await crowd.open();
-    await crowd.enter(agent.ip);
-    const before = cpuOf(agent.pid);
-    const answers = await ask(
+    await fakeMembers.open();
+    await fakeMembers.pushTo(agent.ip);
+    const before = readCpuMillis(agent.pid);
+    const responses = await sendQueries(
       agent.ip,
       encode({ questions: [{ name: "web.gossipd", type }] }),
       rate,
     );
-    const percent = (cpuOf(agent.pid) - before) / (10 * seconds);
+    const percent = (readCpuMillis(agent.pid) - before) / (10 * seconds);
     const { p99 } = (await agent.client.ask("self", {})).loopDelayMillis;
-    const cells = [type, rate, Math.round(answers / seconds), percent.toFixed(), p99];
+    const cells = [type, rate, Math.round(responses / seconds), percent.toFixed(), p99];
     process.stdout.write(`| ${cells.join(" | ")} |\n`);
-    crowd.close();
+    fakeMembers.close();
     await agent.end();
   }
 }
@@ -56,18 +56,18 @@ export async function benchDns(): Promise<void> {
  * Sends queries at `rate` per second. Resolves with the number of responses that listed all
  * members.
  */
-async function ask(ip: string, question: Buffer, rate: number): Promise<number> {
-  let answers = 0;
-  const socket = createSocket("udp4", (answer) => {
-    if (answer.readUInt16BE(6) === members) answers += 1;
+async function sendQueries(ip: string, query: Buffer, rate: number): Promise<number> {
+  let responses = 0;
+  const socket = createSocket("udp4", (response) => {
+    if (response.readUInt16BE(6) === memberCount) responses += 1;
   });
   socket.connect(port, ip);
   await once(socket, "connect");
-  const began = performance.now();
+  const startedAt = performance.now();
   for (let sent = 0; sent < rate * seconds; await pause(1)) {
-    const due = Math.min((performance.now() - began) / 1_000, seconds) * rate;
-    for (; sent < due; sent += 1) socket.send(question);
+    const due = Math.min((performance.now() - startedAt) / 1_000, seconds) * rate;
+    for (; sent < due; sent += 1) socket.send(query);
   }
   socket.close();
-  return answers;
+  return responses;
 }

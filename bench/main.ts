@@ -1,7 +1,7 @@
 import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
-import { benchRest } from "./lb/rest.js";
+import { benchLbIdle } from "./lb/rest.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
 import { benchObserve, observeUsage } from "./observe.js";
@@ -16,8 +16,8 @@ const usage = `usage: npm run bench -- codec
        npm run bench -- peers [--only NAME,...] [--agents 10,50] [--rounds N] [--json FILE] [--markdown]
 ${costUsage}${observeUsage}${lbUsage}${stormUsage}${lifeguardUsage}`;
 
-const [what = "", ...args] = process.argv.slice(2);
-switch (what) {
+const [benchmark = "", ...args] = process.argv.slice(2);
+switch (benchmark) {
   case "codec":
     process.stdout.write(`Node.js ${process.version}, medians of runs in turns\n`);
     await benchCodec();
@@ -29,7 +29,7 @@ switch (what) {
     await benchDns();
     break;
   case "lb-rest":
-    await benchRest();
+    await benchLbIdle();
     break;
   case "lb":
     await benchLb(args);

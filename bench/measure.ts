@@ -1,6 +1,6 @@
 /** Returns the median. For an even count, returns the lower of the two middle values. */
 export function median(values: readonly number[]): number {
-  const sorted = [...values].sort((one, other) => one - other);
+  const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN;
 }
 
@@ -8,7 +8,7 @@ export function median(values: readonly number[]): number {
  * Returns the median result of each candidate. Runs are interleaved so that machine load affects
  * all candidates equally.
  */
-export async function inTurns<Name extends string>(
+export async function measureInterleaved<Name extends string>(
   rounds: number,
   candidates: Readonly<Record<Name, () => number | Promise<number>>>,
 ): Promise<Record<Name, number>> {

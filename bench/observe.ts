@@ -8,7 +8,7 @@ import { freshIp } from "#kit/loopback.js";
 import { exitOnSignals, type ManagedProcess } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { median, printRatios } from "./measure.js";
-import { memoryOf } from "./peers/proc.js";
+import { readMemory } from "./peers/proc.js";
 
 export const observeUsage = `       npm run bench -- observe [--rounds 5] [--idle 60] [--beside PROGRAM]
 `;
@@ -40,33 +40,38 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
     },
   });
   exitOnSignals();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
   const candidates: Candidate[] = ["without", "on", "asked"];
   if (values.beside !== undefined) candidates.push("beside");
-  const found = new Map<Candidate, number[]>(candidates.map((one) => [one, []]));
+  const rssSamples = new Map<Candidate, number[]>(candidates.map((candidate) => [candidate, []]));
   for (let round = 0; round < Number(values.rounds); round += 1) {
     const agents = candidates.map((candidate) => {
       const ip = freshIp();
       const bin = candidate === "beside" ? (values.beside ?? program) : program;
-      return { candidate, ip, child: startAgent(bin, candidate, ip, folder) };
+      return { candidate, ip, child: startAgent(bin, candidate, ip, directory) };
     });
     await pause(5_000);
     for (const { candidate, ip } of agents) if (candidate === "asked") await visit(ip);
     await pause(Number(values.idle) * 1_000);
     for (const { candidate, child } of agents) {
-      found.get(candidate)?.push(memoryOf(child.pid).rss);
+      rssSamples.get(candidate)?.push(readMemory(child.pid).rss);
       await child.kill();
     }
   }
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   const medians = Object.fromEntries(
-    Array.from(found, ([candidate, rss]) => [candidate, median(rss)]),
+    Array.from(rssSamples, ([candidate, rss]) => [candidate, median(rss)]),
   ) as Record<Candidate, number>;
   printRatios(`Memory of one agent, medians of ${values.rounds}`, "MB", medians, "without");
 }
 
-function startAgent(bin: string, candidate: Candidate, ip: string, folder: string): ManagedProcess {
-  const journal = join(folder, ip);
+function startAgent(
+  bin: string,
+  candidate: Candidate,
+  ip: string,
+  directory: string,
+): ManagedProcess {
+  const journal = join(directory, ip);
   const serving = [
     `-http-addr=${ip}:${httpPort}`,
     `-http-addr=unix:${journal}.sock`,

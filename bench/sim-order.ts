@@ -2,17 +2,17 @@ import { Trace } from "#trial/history.js";
 import type { SeedResult } from "./sim-worker.js";
 
 /** Buffers simulation results and emits them in seed order. */
-export class Ordered {
+export class ReorderBuffer {
   /** The next seed to emit. */
   next: number;
   /** Results that arrived out of order. Bounded by the number of seeds in flight. */
-  readonly #early = new Map<number, SeedResult>();
+  readonly #pending = new Map<number, SeedResult>();
   readonly #history = new Trace(1);
-  readonly #take: (result: SeedResult) => void;
+  readonly #emit: (result: SeedResult) => void;
 
-  constructor(first: number, take: (result: SeedResult) => void) {
+  constructor(first: number, emit: (result: SeedResult) => void) {
     this.next = first;
-    this.#take = take;
+    this.#emit = emit;
   }
 
   /** Combined digest of all histories emitted so far. */
@@ -21,15 +21,15 @@ export class Ordered {
   }
 
   add(result: SeedResult): void {
-    this.#early.set(result.seed, result);
+    this.#pending.set(result.seed, result);
     for (
-      let one = this.#early.get(this.next);
-      one !== undefined;
-      one = this.#early.get(this.next)
+      let ready = this.#pending.get(this.next);
+      ready !== undefined;
+      ready = this.#pending.get(this.next)
     ) {
-      this.#early.delete(this.next);
-      this.#history.line(this.next, one.digest);
-      this.#take(one);
+      this.#pending.delete(this.next);
+      this.#history.line(this.next, ready.digest);
+      this.#emit(ready);
       this.next += 1;
     }
   }

@@ -3,7 +3,7 @@ import { Worker } from "node:worker_threads";
 import type { SeedResult } from "./sim-worker.js";
 
 /** Number of seeds queued per worker, so that a worker never idles waiting for the main thread. */
-const ahead = 4;
+const queueDepth = 4;
 
 /**
  * Simulates seeds in parallel on `jobs` worker threads. A seed's result does not depend on the
@@ -19,18 +19,18 @@ export async function simulateMany(options: {
   await Promise.all(
     Array.from({ length: jobs }, async () => {
       const worker = new Worker(new URL("./sim-worker.js", import.meta.url));
-      let waiting = 0;
+      let inFlight = 0;
       const feed = (): void => {
-        while (waiting < ahead) {
+        while (inFlight < queueDepth) {
           const seed = next();
           if (seed === undefined) break;
-          waiting += 1;
+          inFlight += 1;
           worker.postMessage(seed);
         }
-        if (waiting === 0) void worker.terminate();
+        if (inFlight === 0) void worker.terminate();
       };
       worker.on("message", (result: SeedResult) => {
-        waiting -= 1;
+        inFlight -= 1;
         done(result);
         feed();
       });

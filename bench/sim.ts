@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import { generatePlan, type TrialPlan } from "#trial/plan.js";
 import { formatFailureReport, formatPlan, withSteps } from "#trial/report.js";
 import { runTrial } from "#trial/trial.js";
-import { Ordered } from "./sim-order.js";
+import { ReorderBuffer } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
 
 const usage = `usage: npm run sim -- [--seeds N] [--first N] [--minutes M] [--jobs N] [--digests]
@@ -17,12 +17,12 @@ const usage = `usage: npm run sim -- [--seeds N] [--first N] [--minutes M] [--jo
 `;
 
 /** Interval between progress reports, which is shorter on a terminal. */
-const tellInterval = process.stdout.isTTY ? 500 : 30_000;
+const progressInterval = process.stdout.isTTY ? 500 : 30_000;
 
 /** Stop scheduling seeds after this many failures. */
 const maxFailures = 10;
 
-const given = readArguments();
+const args = readArguments();
 process.exitCode = (await run()) ? 0 : 1;
 
 interface Arguments {
@@ -32,7 +32,7 @@ interface Arguments {
   readonly jobs: number;
   readonly digests: boolean;
   /** The single plan to run, and the command-line arguments that select it. */
-  readonly plan: { readonly whole: TrialPlan; readonly which: string } | undefined;
+  readonly plan: { readonly fullPlan: TrialPlan; readonly selector: string } | undefined;
   readonly steps: readonly number[] | undefined;
   readonly save: string | undefined;
 }
@@ -55,45 +55,49 @@ function readArguments(): Arguments {
     const { digests, minutes, plan, save, seed, seeds, steps } = values;
     const unlimited = Number.POSITIVE_INFINITY;
     return {
-      first: numberOf(values.first, 0),
-      seeds: seeds === undefined ? (minutes === undefined ? 200 : unlimited) : numberOf(seeds, 1),
-      minutes: minutes === undefined ? unlimited : numberOf(minutes, 0),
-      jobs: numberOf(values.jobs, 1),
+      first: parseNumber(values.first, 0),
+      seeds:
+        seeds === undefined ? (minutes === undefined ? 200 : unlimited) : parseNumber(seeds, 1),
+      minutes: minutes === undefined ? unlimited : parseNumber(minutes, 0),
+      jobs: parseNumber(values.jobs, 1),
       digests,
       plan: readPlan(seed, plan),
-      steps: steps === "none" ? [] : steps?.split(",").map((text) => numberOf(text, 0)),
+      steps: steps === "none" ? [] : steps?.split(",").map((text) => parseNumber(text, 0)),
       save,
     };
-  } catch (thrown) {
-    process.stderr.write(`${thrown instanceof Error ? thrown.message : thrown}\n${usage}`);
+  } catch (error) {
+    process.stderr.write(`${error instanceof Error ? error.message : error}\n${usage}`);
     process.exit(1);
   }
 }
 
 function readPlan(seed: string | undefined, file: string | undefined): Arguments["plan"] {
   if (file !== undefined) {
-    return { whole: JSON.parse(readFileSync(file, "utf8")) as TrialPlan, which: `--plan ${file}` };
+    return {
+      fullPlan: JSON.parse(readFileSync(file, "utf8")) as TrialPlan,
+      selector: `--plan ${file}`,
+    };
   }
   if (seed === undefined) return undefined;
-  return { whole: generatePlan(numberOf(seed, 0)), which: `--seed ${seed}` };
+  return { fullPlan: generatePlan(parseNumber(seed, 0)), selector: `--seed ${seed}` };
 }
 
-function numberOf(text: string, least: number): number {
+function parseNumber(text: string, min: number): number {
   const value = Number(text);
-  if (text !== "" && Number.isFinite(value) && value >= least) return value;
-  throw new Error(`"${text}" is not a number from ${least} on`);
+  if (text !== "" && Number.isFinite(value) && value >= min) return value;
+  throw new Error(`"${text}" is not a number from ${min} on`);
 }
 
 /** Returns true if no invariant was violated. */
 async function run(): Promise<boolean> {
-  const { plan, save, steps } = given;
+  const { plan, save, steps } = args;
   if (plan === undefined) return runMany();
-  const { which, whole } = plan;
-  const chosen = withSteps(whole, steps);
+  const { selector, fullPlan } = plan;
+  const chosen = withSteps(fullPlan, steps);
   if (save !== undefined) writeFileSync(save, formatPlan(chosen));
   const { digest, failure, healedAfter, lines } = runTrial(chosen);
   if (failure !== undefined && steps === undefined) {
-    process.stdout.write(`${formatFailureReport(whole, failure, which)}\n`);
+    process.stdout.write(`${formatFailureReport(fullPlan, failure, selector)}\n`);
     return false;
   }
   process.stdout.write(`${lines.join("\n")}\n`);
@@ -104,23 +108,25 @@ async function run(): Promise<boolean> {
 }
 
 async function runMany(): Promise<boolean> {
-  const { digests, first, jobs, minutes, seeds } = given;
-  const begin = performance.now();
-  const deadline = begin + minutes * 60_000;
+  const { digests, first, jobs, minutes, seeds } = args;
+  const startedAt = performance.now();
+  const deadline = startedAt + minutes * 60_000;
   const failed: number[] = [];
-  const ordered = new Ordered(first, ({ digest, seed }) => {
+  const reorderBuffer = new ReorderBuffer(first, ({ digest, seed }) => {
     if (digests) process.stdout.write(`${seed} ${digest}\n`);
   });
   let nextSeed = first;
   let done = 0;
-  const line = (): string => {
-    const perMinute = Math.round((done * 60_000) / (performance.now() - begin));
+  const formatProgress = (): string => {
+    const perMinute = Math.round((done * 60_000) / (performance.now() - startedAt));
     const total = Number.isFinite(seeds) ? ` of ${seeds}` : "";
     return `${done}${total} seeds, ${failed.length} failed, ${perMinute} a minute`;
   };
   const ticker = setInterval(() => {
-    process.stdout.write(process.stdout.isTTY ? `\r\u001b[K${line()}` : `${line()}\n`);
-  }, tellInterval);
+    process.stdout.write(
+      process.stdout.isTTY ? `\r\u001b[K${formatProgress()}` : `${formatProgress()}\n`,
+    );
+  }, progressInterval);
   await simulateMany({
     jobs,
     next: () => {
@@ -129,19 +135,19 @@ async function runMany(): Promise<boolean> {
     },
     done: (result) => {
       done += 1;
-      ordered.add(result);
+      reorderBuffer.add(result);
       if (result.failure === undefined) return;
       failed.push(result.seed);
       process.stdout.write(`${process.stdout.isTTY ? "\r\u001b[K" : ""}${result.failure}\n`);
     },
   });
   clearInterval(ticker);
-  process.stdout.write(`${process.stdout.isTTY ? "\r\u001b[K" : ""}${line()}\n`);
+  process.stdout.write(`${process.stdout.isTTY ? "\r\u001b[K" : ""}${formatProgress()}\n`);
   process.stdout.write(
-    `seeds ${first} to ${ordered.next - 1}, all histories together ${ordered.digest}; go on with --first ${ordered.next}\n`,
+    `seeds ${first} to ${reorderBuffer.next - 1}, all histories together ${reorderBuffer.digest}; go on with --first ${reorderBuffer.next}\n`,
   );
   if (failed.length > 0) {
-    process.stdout.write(`failed: ${failed.toSorted((one, other) => one - other).join(", ")}\n`);
+    process.stdout.write(`failed: ${failed.toSorted((a, b) => a - b).join(", ")}\n`);
   }
   return failed.length === 0;
 }

@@ -4,10 +4,10 @@ import { fileURLToPath } from "node:url";
 import { World } from "#sim/world.js";
 
 /** The starting state: an idle converged cluster, or all members joining the first at once. */
-type Begin = "populated" | "join-storm";
+type InitialState = "populated" | "join-storm";
 
 interface Run {
-  readonly begin: Begin;
+  readonly begin: InitialState;
   readonly members: number;
   readonly virtualSeconds: number;
 }
@@ -31,7 +31,7 @@ const runs: readonly Run[] = [
  * Semi-space size for V8. With thousands of members, the live packets and timers exceed the default
  * young generation, and every scavenge would copy all of them.
  */
-const youngMegabytes = 256;
+const semiSpaceMegabytes = 256;
 
 /**
  * Measures the CPU time, memory and packet throughput of simulated clusters, each in its own
@@ -40,7 +40,7 @@ const youngMegabytes = 256;
 export async function benchSimulator(): Promise<void> {
   process.stdout.write("\nsimulated groups, lan profile, without compression and hashing\n");
   for (const run of runs) {
-    const { cpuSeconds, heapMegabytes, packets, smallestView } = await inChild(run);
+    const { cpuSeconds, heapMegabytes, packets, smallestView } = await runInChild(run);
     const cells = [
       `${run.begin}, ${run.members} members x ${run.virtualSeconds} s`,
       `${cpuSeconds.toFixed(1)} s CPU`,
@@ -52,8 +52,8 @@ export async function benchSimulator(): Promise<void> {
   }
 }
 
-async function inChild(run: Run): Promise<Cost> {
-  const args = [`--max-semi-space-size=${youngMegabytes}`, "--expose-gc"];
+async function runInChild(run: Run): Promise<Cost> {
+  const args = [`--max-semi-space-size=${semiSpaceMegabytes}`, "--expose-gc"];
   const main = fileURLToPath(new URL("./main.js", import.meta.url));
   const child = spawn(process.execPath, [...args, main, "simulator-run", JSON.stringify(run)], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -75,7 +75,7 @@ function measure({ begin, members, virtualSeconds }: Run): Cost {
   const names = Array.from({ length: members }, (_, index) => `node-${index + 1}`);
   const before = process.cpuUsage();
   if (begin === "populated") world.populate(names);
-  else storm(world, names);
+  else startJoinStorm(world, names);
   world.run(virtualSeconds * 1_000);
   const { system, user } = process.cpuUsage(before);
   globalThis.gc?.();
@@ -89,7 +89,7 @@ function measure({ begin, members, virtualSeconds }: Run): Cost {
   };
 }
 
-function storm(world: World, names: readonly string[]): void {
+function startJoinStorm(world: World, names: readonly string[]): void {
   const nodes = names.map((name) => world.add(name));
   for (const node of nodes) {
     const process = world.start(node);

@@ -27,13 +27,13 @@ export interface Installation {
 
 /** Installs gossipd with the latest Node.js release of version `major`, downloaded from npm. */
 export function install(major: string): Installation {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-cost-"));
-  const home = join(folder, "lib/gossipd");
-  const own = join(home, "node_modules/gossipd");
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-cost-"));
+  const home = join(directory, "lib/gossipd");
+  const packageDirectory = join(home, "node_modules/gossipd");
   const run = (program: string, ...args: readonly string[]): string =>
-    execFileSync(program, args, { cwd: folder, encoding: "utf8" }).trim();
-  mkdirSync(own, { recursive: true });
-  mkdirSync(join(folder, "bin"));
+    execFileSync(program, args, { cwd: directory, encoding: "utf8" }).trim();
+  mkdirSync(packageDirectory, { recursive: true });
+  mkdirSync(join(directory, "bin"));
 
   const platform = `node-${process.platform}-${process.arch}`;
   const archive =
@@ -42,11 +42,11 @@ export function install(major: string): Installation {
   run("tar", "-xzf", archive, "package/bin/node");
   const node = join(home, "node");
   run("strip", "-o", node, "package/bin/node");
-  rmSync(join(folder, "package"), { recursive: true });
-  rmSync(join(folder, archive));
+  rmSync(join(directory, "package"), { recursive: true });
+  rmSync(join(directory, archive));
 
   for (const part of ["bin", "dist/bundle", "package.json"]) {
-    cpSync(join(root, part), join(own, part), { recursive: true });
+    cpSync(join(root, part), join(packageDirectory, part), { recursive: true });
   }
   for (const path of productionPackages()) {
     cpSync(join(root, path), join(home, path), {
@@ -54,24 +54,24 @@ export function install(major: string): Installation {
       filter: (file) => !/(\/test|\.map|\.d\.[cm]?ts)$/.test(file),
     });
   }
-  const gossipd = join(folder, "bin/gossipd");
+  const gossipd = join(directory, "bin/gossipd");
   const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
-  const shared = mkdtempSync("/dev/shm/gossipd-cost-");
+  const shmDirectory = mkdtempSync("/dev/shm/gossipd-cost-");
   writeFileSync(
     gossipd,
-    launcher.replace(/^home=.*$/m, `home=${home}`).replace("=/dev/shm", `=${shared}`),
+    launcher.replace(/^home=.*$/m, `home=${home}`).replace("=/dev/shm", `=${shmDirectory}`),
   );
   chmodSync(gossipd, 0o755);
   cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
-  run("env", `PATH=${folder}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
+  run("env", `PATH=${directory}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
   // Flush the binary, because its dirty page cache would count as the process's private memory.
   run("sync", node);
   return {
     gossipd,
     node,
-    megabytes: bytesOf(folder) / 1e6,
+    megabytes: directorySizeBytes(directory) / 1e6,
     remove: () => {
-      for (const path of [folder, shared]) rmSync(path, { recursive: true });
+      for (const path of [directory, shmDirectory]) rmSync(path, { recursive: true });
     },
   };
 }
@@ -86,8 +86,8 @@ function productionPackages(): string[] {
     .map(([path]) => path);
 }
 
-function bytesOf(folder: string): number {
-  const entries = readdirSync(folder, { recursive: true, withFileTypes: true });
+function directorySizeBytes(directory: string): number {
+  const entries = readdirSync(directory, { recursive: true, withFileTypes: true });
   return entries
     .filter((entry) => entry.isFile())
     .map((entry) => readFileSync(join(entry.parentPath, entry.name)).length)

@@ -7,19 +7,19 @@ import { freshNet } from "#kit/loopback.js";
 import { exitOnSignals, ManagedProcess } from "#kit/program.js";
 import { eventually, pause } from "#kit/waiting.js";
 import { BenchAgent } from "../peers/bench-agent.js";
-import { Crowd } from "../peers/crowd.js";
-import { Group } from "../peers/group.js";
-import { type Candidate, commandOf, kinds } from "../peers/kinds.js";
-import { cpuOf, memoryOf } from "../peers/proc.js";
-import { converge } from "../peers/scenarios/converge.js";
+import { FakeMembers } from "../peers/crowd.js";
+import { BenchCluster } from "../peers/group.js";
+import { type Candidate, kinds, resolveCommand } from "../peers/kinds.js";
+import { readCpuMillis, readMemory } from "../peers/proc.js";
+import { measureConvergence } from "../peers/scenarios/converge.js";
 import { median } from "../peers/statistics.js";
-import { shown } from "../peers/tables.js";
+import { formatNumber } from "../peers/tables.js";
 import { type Installation, install } from "./installation.js";
 
 export const costUsage = `       npm run bench -- cost [--node 24] [--rounds 5] [--minutes 1,5,20] [--members 1000,10000] [--crowd 30] [--write]
 `;
 
-const page = fileURLToPath(new URL("../../../docs/cost.md", import.meta.url));
+const docPath = fileURLToPath(new URL("../../../docs/cost.md", import.meta.url));
 
 /** Commands are too short to time individually, so each is repeated this many times. */
 const repeats = 10;
@@ -77,8 +77,8 @@ export async function benchCost(args: readonly string[]): Promise<void> {
     members: numbers(values.members),
     crowd: Number(values.crowd),
   });
-  await run.all();
-  const table = run.table();
+  await run.measureAll();
+  const table = run.formatTable();
   process.stdout.write(`\n${table}\n`);
   if (values.write) replaceTable(values.node, table);
   process.exit(0);
@@ -87,11 +87,11 @@ export async function benchCost(args: readonly string[]): Promise<void> {
 /** Replaces the table for this Node.js version in docs/cost.md. */
 function replaceTable(major: string, table: string): void {
   const [begin, end] = [`<!-- Node.js ${major} -->`, "<!-- end -->"];
-  const text = readFileSync(page, "utf8");
+  const text = readFileSync(docPath, "utf8");
   const from = text.indexOf(begin);
-  if (from < 0) throw new Error(`${page} has no place for it: ${begin}`);
+  if (from < 0) throw new Error(`${docPath} has no place for it: ${begin}`);
   const to = text.indexOf(end, from);
-  writeFileSync(page, `${text.slice(0, from)}${begin}\n${table}\n${text.slice(to)}`);
+  writeFileSync(docPath, `${text.slice(0, from)}${begin}\n${table}\n${text.slice(to)}`);
 }
 
 class CostRun {
@@ -104,27 +104,28 @@ class CostRun {
     this.#options = options;
   }
 
-  async all(): Promise<void> {
+  async measureAll(): Promise<void> {
     const { members, rounds } = this.#options;
     for (let round = 0; round < rounds; round += 1) {
-      tell(`start and commands, round ${round + 1} of ${rounds}`);
-      await this.#starts();
-      await this.#commands();
-      await this.#bareCrowd();
-      for (const kind of kinds) await this.#crowd(kind);
-      for (const kind of kinds) await this.#joining(kind);
+      logProgress(`start and commands, round ${round + 1} of ${rounds}`);
+      await this.#measureStartup();
+      await this.#measureCommands();
+      await this.#measureBareMassStart();
+      for (const kind of kinds) await this.#measureMassStart(kind);
+      for (const kind of kinds) await this.#measureJoin(kind);
     }
-    tell("memory of members");
+    logProgress("memory of members");
     const all = Array.from({ length: rounds }, () => kinds).flat();
-    for (const size of members) await Promise.all(all.map((kind) => this.#taken(kind, size)));
-    await this.#resting();
+    for (const size of members)
+      await Promise.all(all.map((kind) => this.#measureMemberMemory(kind, size)));
+    await this.#measureIdle();
   }
 
-  table(): string {
+  formatTable(): string {
     const { megabytes, node } = this.#installation;
     const version = execFileSync(node, ["--version"], { encoding: "utf8" }).trim().slice(1);
     const lines = [...this.#rows].map(([title, { serf, gossipd, floor }]) =>
-      [title, ...[serf, floor, gossipd].map(cell)].join(" | "),
+      [title, ...[serf, floor, gossipd].map(formatCell)].join(" | "),
     );
     return [
       `| Medians of ${this.#options.rounds} | Serf | Node.js ${version}, bare | gossipd |`,
@@ -134,38 +135,38 @@ class CostRun {
     ].join("\n");
   }
 
-  #note(title: string, candidate: Candidate, value: number): void {
+  #record(title: string, candidate: Candidate, value: number): void {
     const row = this.#rows.get(title) ?? { serf: [], gossipd: [], floor: [] };
     row[candidate].push(value);
     this.#rows.set(title, row);
   }
 
   /** Measures the time until the RPC port accepts connections. */
-  async #starts(): Promise<void> {
+  async #measureStartup(): Promise<void> {
     const { node } = this.#installation;
-    this.#note("`node -e 0`, processor ms", "floor", commandMillis(node, "-e", "0"));
+    this.#record("`node -e 0`, processor ms", "floor", commandMillis(node, "-e", "0"));
     for (const kind of ["floor", ...kinds] as const) {
       const ip = freshNet()(1);
-      const began = performance.now();
+      const startedAt = performance.now();
       const child =
         kind === "floor" ? this.#startBare(ip) : new BenchAgent({ kind, name: "n1", ip });
       await eventually(`${kind} listens`, () => isListening(ip), { timeout: 20_000, interval: 1 });
-      this.#note("start until RPC answers, ms", kind, performance.now() - began);
-      this.#note("the same, processor ms", kind, cpuOf(child.pid));
+      this.#record("start until RPC answers, ms", kind, performance.now() - startedAt);
+      this.#record("the same, processor ms", kind, readCpuMillis(child.pid));
       await child.kill();
     }
   }
 
-  async #commands(): Promise<void> {
+  async #measureCommands(): Promise<void> {
     const { gossipd, node } = this.#installation;
     const address = "127.0.0.1";
     const agent = await BenchAgent.start({ kind: "gossipd", name: "n1", ip: address });
     try {
-      this.#note("health check, processor ms", "gossipd", commandMillis(gossipd, "health"));
-      this.#note("`members`, processor ms", "floor", commandMillis(node, "-e", bareClient));
+      this.#record("health check, processor ms", "gossipd", commandMillis(gossipd, "health"));
+      this.#record("`members`, processor ms", "floor", commandMillis(node, "-e", bareClient));
       for (const kind of kinds) {
-        const value = commandMillis(...commandOf(kind), "members");
-        this.#note("`members`, processor ms", kind, value);
+        const value = commandMillis(...resolveCommand(kind), "members");
+        this.#record("`members`, processor ms", kind, value);
       }
     } finally {
       await agent.end();
@@ -173,21 +174,21 @@ class CostRun {
   }
 
   /** Measures how much memory `size` members add to an agent. */
-  async #taken(kind: AgentKind, size: number): Promise<void> {
+  async #measureMemberMemory(kind: AgentKind, size: number): Promise<void> {
     const ip = freshNet();
-    const crowd = new Crowd([ip(2)], size);
+    const fakeMembers = new FakeMembers([ip(2)], size);
     const agent = await BenchAgent.start({ kind, name: "n1", ip: ip(1) });
     try {
-      await crowd.open();
+      await fakeMembers.open();
       await pause(settleMillis);
-      const before = memoryOf(agent.pid).dirty;
-      await crowd.enter(agent.ip);
-      await this.#sees(agent, size + 1);
+      const before = readMemory(agent.pid).dirty;
+      await fakeMembers.pushTo(agent.ip);
+      await this.#waitForMemberCount(agent, size + 1);
       await pause(settleMillis);
       const title = `memory for ${size.toLocaleString("en")} members, MB`;
-      this.#note(title, kind, memoryOf(agent.pid).dirty - before);
+      this.#record(title, kind, readMemory(agent.pid).dirty - before);
     } finally {
-      crowd.close();
+      fakeMembers.close();
       await agent.end();
     }
   }
@@ -196,18 +197,18 @@ class CostRun {
    * Baseline for {@link #measureMassStart}: starts as many bare Node.js processes and waits until
    * they listen.
    */
-  async #bareCrowd(): Promise<void> {
+  async #measureBareMassStart(): Promise<void> {
     const { crowd } = this.#options;
     const net = freshNet();
     const ips = Array.from({ length: crowd }, (_, index) => net(index + 1));
-    const began = performance.now();
+    const startedAt = performance.now();
     const children = ips.map((ip) => this.#startBare(ip));
     for (const ip of ips)
       await eventually(`${ip} listens`, () => isListening(ip), { timeout: 60_000, interval: 5 });
-    this.#note(
+    this.#record(
       `${crowd} started together until all see all, ms`,
       "floor",
-      performance.now() - began,
+      performance.now() - startedAt,
     );
     await Promise.all(children.map((child) => child.kill()));
   }
@@ -217,90 +218,99 @@ class CostRun {
   }
 
   /** Measures convergence when agents that are already running join at once. */
-  async #joining(kind: AgentKind): Promise<void> {
-    const group = await Group.start(kind, this.#options.crowd);
+  async #measureJoin(kind: AgentKind): Promise<void> {
+    const cluster = await BenchCluster.start(kind, this.#options.crowd);
     try {
-      for (const { value } of await converge(group)) {
-        this.#note(`${group.size} join at once until all see all, ms`, kind, value);
+      for (const { value } of await measureConvergence(cluster)) {
+        this.#record(`${cluster.size} join at once until all see all, ms`, kind, value);
       }
     } finally {
-      await group.end();
+      await cluster.stop();
     }
   }
 
   /**
    * Starts agents concurrently, as `docker compose up` does, and measures the time to convergence.
    */
-  async #crowd(kind: AgentKind): Promise<void> {
+  async #measureMassStart(kind: AgentKind): Promise<void> {
     const { crowd } = this.#options;
     const ip = freshNet();
     const seed = `-retry-join=${ip(1)}`;
-    const began = performance.now();
+    const startedAt = performance.now();
     const started = await Promise.allSettled(
       Array.from({ length: crowd }, async (_, index) => {
         const host = index + 1;
         const args = index === 0 ? [] : [seed, "-retry-interval=1s"];
         const agent = await BenchAgent.start({ kind, name: `n${host}`, ip: ip(host), args });
-        await this.#sees(agent, crowd);
+        await this.#waitForMemberCount(agent, crowd);
         return agent;
       }),
     );
-    this.#note(`${crowd} started together until all see all, ms`, kind, performance.now() - began);
-    for (const one of started) {
-      if (one.status === "rejected") throw one.reason;
-      await one.value.end();
+    this.#record(
+      `${crowd} started together until all see all, ms`,
+      kind,
+      performance.now() - startedAt,
+    );
+    for (const result of started) {
+      if (result.status === "rejected") throw result.reason;
+      await result.value.end();
     }
   }
 
-  async #sees(agent: BenchAgent, count: number): Promise<void> {
-    const members = async (): Promise<boolean> =>
+  async #waitForMemberCount(agent: BenchAgent, count: number): Promise<void> {
+    const hasAllMembers = async (): Promise<boolean> =>
       (await agent.client.stats()).get("serf")?.get("members") === String(count);
-    await eventually(`${agent.kind} ${agent.name} sees ${count}`, members, {
+    await eventually(`${agent.kind} ${agent.name} sees ${count}`, hasAllMembers, {
       timeout: 120_000,
       interval: 50,
     });
   }
 
   /** Measures idle memory and CPU usage of single agents and clusters, all running concurrently. */
-  async #resting(): Promise<void> {
+  async #measureIdle(): Promise<void> {
     const { minutes, rounds } = this.#options;
-    tell(`at rest, ${minutes.at(-1)} min`);
+    logProgress(`at rest, ${minutes.at(-1)} min`);
     const watched: { kind: Candidate; where: string; pid: number }[] = [];
     for (let round = 0; round < rounds; round += 1) {
       const ip = freshNet();
       const bare = this.#startBare(ip(1));
       watched.push({ kind: "floor", where: "alone", pid: bare.pid });
       for (const kind of kinds) {
-        const lone = await BenchAgent.start({ kind, name: "n1", ip: freshNet()(1) });
-        watched.push({ kind, where: "alone", pid: lone.pid });
-        const own = freshNet();
+        const single = await BenchAgent.start({ kind, name: "n1", ip: freshNet()(1) });
+        watched.push({ kind, where: "alone", pid: single.pid });
+        const clusterNet = freshNet();
         for (let host = 1; host <= clusterSize; host += 1) {
-          const args = host === 1 ? [] : [`-retry-join=${own(1)}`];
-          const agent = await BenchAgent.start({ kind, name: `n${host}`, ip: own(host), args });
+          const args = host === 1 ? [] : [`-retry-join=${clusterNet(1)}`];
+          const agent = await BenchAgent.start({
+            kind,
+            name: `n${host}`,
+            ip: clusterNet(host),
+            args,
+          });
           const where = `in a cluster of ${clusterSize}`;
           watched.push({ kind, where, pid: agent.pid });
         }
       }
     }
-    const began = performance.now();
+    const startedAt = performance.now();
     let before = new Map<number, number>();
     let last = 0;
     for (const minute of minutes) {
-      await pause(began + minute * 60_000 - performance.now());
+      await pause(startedAt + minute * 60_000 - performance.now());
       const elapsed = minute - last;
       for (const { kind, pid, where } of watched) {
-        this.#note(`memory ${where} after ${minute} min, MB`, kind, memoryOf(pid).dirty);
-        const used = (cpuOf(pid) - (before.get(pid) ?? 0)) / (elapsed * 60);
-        if (minute === minutes.at(-1)) this.#note(`processor ms per second ${where}`, kind, used);
+        this.#record(`memory ${where} after ${minute} min, MB`, kind, readMemory(pid).dirty);
+        const used = (readCpuMillis(pid) - (before.get(pid) ?? 0)) / (elapsed * 60);
+        if (minute === minutes.at(-1)) this.#record(`processor ms per second ${where}`, kind, used);
       }
-      before = new Map(watched.map(({ pid }) => [pid, cpuOf(pid)]));
+      before = new Map(watched.map(({ pid }) => [pid, readCpuMillis(pid)]));
       last = minute;
     }
   }
 }
 
-function cell(values: readonly number[]): string {
-  return values.length === 0 ? "–" : shown(median(values));
+function formatCell(values: readonly number[]): string {
+  return values.length === 0 ? "–" : formatNumber(median(values));
 }
 
 async function isListening(ip: string): Promise<boolean> {
@@ -317,14 +327,14 @@ async function isListening(ip: string): Promise<boolean> {
 /** Returns the mean CPU time of a command, including its child processes. */
 function commandMillis(...command: readonly string[]): number {
   const script = `TIMEFORMAT='%U %S'; time for one in {1..${repeats}}; do "$@" >&3 2>&3 || exit 1; done 3>/dev/null`;
-  const said = execFileSync("bash", ["-c", `{ ${script}; } 2>&1`, "bash", ...command], {
+  const output = execFileSync("bash", ["-c", `{ ${script}; } 2>&1`, "bash", ...command], {
     encoding: "utf8",
     env: { ...process.env, LC_ALL: "C", GOSSIPD_RPC_ADDR: `127.0.0.1:${rpcPort}` },
   });
-  const [user = Number.NaN, system = Number.NaN] = said.trim().split(" ").map(Number);
+  const [user = Number.NaN, system = Number.NaN] = output.trim().split(" ").map(Number);
   return ((user + system) * 1_000) / repeats;
 }
 
-function tell(text: string): void {
+function logProgress(text: string): void {
   process.stderr.write(`${new Date().toTimeString().slice(0, 8)}  ${text}\n`);
 }

@@ -41,35 +41,41 @@ async function measureFrozenServer(): Promise<number> {
 }
 
 function measureMove(): Promise<number> {
-  return withStage({ integration: "built-in" }, async (stage, load) => {
-    await stage.node("web1").kill();
-    await stage.add("web1", { serverName: "moved" });
+  return withTestbed({ integration: "built-in" }, async (testbed, load) => {
+    await testbed.node("web1").kill();
+    await testbed.add("web1", { serverName: "moved" });
     return await timeUntil("the new address has a request", () => load.responseCount("moved") > 0);
   });
 }
 
 function measureBurst(): Promise<number> {
-  return withStage({ integration: "built-in", balancer: { slots: 64 } }, async (stage, load) => {
-    const crowd = await WebFleet.start(stage, { prefix: "burst", count: 50, spread: 2_000 });
-    try {
-      await crowd.join();
-      return await timeUntil("all have had a request", () =>
-        crowd.names.every((name) => load.responseCount(name) > 0),
-      );
-    } finally {
-      await crowd.child.kill();
-    }
-  });
+  return withTestbed(
+    { integration: "built-in", balancer: { slots: 64 } },
+    async (testbed, load) => {
+      const fleet = await WebFleet.start(testbed, { prefix: "burst", count: 50, spread: 2_000 });
+      try {
+        await fleet.join();
+        return await timeUntil("all have had a request", () =>
+          fleet.names.every((name) => load.responseCount(name) > 0),
+        );
+      } finally {
+        await fleet.child.kill();
+      }
+    },
+  );
 }
 
 function measureDnsDrain(): Promise<number> {
-  return withStage({ integration: "dns" }, async (stage) => {
-    const { address, agent } = stage.node("web1");
-    const [took] = await Promise.all([
-      timeUntil("it is out of service", async () => !(await stage.liveServers()).includes(address)),
+  return withTestbed({ integration: "dns" }, async (testbed) => {
+    const { address, agent } = testbed.node("web1");
+    const [elapsed] = await Promise.all([
+      timeUntil(
+        "it is out of service",
+        async () => !(await testbed.liveServers()).includes(address),
+      ),
       agent.setTags({ state: "draining" }),
     ]);
-    return took;
+    return elapsed;
   });
 }
 
@@ -101,24 +107,24 @@ function measureDriftRepair(): Promise<number> {
 }
 
 /** Runs `measure` against a cluster of three web nodes under load. */
-async function withStage(
+async function withTestbed(
   options: TestbedOptions,
-  measure: (stage: Testbed, load: LoadGenerator) => Promise<number>,
+  measure: (testbed: Testbed, load: LoadGenerator) => Promise<number>,
 ): Promise<number> {
-  const stage = await Testbed.start(options);
+  const testbed = await Testbed.start(options);
   let load: LoadGenerator | undefined;
   try {
-    await stage.addAll(["web1", "web2", "web3"]);
-    await stage.waitForSync();
+    await testbed.addAll(["web1", "web2", "web3"]);
+    await testbed.waitForSync();
     load = LoadGenerator.start({
-      target: stage.haproxy.target,
+      target: testbed.haproxy.target,
       clients: { fresh: 10, kept: 20 },
       rate: 300,
     });
-    return await measure(stage, load);
+    return await measure(testbed, load);
   } finally {
     await load?.stop();
-    await stage.stop();
+    await testbed.stop();
   }
 }
 
@@ -136,7 +142,7 @@ async function withBalancer(
   const net = freshNet();
   const haproxy = await Haproxy.start({
     ip: net(1),
-    renderConfig: (place) => recommendedConfig(place).replace(/^ *default-server.*\n/gm, ""),
+    renderConfig: (layout) => recommendedConfig(layout).replace(/^ *default-server.*\n/gm, ""),
   });
   let loadBalancer: LoadBalancer | undefined;
   const members = new Map<number, LbMember>();
@@ -149,16 +155,16 @@ async function withBalancer(
       members.set(index, { name: `web${index}`, ip, tags, status: "alive", suspected: false });
       addresses.push(`${ip}:${port}`);
     }
-    const began = performance.now();
+    const startedAt = performance.now();
     const health = { isolated: false, awareness: 0 };
     loadBalancer?.update({ self: "edge", members: [...members.values()], health, joined: true });
     await waitForServers(haproxy, addresses, { interval: 2 });
-    return performance.now() - began;
+    return performance.now() - startedAt;
   };
   try {
     const file = join(haproxy.layout.directory, "lb.json");
-    const keys = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
-    writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, keys)));
+    const overrides = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
+    writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, overrides)));
     loadBalancer = await LoadBalancer.open(readLbConfig(file), {
       log: silentLog,
       now: () => performance.now(),

@@ -3,8 +3,8 @@ import { freshNet } from "#kit/loopback.js";
 import { eventually, pause } from "#kit/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
 import { Testbed, webPort } from "#traffic/stage.js";
-import { Crowd } from "../peers/crowd.js";
-import { cpuOf } from "../peers/proc.js";
+import { FakeMembers } from "../peers/crowd.js";
+import { readCpuMillis } from "../peers/proc.js";
 import { median } from "../peers/statistics.js";
 
 const cases = [
@@ -19,7 +19,7 @@ const settleMillis = 90_000;
 const sampleMillis = 20_000;
 
 /** Measures the idle CPU usage of a balancer's agent. All cases run concurrently. */
-export async function benchRest(): Promise<void> {
+export async function benchLbIdle(): Promise<void> {
   const rows = await Promise.all(
     cases.map(async ({ megabytes, servers }) => {
       const percent = await measure(servers, megabytes);
@@ -31,35 +31,37 @@ export async function benchRest(): Promise<void> {
 }
 
 async function measure(servers: number, megabytes: number): Promise<number> {
-  const stage = await Testbed.start({
+  const testbed = await Testbed.start({
     integration: "built-in",
-    renderConfig: (place) =>
-      recommendedConfig(place).replace("inter 1s", "inter 30s") + rules(megabytes),
+    renderConfig: (layout) =>
+      recommendedConfig(layout).replace("inter 1s", "inter 30s") + renderFillerBackend(megabytes),
   });
-  const ips = addresses(servers);
-  const crowd = new Crowd(ips, servers);
-  const services = ips.map((ip) => createServer((_, answer) => answer.end()).listen(webPort, ip));
+  const ips = allocateAddresses(servers);
+  const fakeMembers = new FakeMembers(ips, servers);
+  const services = ips.map((ip) =>
+    createServer((_, response) => response.end()).listen(webPort, ip),
+  );
   try {
-    await crowd.open();
-    await crowd.enter(stage.balancer.ip);
-    const isServed = async (): Promise<boolean> => (await stage.liveServers()).length === servers;
+    await fakeMembers.open();
+    await fakeMembers.pushTo(testbed.balancer.ip);
+    const isServed = async (): Promise<boolean> => (await testbed.liveServers()).length === servers;
     await eventually(`${servers} are served`, isServed, { timeout: 180_000, interval: 500 });
     await pause(settleMillis);
-    const { pid } = stage.balancer;
-    const shares: number[] = [];
-    while (shares.length < 5) {
-      const before = cpuOf(pid);
+    const { pid } = testbed.balancer;
+    const cpuPercents: number[] = [];
+    while (cpuPercents.length < 5) {
+      const before = readCpuMillis(pid);
       await pause(sampleMillis);
-      shares.push((100 * (cpuOf(pid) - before)) / sampleMillis);
+      cpuPercents.push((100 * (readCpuMillis(pid) - before)) / sampleMillis);
     }
-    return median(shares);
+    return median(cpuPercents);
   } finally {
-    await stage.stop();
-    for (const one of [crowd, ...services]) one.close();
+    await testbed.stop();
+    for (const closable of [fakeMembers, ...services]) closable.close();
   }
 }
 
-function addresses(count: number): string[] {
+function allocateAddresses(count: number): string[] {
   const nets = Array.from({ length: Math.ceil(count / 250) }, freshNet);
   return nets
     .flatMap((net) => Array.from({ length: 250 }, (_, host) => net(host + 1)))
@@ -67,7 +69,7 @@ function addresses(count: number): string[] {
 }
 
 /** Returns an unmanaged backend of the given size, made of 100-byte lines. */
-function rules(megabytes: number): string {
+function renderFillerBackend(megabytes: number): string {
   const rule = (index: number): string => `    http-request set-header x-${index} `.padEnd(99, "a");
   const lines = Array.from({ length: megabytes * 10_000 }, (_, index) => rule(index));
   return `\nbackend others\n${lines.join("\n")}\n`;

@@ -4,7 +4,7 @@ import { timeUntil } from "#kit/waiting.js";
 import { LoadGenerator } from "#traffic/load-client.js";
 import { formatLoadReport } from "#traffic/load-record.js";
 import { Testbed, type TestbedOptions } from "#traffic/stage.js";
-import { shown } from "../peers/tables.js";
+import { formatNumber } from "../peers/tables.js";
 import { reactions } from "./reactions.js";
 
 export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...] [--markdown]
@@ -25,15 +25,15 @@ const candidates: Readonly<Record<string, TestbedOptions>> = {
 
 const base = "Serf, classic";
 
-const figures = {
+const metrics = {
   join: "join to first request on the new one, ms",
   leave: "leave to last request on it, ms",
   crash: "kill -9 of both to out of service, ms",
   lost: "requests lost by that",
 } as const;
 
-type Figure = keyof typeof figures;
-type Samples = Record<Figure, number[]>;
+type Metric = keyof typeof metrics;
+type Samples = Record<Metric, number[]>;
 
 /** Total requests per second. This limits the resolution of the measurements. */
 const rate = 300;
@@ -54,7 +54,7 @@ export async function benchLb(args: readonly string[]): Promise<void> {
   });
   if (values.reactions) {
     const lines = await measureReactions(Number(values.rounds));
-    process.stdout.write(values.markdown ? markdown(lines) : plain(lines));
+    process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
     return;
   }
   const names = Object.keys(candidates).filter((name) => values.only.split(";").includes(name));
@@ -70,8 +70,8 @@ export async function benchLb(args: readonly string[]): Promise<void> {
     `\nNode.js ${process.version}, ${cpus().length} x ${processor?.model ?? "?"}, ${rate} requests/s, ` +
       `${values.rounds} rounds; p50 / p99 / most\n\n`,
   );
-  const lines = tableOf(names, samples);
-  process.stdout.write(values.markdown ? markdown(lines) : plain(lines));
+  const lines = buildTable(names, samples);
+  process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
 }
 
 async function measureReactions(rounds: number): Promise<string[][]> {
@@ -79,29 +79,29 @@ async function measureReactions(rounds: number): Promise<string[][]> {
   for (const [title, run] of Object.entries(reactions)) {
     const samples: number[] = [];
     while (samples.length < rounds) samples.push(await run());
-    lines.push([title, shown(quantile(samples, 0.5)), shown(quantile(samples, 1))]);
+    lines.push([title, formatNumber(quantile(samples, 0.5)), formatNumber(quantile(samples, 1))]);
   }
   return lines;
 }
 
 async function measure(name: string, options: TestbedOptions, rounds: number): Promise<Samples> {
   const samples: Samples = { join: [], leave: [], crash: [], lost: [] };
-  const stage = await Testbed.start(options);
+  const testbed = await Testbed.start(options);
   try {
-    for (const stays of ["web1", "web2"]) await stage.add(stays);
-    await stage.waitForSync();
+    for (const webName of ["web1", "web2"]) await testbed.add(webName);
+    await testbed.waitForSync();
     for (let round = 1; round <= rounds; round += 1) {
       const load = LoadGenerator.start({
-        target: stage.haproxy.target,
+        target: testbed.haproxy.target,
         clients: { fresh: 10, kept: 20, post: 10 },
         rate,
       });
       try {
-        samples.join.push(await join(stage, load, `leaves${round}`));
-        samples.leave.push(await leave(stage, load, `leaves${round}`));
-        samples.join.push(await join(stage, load, `dies${round}`));
+        samples.join.push(await measureJoin(testbed, load, `leaves${round}`));
+        samples.leave.push(await measureLeave(testbed, load, `leaves${round}`));
+        samples.join.push(await measureJoin(testbed, load, `dies${round}`));
         const before = load.lost;
-        samples.crash.push(await crash(stage, `dies${round}`));
+        samples.crash.push(await measureCrash(testbed, `dies${round}`));
         await load.waitForRequests(2 * rate);
         samples.lost.push(load.lost - before);
       } finally {
@@ -110,7 +110,7 @@ async function measure(name: string, options: TestbedOptions, rounds: number): P
       }
     }
   } finally {
-    await stage.stop();
+    await testbed.stop();
   }
   return samples;
 }
@@ -118,74 +118,76 @@ async function measure(name: string, options: TestbedOptions, rounds: number): P
 /**
  * Measures the time from a running agent's join request to the first response from its web server.
  */
-async function join(stage: Testbed, load: LoadGenerator, name: string): Promise<number> {
-  const node = await stage.add(name, { joins: false });
-  const began = performance.now();
-  await node.agent.join(stage.balancer.gossip);
+async function measureJoin(testbed: Testbed, load: LoadGenerator, name: string): Promise<number> {
+  const node = await testbed.add(name, { joins: false });
+  const startedAt = performance.now();
+  await node.agent.join(testbed.balancer.gossip);
   await timeUntil(`${name} has a request`, () => load.responseCount(name) > 0, { interval: 2 });
   const first = load.firstResponseAt(name, 0) ?? Number.NaN;
-  await stage.waitForSync();
+  await testbed.waitForSync();
   await load.waitForRequests(rate / 2);
-  return first - began;
+  return first - startedAt;
 }
 
 /**
  * Measures the time from the leave signal to the last request that reached the web server, which
  * keeps running.
  */
-async function leave(stage: Testbed, load: LoadGenerator, name: string): Promise<number> {
-  const node = stage.node(name);
-  stage.nodes.delete(name);
-  const began = performance.now();
+async function measureLeave(testbed: Testbed, load: LoadGenerator, name: string): Promise<number> {
+  const node = testbed.node(name);
+  testbed.nodes.delete(name);
+  const startedAt = performance.now();
   node.agent.signalLeave();
   await node.agent.ended;
-  await stage.waitForSync();
+  await testbed.waitForSync();
   await load.waitForRequests(rate);
-  const last = load.lastRequestAt(name) ?? began;
+  const last = load.lastRequestAt(name) ?? startedAt;
   await node.web.child.stop();
-  return Math.max(0, last - began);
+  return Math.max(0, last - startedAt);
 }
 
-async function crash(stage: Testbed, name: string): Promise<number> {
-  const node = stage.node(name);
-  stage.nodes.delete(name);
-  const began = performance.now();
+async function measureCrash(testbed: Testbed, name: string): Promise<number> {
+  const node = testbed.node(name);
+  testbed.nodes.delete(name);
+  const startedAt = performance.now();
   await node.kill();
-  await stage.waitForSync();
-  return performance.now() - began;
+  await testbed.waitForSync();
+  return performance.now() - startedAt;
 }
 
-function tableOf(names: readonly string[], samples: ReadonlyMap<string, Samples>): string[][] {
+function buildTable(names: readonly string[], samples: ReadonlyMap<string, Samples>): string[][] {
   const head = [
     "",
     ...names,
     ...names.filter((name) => name !== base).map((name) => `${name} / ${base}`),
   ];
-  const rows = (Object.keys(figures) as Figure[]).map((figure) => {
-    const of = (name: string): number[] => samples.get(name)?.[figure] ?? [];
+  const rows = (Object.keys(metrics) as Metric[]).map((metric) => {
+    const valuesFor = (name: string): number[] => samples.get(name)?.[metric] ?? [];
     const ratios = names
       .filter((name) => name !== base)
-      .map((name) => (quantile(of(name), 0.5) / quantile(of(base), 0.5)).toFixed(3));
+      .map((name) => (quantile(valuesFor(name), 0.5) / quantile(valuesFor(base), 0.5)).toFixed(3));
     const cells = names.map((name) =>
-      [0.5, 0.99, 1].map((share) => shown(quantile(of(name), share))).join(" / "),
+      [0.5, 0.99, 1]
+        .map((fraction) => formatNumber(quantile(valuesFor(name), fraction)))
+        .join(" / "),
     );
-    return [figures[figure], ...cells, ...ratios];
+    return [metrics[metric], ...cells, ...ratios];
   });
   return [head, ...rows];
 }
 
-function quantile(values: readonly number[], share: number): number {
-  const sorted = [...values].sort((one, other) => one - other);
-  return sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? Number.NaN;
+function quantile(values: readonly number[], fraction: number): number {
+  const sorted = [...values].sort((a, b) => a - b);
+  return sorted[Math.min(sorted.length - 1, Math.floor(fraction * sorted.length))] ?? Number.NaN;
 }
 
-function markdown(lines: readonly (readonly string[])[]): string {
+function formatMarkdown(lines: readonly (readonly string[])[]): string {
   const [head = [], ...rows] = lines;
   const rule = head.map((_, column) => (column === 0 ? "---" : "---:"));
   return [head, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |\n`).join("");
 }
 
-function plain(lines: readonly (readonly string[])[]): string {
+function formatPlain(lines: readonly (readonly string[])[]): string {
   const width = (column: number): number =>
     Math.max(...lines.map((cells) => cells[column]?.length ?? 0));
   return lines

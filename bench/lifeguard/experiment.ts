@@ -12,7 +12,7 @@ import {
 
 /** The enabled Lifeguard components and the suspicion timeout parameters. */
 export interface LifeguardConfiguration {
-  readonly parts: LifeguardOptions;
+  readonly features: LifeguardOptions;
   /**
    * Enables `SwimConfig.isolation` and gossipd's gossip extensions, both of which go beyond
    * Lifeguard. If false, updates are disseminated as in memberlist, which is what the paper
@@ -76,10 +76,10 @@ export const paperCells = {
 } as const;
 
 /** Default cluster size. Tests use a smaller one. */
-const groupSize = 128;
+const clusterSize = 128;
 
 /** Time before the first anomaly. */
-const quietTime: Millis = seconds(15);
+const warmUpTime: Millis = seconds(15);
 
 /** New anomaly cycles start for this long after the first. */
 const cyclingTime: Millis = seconds(120);
@@ -101,10 +101,10 @@ class Experiment implements WorldObserver {
     seed: number,
     size: number,
   ) {
-    const { alpha, beta, isolation, parts } = configuration;
+    const { alpha, beta, isolation, features } = configuration;
     const config: NodeConfig = {
       timing: { ...profiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
-      lifeguard: parts,
+      lifeguard: features,
       isolation,
       gossipExtensions: isolation ? allGossipExtensions : noGossipExtensions,
       compression: false,
@@ -119,17 +119,17 @@ class Experiment implements WorldObserver {
     this.impaired = candidates.slice(0, concurrent);
     this.#impairedNames = new Set(this.impaired.map(({ name }) => name));
     world.observer = this;
-    world.run(quietTime);
+    world.run(warmUpTime);
   }
 
-  begin(): void {
+  startAnomaly(): void {
     for (const node of this.impaired) {
       if (this.#anomaly !== "pause") this.world.block(node, this.#anomaly === "hang");
       else this.world.pause(node);
     }
   }
 
-  end(): void {
+  stopAnomaly(): void {
     for (const node of this.impaired) {
       if (this.#anomaly !== "pause") this.world.unblock(node);
       else this.world.resume(node);
@@ -137,7 +137,7 @@ class Experiment implements WorldObserver {
   }
 
   /** Returns the times at which healthy members reported `name` as failed, in order. */
-  detectionsOf(name: string): readonly Instant[] {
+  detectionTimes(name: string): readonly Instant[] {
     return this.#detections.get(name) ?? [];
   }
 
@@ -163,14 +163,14 @@ export function runInterval(
   anomaly: Anomaly,
   { concurrent, duration, interval }: IntervalCell,
   seed: number,
-  size = groupSize,
+  size = clusterSize,
 ): IntervalCounts {
   const experiment = new Experiment(configuration, anomaly, concurrent, seed, size);
   const { world } = experiment;
   for (const end = world.now + cyclingTime; world.now < end; world.run(interval)) {
-    experiment.begin();
+    experiment.startAnomaly();
     world.run(duration);
-    experiment.end();
+    experiment.stopAnomaly();
   }
   const { fp, fpMinus } = experiment;
   const messages = world.total("packetsSent");
@@ -187,17 +187,17 @@ export function runThreshold(
   anomaly: Anomaly,
   { concurrent, duration }: Omit<IntervalCell, "interval">,
   seed: number,
-  size = groupSize,
+  size = clusterSize,
 ): readonly (DetectionLatency | undefined)[] {
   const experiment = new Experiment(configuration, anomaly, concurrent, seed, size);
   const { impaired, world } = experiment;
   const start = world.now;
-  experiment.begin();
+  experiment.startAnomaly();
   world.run(duration);
-  experiment.end();
+  experiment.stopAnomaly();
   world.run(Math.max(0, cyclingTime - duration));
   return impaired.map(({ name }) => {
-    const times = experiment.detectionsOf(name);
+    const times = experiment.detectionTimes(name);
     const [first] = times;
     const full = times[size - concurrent - 1];
     return first === undefined || full === undefined

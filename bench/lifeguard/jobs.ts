@@ -24,18 +24,22 @@ export interface JobResult {
   readonly detections: readonly (DetectionLatency | null)[] | undefined;
 }
 
-const parts = (probe: boolean, suspicion: boolean, buddy: boolean) => ({ probe, suspicion, buddy });
+const features = (probe: boolean, suspicion: boolean, buddy: boolean) => ({
+  probe,
+  suspicion,
+  buddy,
+});
 const paper = { isolation: false, alpha: 5, beta: 6 } as const;
-const lifeguard = { ...paper, parts: parts(true, true, true) } as const;
+const lifeguard = { ...paper, features: features(true, true, true) } as const;
 
 /**
  * The paper's five configurations, plus variants with gossipd's extensions and lower values of α.
  */
 const configurations = {
-  SWIM: { ...paper, parts: parts(false, false, false) },
-  "LHA-Probe": { ...paper, parts: parts(true, false, false) },
-  "LHA-Suspicion": { ...paper, parts: parts(false, true, false) },
-  "Buddy System": { ...paper, parts: parts(false, false, true) },
+  SWIM: { ...paper, features: features(false, false, false) },
+  "LHA-Probe": { ...paper, features: features(true, false, false) },
+  "LHA-Suspicion": { ...paper, features: features(false, true, false) },
+  "Buddy System": { ...paper, features: features(false, false, true) },
   Lifeguard: lifeguard,
   "Lifeguard + isolation": { ...lifeguard, isolation: true },
   "Lifeguard, α 4": { ...lifeguard, alpha: 4 },
@@ -56,9 +60,9 @@ const quickCells = {
 } as const;
 
 /** Shorter anomalies are not detected, so the Threshold experiment skips them. */
-const shortestThreshold = 16_384;
+const minThresholdDuration = 16_384;
 
-export function jobsOf(options: {
+export function createJobs(options: {
   readonly full: boolean;
   readonly anomalies: readonly Anomaly[];
   readonly configurations: readonly ConfigurationName[];
@@ -70,7 +74,7 @@ export function jobsOf(options: {
   for (const concurrent of cells.concurrent) {
     for (const duration of cells.duration) {
       const intervals: (number | undefined)[] = [...cells.interval];
-      if (duration >= shortestThreshold) intervals.push(undefined);
+      if (duration >= minThresholdDuration) intervals.push(undefined);
       for (const interval of intervals) {
         const cell =
           interval === undefined ? { concurrent, duration } : { concurrent, duration, interval };
@@ -85,17 +89,17 @@ export function jobsOf(options: {
   return jobs;
 }
 
-export function keyOf({ anomaly, cell, configuration, seed }: Job): string {
+export function jobKey({ anomaly, cell, configuration, seed }: Job): string {
   return [configuration, anomaly, cell.concurrent, cell.duration, cell.interval, seed].join("/");
 }
 
-export function run(job: Job): JobResult {
+export function runJob(job: Job): JobResult {
   const { anomaly, cell, seed } = job;
   const { concurrent, duration, interval } = cell;
   const configuration = configurations[job.configuration];
   if (interval === undefined) {
     const detections = runThreshold(configuration, anomaly, cell, seed);
-    return { job, counts: undefined, detections: detections.map((one) => one ?? null) };
+    return { job, counts: undefined, detections: detections.map((latency) => latency ?? null) };
   }
   const counts = runInterval(configuration, anomaly, { concurrent, duration, interval }, seed);
   return { job, counts, detections: undefined };

@@ -7,12 +7,12 @@ import type { Anomaly } from "./experiment.js";
 import {
   type ConfigurationName,
   configurationNames,
+  createJobs,
   type Job,
   type JobResult,
-  jobsOf,
-  keyOf,
+  jobKey,
 } from "./jobs.js";
-import { tablesOf } from "./tables.js";
+import { renderTables } from "./tables.js";
 
 export const lifeguardUsage = `usage: npm run bench -- lifeguard [--quick|--full] [--jobs N] [--seed N] [--anomalies hang,block,pause]
                                   [--only "SWIM;Lifeguard;..."] [--json FILE]
@@ -38,13 +38,13 @@ export async function benchLifeguard(args: readonly string[]): Promise<void> {
       json: { type: "string" },
     },
   });
-  const wanted = anomalies.filter((name) => values.anomalies.split(",").includes(name));
+  const selectedAnomalies = anomalies.filter((name) => values.anomalies.split(",").includes(name));
   const only = values.only.split(";");
   const unknown = only.find((name) => !configurationNames.includes(name as ConfigurationName));
   if (unknown !== undefined) throw new Error(`--only: there is no configuration ${unknown}`);
-  const jobs = jobsOf({
+  const jobs = createJobs({
     full: values.full,
-    anomalies: wanted,
+    anomalies: selectedAnomalies,
     configurations: configurationNames.filter((name) => only.includes(name)),
     seed: Number(values.seed),
   });
@@ -53,19 +53,19 @@ export async function benchLifeguard(args: readonly string[]): Promise<void> {
   process.stdout.write(
     `\nnpm run bench -- lifeguard ${args.join(" ")} (seed ${values.seed}, Node.js ${process.version})\n`,
   );
-  for (const anomaly of wanted) {
-    process.stdout.write(`\n${tablesOf([...results.values()], anomaly)}`);
+  for (const anomaly of selectedAnomalies) {
+    process.stdout.write(`\n${renderTables([...results.values()], anomaly)}`);
   }
 }
 
 function readResults(file: string | undefined, jobs: readonly Job[]): Map<string, JobResult> {
   const results = new Map<string, JobResult>();
   if (file === undefined || !existsSync(file)) return results;
-  const keys = new Set(jobs.map(keyOf));
+  const keys = new Set(jobs.map(jobKey));
   for (const line of readFileSync(file, "utf8").split("\n")) {
     if (line === "") continue;
     const result = JSON.parse(line) as JobResult;
-    const key = keyOf(result.job);
+    const key = jobKey(result.job);
     if (keys.has(key)) results.set(key, result);
   }
   return results;
@@ -77,23 +77,23 @@ async function runAll(
   workers: number,
   file: string | undefined,
 ): Promise<void> {
-  const waiting = jobs.filter((job) => !results.has(keyOf(job)));
-  const tell = (): void => {
+  const pending = jobs.filter((job) => !results.has(jobKey(job)));
+  const printProgress = (): void => {
     process.stderr.write(`\r${results.size} of ${jobs.length} runs`);
   };
-  tell();
+  printProgress();
   await Promise.all(
     Array.from({ length: workers }, async () => {
       const worker = new Worker(new URL("./worker.js", import.meta.url));
       const feed = (): void => {
-        const job = waiting.shift();
+        const job = pending.shift();
         if (job === undefined) void worker.terminate();
         else worker.postMessage(job);
       };
       worker.on("message", (result: JobResult) => {
-        results.set(keyOf(result.job), result);
+        results.set(jobKey(result.job), result);
         if (file !== undefined) appendFileSync(file, `${JSON.stringify(result)}\n`);
-        tell();
+        printProgress();
         feed();
       });
       feed();

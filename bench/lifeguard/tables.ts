@@ -9,18 +9,18 @@ const anomalyTitles: Readonly<Record<Anomaly, string>> = {
 };
 
 /** Renders Markdown tables in the paper's layout, with the paper's figures next to ours. */
-export function tablesOf(results: readonly JobResult[], anomaly: Anomaly): string {
-  const here = results.filter(({ job }) => job.anomaly === anomaly);
+export function renderTables(results: readonly JobResult[], anomaly: Anomaly): string {
+  const anomalyResults = results.filter(({ job }) => job.anomaly === anomaly);
   return [
     `### ${anomalyTitles[anomaly]}\n`,
-    falsePositives(here),
-    byConcurrency(here),
-    detection(here),
+    falsePositiveTable(anomalyResults),
+    concurrencyTable(anomalyResults),
+    detectionTable(anomalyResults),
   ].join("\n");
 }
 
-function falsePositives(results: readonly JobResult[]): string {
-  const sums = new Map(configurationNames.map((name) => [name, sumOf(results, name)] as const));
+function falsePositiveTable(results: readonly JobResult[]): string {
+  const sums = new Map(configurationNames.map((name) => [name, sumCounts(results, name)] as const));
   const swim = sums.get("SWIM");
   const rows = configurationNames.flatMap((name) => {
     const sum = sums.get(name);
@@ -32,15 +32,15 @@ function falsePositives(results: readonly JobResult[]): string {
         name,
         String(sum.fp),
         String(sum.fpMinus),
-        percent(sum.fp, swim?.fp),
-        percent(paper?.fp, paperSwim?.fp, paperTuning[name]?.fp),
-        percent(sum.fpMinus, swim?.fpMinus),
-        percent(paper?.fpMinus, paperSwim?.fpMinus),
+        formatPercent(sum.fp, swim?.fp),
+        formatPercent(paper?.fp, paperSwim?.fp, paperTuning[name]?.fp),
+        formatPercent(sum.fpMinus, swim?.fpMinus),
+        formatPercent(paper?.fpMinus, paperSwim?.fpMinus),
         `${(sum.messages / 1e6).toFixed(2)} M`,
-        percent(sum.messages, swim?.messages),
-        percent(paper?.messages, paperSwim?.messages),
-        percent(sum.bytes, swim?.bytes),
-        percent(paper?.gibibytes, paperSwim?.gibibytes),
+        formatPercent(sum.messages, swim?.messages),
+        formatPercent(paper?.messages, paperSwim?.messages),
+        formatPercent(sum.bytes, swim?.bytes),
+        formatPercent(paper?.gibibytes, paperSwim?.gibibytes),
       ],
     ];
   });
@@ -48,7 +48,7 @@ function falsePositives(results: readonly JobResult[]): string {
   const perRun = (sum: { fp: number; runs: number } | undefined): string =>
     sum === undefined || sum.runs === 0 ? "-" : (sum.fp / sum.runs).toFixed(1);
   return (
-    table(
+    formatTable(
       "configuration|FP|FP−|FP % of SWIM|paper|FP− %|paper|messages|% of SWIM|paper|bytes %|paper",
       rows,
     ) +
@@ -58,40 +58,43 @@ function falsePositives(results: readonly JobResult[]): string {
   );
 }
 
-function byConcurrency(results: readonly JobResult[]): string {
+function concurrencyTable(results: readonly JobResult[]): string {
   const counts = [...new Set(results.map(({ job }) => job.cell.concurrent))];
   const rows = configurationNames.flatMap((name) => {
-    const own = results.filter(({ job }) => job.configuration === name);
-    if (own.length === 0) return [];
+    const configurationResults = results.filter(({ job }) => job.configuration === name);
+    if (configurationResults.length === 0) return [];
     const sums = counts.map((count) =>
-      sumOf(
-        own.filter(({ job }) => job.cell.concurrent === count),
+      sumCounts(
+        configurationResults.filter(({ job }) => job.cell.concurrent === count),
         name,
       ),
     );
     return [[name, ...sums.map(({ fp }) => String(fp))]];
   });
-  return table(["FP by C", ...counts].join("|"), rows);
+  return formatTable(["FP by C", ...counts].join("|"), rows);
 }
 
-function detection(results: readonly JobResult[]): string {
+function detectionTable(results: readonly JobResult[]): string {
   const rows = configurationNames.flatMap((name) => {
     const all = results.flatMap(({ detections, job }) =>
       job.configuration === name ? (detections ?? []) : [],
     );
-    const found = all.filter((one): one is DetectionLatency => one !== null);
+    const detected = all.filter((latency): latency is DetectionLatency => latency !== null);
     if (all.length === 0) return [];
-    const cells = (["first", "full"] as const).flatMap((what) => {
-      const times = found.map((one) => one[what]).sort((one, other) => one - other);
-      return [0.5, 0.99, 0.999].map((share) => seconds(quantile(times, share)));
+    const cells = (["first", "full"] as const).flatMap((field) => {
+      const times = detected.map((a) => a[field]).sort((a, b) => a - b);
+      return [0.5, 0.99, 0.999].map((fraction) => formatSeconds(quantile(times, fraction)));
     });
-    return [[name, ...cells, `${found.length} of ${all.length}`]];
+    return [[name, ...cells, `${detected.length} of ${all.length}`]];
   });
   if (rows.length === 0) return "";
-  return table("latency, s|first, median|99 %|99.9 %|full, median|99 %|99.9 %|found by all", rows);
+  return formatTable(
+    "latency, s|first, median|99 %|99.9 %|full, median|99 %|99.9 %|found by all",
+    rows,
+  );
 }
 
-function sumOf(
+function sumCounts(
   results: readonly JobResult[],
   name: ConfigurationName,
 ): { -readonly [Field in keyof IntervalCounts]: number } & { runs: number } {
@@ -107,22 +110,26 @@ function sumOf(
   return sum;
 }
 
-function quantile(sorted: readonly number[], share: number): number | undefined {
-  return sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)];
+function quantile(sorted: readonly number[], fraction: number): number | undefined {
+  return sorted[Math.max(0, Math.ceil(sorted.length * fraction) - 1)];
 }
 
-function seconds(millis: number | undefined): string {
+function formatSeconds(millis: number | undefined): string {
   return millis === undefined ? "-" : (millis / 1_000).toFixed(2);
 }
 
-function percent(part: number | undefined, whole: number | undefined, read?: number): string {
-  if (part === undefined || whole === undefined || whole === 0) {
-    return read === undefined ? "-" : `about ${read}`;
+function formatPercent(
+  part: number | undefined,
+  total: number | undefined,
+  estimate?: number,
+): string {
+  if (part === undefined || total === undefined || total === 0) {
+    return estimate === undefined ? "-" : `about ${estimate}`;
   }
-  return ((100 * part) / whole).toFixed(2);
+  return ((100 * part) / total).toFixed(2);
 }
 
-function table(head: string, rows: readonly (readonly string[])[]): string {
+function formatTable(head: string, rows: readonly (readonly string[])[]): string {
   const names = head.split("|");
   const rule = names.map((_, column) => (column === 0 ? "---" : "---:"));
   return [names, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |\n`).join("");

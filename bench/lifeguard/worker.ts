@@ -1,4 +1,4 @@
 import { parentPort } from "node:worker_threads";
-import { type Job, run } from "./jobs.js";
+import { type Job, runJob } from "./jobs.js";
 
-parentPort?.on("message", (job: Job) => parentPort?.postMessage(run(job)));
+parentPort?.on("message", (job: Job) => parentPort?.postMessage(runJob(job)));

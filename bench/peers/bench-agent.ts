@@ -1,10 +1,10 @@
 import { assert } from "#base/errors.js";
 import { type AgentKind, AgentProcess, rpcPort } from "#kit/agent-program.js";
 import { RpcClient } from "#rpc/client.js";
-import { commandOf } from "./kinds.js";
+import { resolveCommand } from "./kinds.js";
 
 /** RPC timeout in ms. It is generous because the benchmarks overload the agent. */
-const answerLimit = 60_000;
+const rpcTimeout = 60_000;
 
 export interface AgentOptions {
   readonly kind: AgentKind;
@@ -22,17 +22,17 @@ export class BenchAgent extends AgentProcess {
   constructor(options: AgentOptions) {
     // With this variable set, the Docker image's agent refreshes its health check file.
     const env = { GOSSIPD_RPC_ADDR: `${options.ip}:${rpcPort}` };
-    super([...commandOf(options.kind), "agent"], { ...options, env, stdout: "ignore" });
+    super([...resolveCommand(options.kind), "agent"], { ...options, env, stdout: "ignore" });
     this.kind = options.kind;
   }
 
   /** Spawns the agent and resolves when its RPC port accepts a connection. */
   static start(options: AgentOptions): Promise<BenchAgent> {
-    return new BenchAgent(options).#connected();
+    return new BenchAgent(options).#connect();
   }
 
-  async #connected(): Promise<this> {
-    const target = { host: this.ip, port: rpcPort, authKey: "", timeouts: { answer: answerLimit } };
+  async #connect(): Promise<this> {
+    const target = { host: this.ip, port: rpcPort, authKey: "", timeouts: { answer: rpcTimeout } };
     await this.waitFor("answers", async () => {
       this.#client = await RpcClient.connect(target).catch(() => undefined);
       return this.#client !== undefined;

@@ -23,7 +23,7 @@ const sealing: StreamSealOptions = {
  * A set of fake members spread over a few addresses. Every ping to those addresses is acked, so an
  * agent keeps the members alive.
  */
-export class Crowd {
+export class FakeMembers {
   readonly #ips: readonly string[];
   readonly #size: number;
   readonly #sockets: (Socket | Server)[] = [];
@@ -50,7 +50,7 @@ export class Crowd {
   }
 
   /** Announces all fake members to the agent at `ip` in one push/pull. */
-  async enter(ip: string): Promise<void> {
+  async pushTo(ip: string): Promise<void> {
     const userState = encodeSerfMessage({
       kind: "push-pull",
       ltime: 1,
@@ -60,7 +60,7 @@ export class Crowd {
       leftMembers: [],
       events: [],
     });
-    const members = Array.from({ length: this.#size }, (_, index) => this.#member(index));
+    const members = Array.from({ length: this.#size }, (_, index) => this.#createMember(index));
     const message = { kind: "push-pull", join: false, members, userState } as const;
     const socket = connect(gossipPort, ip);
     const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
@@ -78,7 +78,7 @@ export class Crowd {
     for (const socket of this.#sockets) socket.close();
   }
 
-  #member(index: number): PushNodeState {
+  #createMember(index: number): PushNodeState {
     const tags = new Map([
       ["role", "web"],
       ["port", "8080"],

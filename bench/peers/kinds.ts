@@ -8,15 +8,15 @@ export const kinds = ["serf", "gossipd"] as const;
 export type Candidate = AgentKind | "floor";
 
 /** Returns the command that runs `kind`. $GOSSIPD overrides the gossipd binary. */
-export function commandOf(kind: AgentKind): readonly [string, ...string[]] {
+export function resolveCommand(kind: AgentKind): readonly [string, ...string[]] {
   const { GOSSIPD } = process.env;
   return kind === "gossipd" && GOSSIPD !== undefined ? [GOSSIPD] : agentCommands[kind];
 }
 
 /** Returns the first line of the `version` output of `kind`. */
-export function versionOf(kind: AgentKind): string {
-  const [program, ...before] = commandOf(kind);
-  const { stdout, error } = spawnSync(program, [...before, "version"], { encoding: "utf8" });
+export function readVersion(kind: AgentKind): string {
+  const [program, ...args] = resolveCommand(kind);
+  const { stdout, error } = spawnSync(program, [...args, "version"], { encoding: "utf8" });
   if (error !== undefined) throw error;
   return stdout.split("\n")[0] ?? "";
 }

@@ -9,7 +9,7 @@ export interface Change {
 }
 
 /** A change observed by {@link MemberWatcher}. `at` is on the benchmark's clock. */
-export interface SeenChange extends Change {
+export interface ObservedChange extends Change {
   readonly viewer: string;
   readonly at: number;
 }
@@ -32,22 +32,22 @@ export function parseChange(line: string): Change | undefined {
  * implementations write immediately. Handlers and event streams would lag by a second because of
  * event coalescing.
  */
-export class MemberWatch {
-  readonly #sinks = new Set<(change: SeenChange) => void>();
+export class MemberWatcher {
+  readonly #listeners = new Set<(change: ObservedChange) => void>();
 
-  async follow(agent: BenchAgent): Promise<void> {
+  async attach(agent: BenchAgent): Promise<void> {
     await agent.client.monitor("INFO", (line) => {
-      if (this.#sinks.size === 0) return;
+      if (this.#listeners.size === 0) return;
       const change = parseChange(line);
       if (change === undefined) return;
-      const seen = { ...change, viewer: agent.name, at: performance.now() };
-      for (const sink of this.#sinks) sink(seen);
+      const observed = { ...change, viewer: agent.name, at: performance.now() };
+      for (const listener of this.#listeners) listener(observed);
     });
   }
 
   /** Registers a listener and returns a function that removes it. */
-  listen(sink: (change: SeenChange) => void): () => void {
-    this.#sinks.add(sink);
-    return () => this.#sinks.delete(sink);
+  listen(listener: (change: ObservedChange) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   }
 }

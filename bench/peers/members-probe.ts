@@ -7,8 +7,8 @@ import { packValues, ValueReader } from "#rpc/framing.js";
 /** A fixed sequence number keeps all responses the same length. */
 const seq = 7;
 
-const longestAnswer = 64 * 1_048_576;
-const answerLimit = 10_000;
+const maxResponseBytes = 64 * 1_048_576;
+const responseTimeout = 10_000;
 
 /**
  * Times the `members` RPC without decoding the response, because decoding thousands of members
@@ -18,10 +18,10 @@ const answerLimit = 10_000;
 export class MembersProbe {
   readonly #socket: Socket;
   readonly #request = packValues({ Command: "members", Seq: seq });
-  #answerBytes = 0;
+  #responseBytes = 0;
   /** Bytes still expected for the response in flight. */
-  #missing = 0;
-  #arrived: () => void = () => {};
+  #remainingBytes = 0;
+  #onResponse: () => void = () => {};
 
   static async connect(ip: string): Promise<MembersProbe> {
     const socket = connect({ host: ip, port: rpcPort, noDelay: true });
@@ -29,10 +29,10 @@ export class MembersProbe {
     const probe = new MembersProbe(socket);
     socket.write(packValues({ Command: "handshake", Seq: 0 }, { Version: 1 }));
     await probe.#read(1);
-    await probe.#learn();
+    await probe.#measureResponseSize();
     socket.on("data", (chunk: Buffer) => {
-      probe.#missing -= chunk.length;
-      if (probe.#missing <= 0) probe.#arrived();
+      probe.#remainingBytes -= chunk.length;
+      if (probe.#remainingBytes <= 0) probe.#onResponse();
     });
     return probe;
   }
@@ -42,45 +42,45 @@ export class MembersProbe {
   }
 
   /** Size of one response. */
-  get answerBytes(): number {
-    return this.#answerBytes;
+  get responseBytes(): number {
+    return this.#responseBytes;
   }
 
   /** Sends one request and returns the time in ms until the response is complete. */
-  async ask(): Promise<number> {
+  async measure(): Promise<number> {
     const arrived = new Promise<void>((resolve) => {
-      this.#arrived = resolve;
+      this.#onResponse = resolve;
     });
-    this.#missing = this.#answerBytes;
-    const begin = performance.now();
+    this.#remainingBytes = this.#responseBytes;
+    const startedAt = performance.now();
     this.#socket.write(this.#request);
-    await withDeadline("an answer", answerLimit, arrived);
-    return performance.now() - begin;
+    await withDeadline("an answer", responseTimeout, arrived);
+    return performance.now() - startedAt;
   }
 
   close(): void {
     this.#socket.destroy();
   }
 
-  async #learn(): Promise<void> {
+  async #measureResponseSize(): Promise<void> {
     this.#socket.write(this.#request);
-    this.#answerBytes = await this.#read(2);
+    this.#responseBytes = await this.#read(2);
   }
 
   /** Reads `values` msgpack values and resolves with their total size in bytes. */
   async #read(values: number): Promise<number> {
-    const reader = new ValueReader(longestAnswer);
+    const reader = new ValueReader(maxResponseBytes);
     let bytes = 0;
-    let left = values;
-    while (left > 0) {
+    let remaining = values;
+    while (remaining > 0) {
       const [chunk] = (await withDeadline(
         "an answer",
-        answerLimit,
+        responseTimeout,
         once(this.#socket, "data"),
       )) as [Buffer];
       bytes += chunk.length;
       reader.feed(chunk);
-      while (left > 0 && reader.next() !== undefined) left -= 1;
+      while (remaining > 0 && reader.next() !== undefined) remaining -= 1;
     }
     return bytes;
   }

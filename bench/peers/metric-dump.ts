@@ -12,11 +12,11 @@ export interface Traffic {
 
 export const noTraffic: Traffic = { packets: 0, udpBytes: 0, tcpBytes: 0 };
 
-export function addTraffic(one: Traffic, other: Traffic): Traffic {
+export function addTraffic(a: Traffic, b: Traffic): Traffic {
   return {
-    packets: one.packets + other.packets,
-    udpBytes: one.udpBytes + other.udpBytes,
-    tcpBytes: one.tcpBytes + other.tcpBytes,
+    packets: a.packets + b.packets,
+    udpBytes: a.udpBytes + b.udpBytes,
+    tcpBytes: a.tcpBytes + b.tcpBytes,
   };
 }
 

@@ -16,7 +16,7 @@ export const peersUsage = `usage: npm run bench -- peers [--only NAME,...] [--ag
 `;
 
 /** Limited by the number of host addresses in one loopback subnet. */
-const mostAgents = 250;
+const maxAgents = 250;
 
 /** Parses the command line and throws on invalid input. `names` lists the valid scenarios. */
 export function parsePeersOptions(args: readonly string[], names: readonly string[]): PeersOptions {
@@ -33,18 +33,18 @@ export function parsePeersOptions(args: readonly string[], names: readonly strin
   const only = values.only?.split(",");
   const unknown = only?.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new Error(`${unknown} is not one of ${names.join(", ")}`);
-  const agents = values.agents.split(",").map((text) => whole("agents", text, 2, mostAgents));
+  const agents = values.agents.split(",").map((text) => parseInteger("agents", text, 2, maxAgents));
   return {
     only,
-    agents: agents.sort((one, other) => one - other),
-    rounds: whole("rounds", values.rounds, 1, 1_000),
+    agents: agents.sort((a, b) => a - b),
+    rounds: parseInteger("rounds", values.rounds, 1, 1_000),
     json: values.json,
     markdown: values.markdown,
   };
 }
 
-function whole(name: string, text: string, least: number, most: number): number {
+function parseInteger(name: string, text: string, min: number, max: number): number {
   const value = Number(text);
-  if (/^\d+$/.test(text) && value >= least && value <= most) return value;
-  throw new Error(`--${name}: "${text}" is not a whole number from ${least} to ${most}`);
+  if (/^\d+$/.test(text) && value >= min && value <= max) return value;
+  throw new Error(`--${name}: "${text}" is not a whole number from ${min} to ${max}`);
 }

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 export interface Memory {
   readonly rss: number;
   /** Private memory, not shared with any other process. */
-  readonly own: number;
+  readonly uss: number;
   /**
    * Private dirty memory. The rest of the private memory is backed by files and can be reclaimed.
    */
@@ -22,13 +22,13 @@ export function parseMemory(text: string): Memory {
   };
   return {
     rss: megabytes("Rss"),
-    own: megabytes("Private_Clean") + megabytes("Private_Dirty"),
+    uss: megabytes("Private_Clean") + megabytes("Private_Dirty"),
     dirty: megabytes("Private_Dirty"),
     pss: megabytes("Pss"),
   };
 }
 
-export function memoryOf(pid: number): Memory {
+export function readMemory(pid: number): Memory {
   return parseMemory(readFileSync(`/proc/${pid}/smaps_rollup`, "utf8"));
 }
 
@@ -36,7 +36,7 @@ export function memoryOf(pid: number): Memory {
  * Returns the CPU time in ms that all threads of a process have used. Reads schedstat, because 10
  * ms clock ticks are too coarse for a process that runs 2 ms per second.
  */
-export function cpuOf(pid: number): number {
+export function readCpuMillis(pid: number): number {
   let nanos = 0;
   for (const thread of readdirSync(`/proc/${pid}/task`)) {
     const text = readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8");

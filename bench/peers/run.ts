@@ -4,159 +4,185 @@ import type { AgentKind } from "#kit/agent-program.js";
 import { exitOnSignals } from "#kit/program.js";
 import { withDeadline } from "#kit/waiting.js";
 import type { Sample } from "./figures.js";
-import { Group } from "./group.js";
-import { kinds, versionOf } from "./kinds.js";
+import { BenchCluster } from "./group.js";
+import { kinds, readVersion } from "./kinds.js";
 import { type PeersOptions, parsePeersOptions, peersUsage } from "./options.js";
-import type { GroupScenario, LoneScenario } from "./scenario.js";
-import { alone } from "./scenarios/alone.js";
-import { burst } from "./scenarios/burst.js";
-import { converge, convergeLimit } from "./scenarios/converge.js";
-import { event } from "./scenarios/event.js";
-import { handler } from "./scenarios/handler.js";
-import { idle } from "./scenarios/idle.js";
-import { kill } from "./scenarios/kill.js";
-import { leave } from "./scenarios/leave.js";
-import { members } from "./scenarios/members.js";
-import { query } from "./scenarios/query.js";
-import { stall } from "./scenarios/stall.js";
-import { cli, start } from "./scenarios/start.js";
-import { Sheet } from "./sheet.js";
-import { failureLines, markdownTable, textTable } from "./tables.js";
+import type { ClusterScenario, SingleAgentScenario } from "./scenario.js";
+import { aloneScenario } from "./scenarios/alone.js";
+import { burstScenario } from "./scenarios/burst.js";
+import { convergenceTimeout, measureConvergence } from "./scenarios/converge.js";
+import { eventScenario } from "./scenarios/event.js";
+import { handlerScenario } from "./scenarios/handler.js";
+import { idleScenario } from "./scenarios/idle.js";
+import { killScenario } from "./scenarios/kill.js";
+import { leaveScenario } from "./scenarios/leave.js";
+import { membersScenario } from "./scenarios/members.js";
+import { queryScenario } from "./scenarios/query.js";
+import { stallScenario } from "./scenarios/stall.js";
+import { cliScenario, startScenario } from "./scenarios/start.js";
+import { BenchResults } from "./sheet.js";
+import { formatFailures, markdownTable, textTable } from "./tables.js";
 
-const loneScenarios: readonly LoneScenario[] = [start, cli, alone, handler, members];
+const singleAgentScenarios: readonly SingleAgentScenario[] = [
+  startScenario,
+  cliScenario,
+  aloneScenario,
+  handlerScenario,
+  membersScenario,
+];
 
 /**
  * These run in order on one cluster. `idle` needs a warmed-up cluster, and the last two remove
  * members.
  */
-const groupScenarios: readonly GroupScenario[] = [event, query, stall, idle, leave, kill];
+const sharedClusterScenarios: readonly ClusterScenario[] = [
+  eventScenario,
+  queryScenario,
+  stallScenario,
+  idleScenario,
+  leaveScenario,
+  killScenario,
+];
 
 /**
  * These need their own cluster, because Serf takes a minute to drain the broadcasts that they
  * queue.
  */
-const ownScenarios: readonly GroupScenario[] = [burst];
+const dedicatedClusterScenarios: readonly ClusterScenario[] = [burstScenario];
 
 /**
  * Number of fresh clusters to converge per round. The last one is reused for the other scenarios.
  */
-const joins = 3;
+const joinsPerRound = 3;
 
 const startLimit = 120_000;
 
 /** Time to wait for convergence before and after repeating the joins. */
-const agreeLimits = [5_000, 60_000] as const;
+const convergenceTimeouts = [5_000, 60_000] as const;
 
 /**
  * Runs the same scenarios against Serf and gossipd, alternating between them. Resolves with the
  * exit code.
  */
 export async function benchPeers(args: readonly string[]): Promise<number> {
-  const scenarios = [...loneScenarios, ...groupScenarios, ...ownScenarios];
+  const scenarios = [
+    ...singleAgentScenarios,
+    ...sharedClusterScenarios,
+    ...dedicatedClusterScenarios,
+  ];
   const names = ["converge", ...scenarios.map(({ name }) => name)];
   let options: PeersOptions;
   try {
     options = parsePeersOptions(args, names);
-  } catch (thrown) {
-    process.stderr.write(`bench: ${thrown instanceof Error ? thrown.message : thrown}\n`);
+  } catch (error) {
+    process.stderr.write(`bench: ${error instanceof Error ? error.message : error}\n`);
     process.stderr.write(`${peersUsage}names: ${names.join(", ")}\n`);
     return 1;
   }
   exitOnSignals();
-  const run = new Run(options);
-  await run.all();
-  return run.conclude();
+  const run = new PeersBenchmark(options);
+  await run.runAll();
+  return run.printReport();
 }
 
-class Run {
+class PeersBenchmark {
   readonly #options: PeersOptions;
-  readonly #sheet = new Sheet();
-  readonly #begin = performance.now();
+  readonly #results = new BenchResults();
+  readonly #startedAt = performance.now();
 
   constructor(options: PeersOptions) {
     this.#options = options;
   }
 
-  async all(): Promise<void> {
+  async runAll(): Promise<void> {
     const { agents, rounds } = this.#options;
-    for (const scenario of this.#wanted(loneScenarios)) await this.#lone(scenario);
+    for (const scenario of this.#selected(singleAgentScenarios))
+      await this.#runSingleAgent(scenario);
     for (const size of agents) {
       for (let round = 0; round < rounds; round += 1) {
-        for (const kind of kinds) await this.#turn(kind, size, round);
+        for (const kind of kinds) await this.#runRound(kind, size, round);
       }
     }
   }
 
   /** Prints the results. Returns 1 if any measurement failed, otherwise 0. */
-  conclude(): number {
+  printReport(): number {
     const { json, markdown } = this.#options;
-    const { failures } = this.#sheet;
-    const rows = this.#sheet.rows();
-    const minutes = ((performance.now() - this.#begin) / 60_000).toFixed(1);
+    const { failures } = this.#results;
+    const rows = this.#results.rows();
+    const minutes = ((performance.now() - this.#startedAt) / 60_000).toFixed(1);
     const [processor] = cpus();
     process.stdout.write(
-      `\nNode.js ${process.version}, ${versionOf("gossipd")}, Serf ${versionOf("serf")}, ` +
+      `\nNode.js ${process.version}, ${readVersion("gossipd")}, Serf ${readVersion("serf")}, ` +
         `${cpus().length} x ${processor?.model ?? "?"}, ${minutes} min; median (least-most)\n\n`,
     );
     process.stdout.write(markdown ? markdownTable(rows) : textTable(rows));
-    process.stdout.write(failureLines(failures));
+    process.stdout.write(formatFailures(failures));
     if (json !== undefined) writeFileSync(json, `${JSON.stringify({ rows, failures }, null, 1)}\n`);
     return failures.length === 0 ? 0 : 1;
   }
 
-  #wanted<S extends { readonly name: string }>(scenarios: readonly S[]): S[] {
+  #selected<S extends { readonly name: string }>(scenarios: readonly S[]): S[] {
     const { only } = this.#options;
     return scenarios.filter(({ name }) => only?.includes(name) ?? true);
   }
 
-  async #lone(scenario: LoneScenario): Promise<void> {
-    const { name, limit } = scenario;
-    this.#tell(name);
+  async #runSingleAgent(scenario: SingleAgentScenario): Promise<void> {
+    const { name, timeout } = scenario;
+    this.#logProgress(name);
     await this.#attempt(name, async () => {
       const work = scenario.run(this.#options.rounds, (candidate, samples) =>
-        this.#sheet.add(candidate, aloneSetting, samples),
+        this.#results.add(candidate, singleAgentSetting, samples),
       );
-      await withDeadline(name, limit, work);
+      await withDeadline(name, timeout, work);
     });
   }
 
   /** Runs all cluster scenarios for one implementation and cluster size. */
-  async #turn(kind: AgentKind, size: number, round: number): Promise<void> {
+  async #runRound(kind: AgentKind, size: number, round: number): Promise<void> {
     const setting = `${size} agents`;
     const isLargest = size === this.#options.agents.at(-1);
-    const fits = ({ leastAgents = 0, sparing }: GroupScenario): boolean =>
-      size >= leastAgents &&
-      (sparing === undefined || round === 0) &&
-      (sparing !== "largest group" || isLargest);
-    const shared = this.#wanted(groupScenarios).filter(fits);
-    const own = this.#wanted(ownScenarios).filter(fits);
-    let group: Group | undefined;
-    if (this.#wanted([{ name: "converge" }]).length > 0) {
-      for (let join = 0; join < joins; join += 1) {
-        await group?.end();
-        group = await this.#measureJoin(kind, size, setting);
+    const fits = ({ minAgents = 0, onlyIn }: ClusterScenario): boolean =>
+      size >= minAgents &&
+      (onlyIn === undefined || round === 0) &&
+      (onlyIn !== "largest group" || isLargest);
+    const shared = this.#selected(sharedClusterScenarios).filter(fits);
+    const dedicated = this.#selected(dedicatedClusterScenarios).filter(fits);
+    let cluster: BenchCluster | undefined;
+    if (this.#selected([{ name: "converge" }]).length > 0) {
+      for (let join = 0; join < joinsPerRound; join += 1) {
+        await cluster?.stop();
+        cluster = await this.#measureJoin(kind, size, setting);
       }
     }
     for (const scenario of shared) {
-      group = await this.#inGroup(kind, size, group, scenario, setting);
+      cluster = await this.#runInCluster(kind, size, cluster, scenario, setting);
     }
-    await group?.end();
-    for (const scenario of own) {
-      await (await this.#inGroup(kind, size, undefined, scenario, setting))?.end();
+    await cluster?.stop();
+    for (const scenario of dedicated) {
+      await (await this.#runInCluster(kind, size, undefined, scenario, setting))?.stop();
     }
   }
 
-  async #measureJoin(kind: AgentKind, size: number, setting: string): Promise<Group | undefined> {
-    const what = `converge, ${size} ${kind}`;
-    this.#tell(what);
-    let group: Group | undefined;
-    const ok = await this.#attempt(what, async () => {
-      group = await Group.start(kind, size);
-      this.#note(kind, setting, await withDeadline(what, 2 * convergeLimit, converge(group)));
-      await group.agree(...agreeLimits);
+  async #measureJoin(
+    kind: AgentKind,
+    size: number,
+    setting: string,
+  ): Promise<BenchCluster | undefined> {
+    const label = `converge, ${size} ${kind}`;
+    this.#logProgress(label);
+    let cluster: BenchCluster | undefined;
+    const ok = await this.#attempt(label, async () => {
+      cluster = await BenchCluster.start(kind, size);
+      this.#record(
+        kind,
+        setting,
+        await withDeadline(label, 2 * convergenceTimeout, measureConvergence(cluster)),
+      );
+      await cluster.waitForConvergence(...convergenceTimeouts);
     });
-    if (ok) return group;
-    await group?.end();
+    if (ok) return cluster;
+    await cluster?.stop();
     return undefined;
   }
 
@@ -164,58 +190,58 @@ class Run {
    * Runs `scenario` on `existing`, or on a new cluster. Returns the cluster, or undefined if the
    * scenario failed and the cluster was stopped.
    */
-  async #inGroup(
+  async #runInCluster(
     kind: AgentKind,
     size: number,
-    given: Group | undefined,
-    scenario: GroupScenario,
+    existing: BenchCluster | undefined,
+    scenario: ClusterScenario,
     setting: string,
-  ): Promise<Group | undefined> {
-    const { limit, name } = scenario;
-    const what = `${name}, ${size} ${kind}`;
-    this.#tell(what);
-    let group = given;
-    const ok = await this.#attempt(what, async () => {
-      group ??= await joined(kind, size);
-      const note = (samples: readonly Sample[]): void => this.#note(kind, setting, samples);
-      await withDeadline(what, limit, scenario.run(group, note));
+  ): Promise<BenchCluster | undefined> {
+    const { timeout, name } = scenario;
+    const label = `${name}, ${size} ${kind}`;
+    this.#logProgress(label);
+    let cluster = existing;
+    const ok = await this.#attempt(label, async () => {
+      cluster ??= await startJoinedCluster(kind, size);
+      const record = (samples: readonly Sample[]): void => this.#record(kind, setting, samples);
+      await withDeadline(label, timeout, scenario.run(cluster, record));
     });
-    if (ok) return group;
-    await group?.end();
+    if (ok) return cluster;
+    await cluster?.stop();
     return undefined;
   }
 
-  #note(kind: AgentKind, setting: string, samples: readonly Sample[]): void {
-    this.#sheet.add(kind, setting, samples);
+  #record(kind: AgentKind, setting: string, samples: readonly Sample[]): void {
+    this.#results.add(kind, setting, samples);
   }
 
-  async #attempt(what: string, work: () => Promise<void>): Promise<boolean> {
+  async #attempt(label: string, work: () => Promise<void>): Promise<boolean> {
     try {
       await work();
       return true;
-    } catch (thrown) {
-      process.stderr.write(failureLines([this.#sheet.fail(what, thrown)]));
+    } catch (error) {
+      process.stderr.write(formatFailures([this.#results.fail(label, error)]));
       return false;
     }
   }
 
-  #tell(what: string): void {
-    const seconds = ((performance.now() - this.#begin) / 1_000).toFixed(0).padStart(4);
-    process.stderr.write(`${seconds} s  ${what}\n`);
+  #logProgress(label: string): void {
+    const seconds = ((performance.now() - this.#startedAt) / 1_000).toFixed(0).padStart(4);
+    process.stderr.write(`${seconds} s  ${label}\n`);
   }
 }
 
-const aloneSetting = "1 agent";
+const singleAgentSetting = "1 agent";
 
 /** Starts a cluster and waits until it has converged. */
-async function joined(kind: AgentKind, size: number): Promise<Group> {
-  const group = await Group.start(kind, size);
+async function startJoinedCluster(kind: AgentKind, size: number): Promise<BenchCluster> {
+  const cluster = await BenchCluster.start(kind, size);
   try {
-    await withDeadline("the join", startLimit, group.joinAll());
-    await group.agree(...agreeLimits);
-    return group;
-  } catch (thrown) {
-    await group.end();
-    throw thrown;
+    await withDeadline("the join", startLimit, cluster.joinAll());
+    await cluster.waitForConvergence(...convergenceTimeouts);
+    return cluster;
+  } catch (error) {
+    await cluster.stop();
+    throw error;
   }
 }

@@ -1,10 +1,10 @@
-import { type Aim, type Figure, type FigureName, figures, type Sample } from "./figures.js";
+import { type Metric, type MetricName, metrics, type Sample, type Target } from "./figures.js";
 import type { Candidate } from "./kinds.js";
-import { ratio, type Summary, summaryOf } from "./statistics.js";
+import { ratio, type Summary, summarize } from "./statistics.js";
 
 /** All samples of one metric under one condition. */
 export interface Row {
-  readonly figure: FigureName;
+  readonly figure: MetricName;
   /** For example `50 agents`. May be empty. */
   readonly condition: string;
   readonly values: Readonly<Record<Candidate, readonly number[]>>;
@@ -17,7 +17,7 @@ export interface Failure {
 }
 
 /** Collects the samples and failures of a benchmark run. */
-export class Sheet {
+export class BenchResults {
   readonly failures: Failure[] = [];
   readonly #rows = new Map<string, Row & { readonly values: Record<Candidate, number[]> }>();
 
@@ -35,17 +35,17 @@ export class Sheet {
     }
   }
 
-  fail(what: string, thrown: unknown): Failure {
-    const failure = { what, reason: thrown instanceof Error ? thrown.message : String(thrown) };
+  fail(what: string, error: unknown): Failure {
+    const failure = { what, reason: error instanceof Error ? error.message : String(error) };
     this.failures.push(failure);
     return failure;
   }
 
   /** Returns the rows in the order of {@link metrics}, and in insertion order within a metric. */
   rows(): readonly Row[] {
-    const names = Object.keys(figures);
-    const place = ({ figure }: Row): number => names.indexOf(figure);
-    return [...this.#rows.values()].sort((one, other) => place(one) - place(other));
+    const names = Object.keys(metrics);
+    const position = ({ figure }: Row): number => names.indexOf(figure);
+    return [...this.#rows.values()].sort((a, b) => position(a) - position(b));
   }
 }
 
@@ -55,41 +55,41 @@ export interface Comparison {
   readonly gossipd: Summary | undefined;
   readonly floor: Summary | undefined;
   /** Ratio of gossipd's median to Serf's, or undefined if it cannot be computed. */
-  readonly overSerf: number | undefined;
-  readonly overFloor: number | undefined;
+  readonly ratioToSerf: number | undefined;
+  readonly ratioToFloor: number | undefined;
   /** Whether the target is met. Undefined if there is no target or not enough data. */
-  readonly reached: boolean | undefined;
+  readonly isTargetMet: boolean | undefined;
 }
 
 export function compare({ figure, values }: Row): Comparison {
-  const { aim, worst = false }: Figure = figures[figure];
-  const serf = summaryOf(values.serf);
-  const gossipd = summaryOf(values.gossipd);
-  const floor = summaryOf(values.floor);
-  const base = aim?.over === "floor" ? floor : serf;
+  const { target, checkWorst = false }: Metric = metrics[figure];
+  const serf = summarize(values.serf);
+  const gossipd = summarize(values.gossipd);
+  const floor = summarize(values.floor);
+  const base = target?.baseline === "floor" ? floor : serf;
   return {
     serf,
     gossipd,
     floor,
-    overSerf: over("median", gossipd, serf),
-    overFloor: over("median", gossipd, floor),
-    reached:
-      aim &&
+    ratioToSerf: computeRatio("median", gossipd, serf),
+    ratioToFloor: computeRatio("median", gossipd, floor),
+    isTargetMet:
+      target &&
       gossipd &&
       base &&
-      reaches(aim, gossipd.median, base.median) &&
-      (!worst || reaches({ ...aim, factor: 1 }, gossipd.most, base.most)),
+      meetsTarget(target, gossipd.median, base.median) &&
+      (!checkWorst || meetsTarget({ ...target, factor: 1 }, gossipd.most, base.most)),
   };
 }
 
-function over(
-  which: "median" | "most",
-  one: Summary | undefined,
+function computeRatio(
+  statistic: "median" | "most",
+  summary: Summary | undefined,
   base: Summary | undefined,
 ): number | undefined {
-  return one && base && ratio(one[which], base[which]);
+  return summary && base && ratio(summary[statistic], base[statistic]);
 }
 
-function reaches({ bound, factor }: Aim, value: number, base: number): boolean {
+function meetsTarget({ bound, factor }: Target, value: number, base: number): boolean {
   return bound === "at most" ? value <= base * factor : value >= base * factor;
 }

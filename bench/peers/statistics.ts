@@ -3,7 +3,7 @@
  * list.
  */
 export function median(values: readonly number[]): number {
-  const sorted = ascending(values);
+  const sorted = sortAscending(values);
   const [low, high] = [Math.floor((sorted.length - 1) / 2), Math.ceil((sorted.length - 1) / 2)];
   return ((sorted[low] ?? Number.NaN) + (sorted[high] ?? Number.NaN)) / 2;
 }
@@ -16,11 +16,11 @@ export interface Summary {
 }
 
 /** Returns undefined for an empty list. */
-export function summaryOf(values: readonly number[]): Summary | undefined {
-  const sorted = ascending(values);
-  const [least, most] = [sorted[0], sorted.at(-1)];
-  if (least === undefined || most === undefined) return undefined;
-  return { median: median(values), least, most, count: values.length };
+export function summarize(values: readonly number[]): Summary | undefined {
+  const sorted = sortAscending(values);
+  const [min, max] = [sorted[0], sorted.at(-1)];
+  if (min === undefined || max === undefined) return undefined;
+  return { median: median(values), least: min, most: max, count: values.length };
 }
 
 /** Returns `value / base`. 0/0 is 1, and any other division by zero is undefined. */
@@ -29,6 +29,6 @@ export function ratio(value: number, base: number): number | undefined {
   return base === 0 ? undefined : value / base;
 }
 
-function ascending(values: readonly number[]): number[] {
-  return [...values].sort((one, other) => one - other);
+function sortAscending(values: readonly number[]): number[] {
+  return [...values].sort((a, b) => a - b);
 }

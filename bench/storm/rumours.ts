@@ -7,22 +7,22 @@ import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 
 /** The update to broadcast: a user event, a tag change or a leave. */
-export type RumourKind = "event" | "tags" | "leave";
+export type BroadcastKind = "event" | "tags" | "leave";
 
 /** Options for sending a series of broadcasts, one at a time, in an idle cluster. */
-export interface RumourOptions {
-  readonly kind: RumourKind;
+export interface DisseminationOptions {
+  readonly kind: BroadcastKind;
   readonly members: number;
-  readonly rumours: number;
+  readonly broadcasts: number;
   readonly seed: number;
   /** Fraction of packets that are dropped. */
   readonly loss?: number;
   readonly config?: NodeConfig;
   /** Config overrides for every second member. */
-  readonly others?: NodeConfig;
+  readonly alternateConfig?: NodeConfig;
 }
 
-export interface RumourReport {
+export interface DisseminationReport {
   /** Number of broadcasts that missed at least one member. Periodic push/pull is disabled. */
   readonly missed: number;
   /** For each broadcast, the time until its last delivery, in ascending order. */
@@ -32,27 +32,27 @@ export interface RumourReport {
 }
 
 /** Time by which all retransmits of a broadcast have been sent. */
-const patience: Millis = seconds(3);
+const disseminationTimeout: Millis = seconds(3);
 
-export function runRumours(options: RumourOptions): RumourReport {
-  const group = new Group(options);
-  group.settle();
-  for (let number = 0; number < options.rumours; number += 1) group.tell(number);
-  return group.report();
+export function measureDissemination(options: DisseminationOptions): DisseminationReport {
+  const cluster = new DisseminationRun(options);
+  cluster.converge();
+  for (let number = 0; number < options.broadcasts; number += 1) cluster.broadcast(number);
+  return cluster.report();
 }
 
-class Group {
-  readonly #options: RumourOptions;
+class DisseminationRun {
+  readonly #options: DisseminationOptions;
   readonly #world: World;
   readonly #random: SeededRandom;
   readonly #times: Millis[] = [];
   #missed = 0;
   #packets = 0;
-  #isIt: (event: SerfEvent) => boolean = () => false;
-  readonly #heard = new Set<string>();
+  #matches: (event: SerfEvent) => boolean = () => false;
+  readonly #receivers = new Set<string>();
   #lastAt: Instant = 0;
 
-  constructor(options: RumourOptions) {
+  constructor(options: DisseminationOptions) {
     const { config, loss = 0, members, seed } = options;
     this.#options = options;
     this.#random = new SeededRandom(seed, 0x5708);
@@ -68,11 +68,11 @@ class Group {
       },
     });
     for (let index = 0; index < members; index += 1) this.#world.add(`n${index}`);
-    this.#world.observer = { onEvent: ({ name }, event) => this.#note(name, event) };
+    this.#world.observer = { onEvent: ({ name }, event) => this.#handleEvent(name, event) };
   }
 
   /** Starts the cluster and runs until it has converged and its broadcast queues are empty. */
-  settle(): void {
+  converge(): void {
     for (const node of this.#world.nodes) {
       this.#start(node);
       this.#world.run(100);
@@ -82,68 +82,68 @@ class Group {
     this.#world.run(seconds(10));
   }
 
-  tell(number: number): void {
+  broadcast(number: number): void {
     const { members } = this.#options;
     const node = this.#world.node(randomIntBelow(this.#random, members));
     const at = this.#world.now;
     const sentBefore = this.#world.total("packetsSent");
-    this.#heard.clear();
-    this.#say(node, `r${number}`);
-    this.#world.run(patience);
+    this.#receivers.clear();
+    this.#startBroadcast(node, `r${number}`);
+    this.#world.run(disseminationTimeout);
     this.#packets +=
-      (this.#world.total("packetsSent") - sentBefore) / members - (2 * patience) / seconds(1);
-    this.#heard.add(node.name);
-    if (this.#heard.size < members) this.#missed += 1;
+      (this.#world.total("packetsSent") - sentBefore) / members -
+      (2 * disseminationTimeout) / seconds(1);
+    this.#receivers.add(node.name);
+    if (this.#receivers.size < members) this.#missed += 1;
     this.#times.push(this.#lastAt - at);
-    if (this.#options.kind === "leave") this.#comeBack(node);
+    if (this.#options.kind === "leave") this.#restart(node);
     // Randomise the phase of the next broadcast relative to the gossip interval.
     this.#world.run(200 * this.#random.next());
   }
 
-  report(): RumourReport {
-    const { rumours } = this.#options;
-    const times = this.#times.sort((one, other) => one - other);
-    return { missed: this.#missed, times, packets: this.#packets / rumours };
+  report(): DisseminationReport {
+    const { broadcasts } = this.#options;
+    const times = this.#times.sort((a, b) => a - b);
+    return { missed: this.#missed, times, packets: this.#packets / broadcasts };
   }
 
-  #say(node: WorldNode, rumour: string): void {
+  #startBroadcast(node: WorldNode, id: string): void {
     const { process } = node;
     assert(process !== undefined, "all have been started");
     const { serf } = process;
     switch (this.#options.kind) {
       case "event":
-        this.#isIt = (event) => event.kind === "user" && event.name === rumour;
-        process.dispatch((now) => serf.userEvent(now, rumour, new Uint8Array(), false));
+        this.#matches = (event) => event.kind === "user" && event.name === id;
+        process.dispatch((now) => serf.userEvent(now, id, new Uint8Array(), false));
         return;
       case "tags":
-        this.#isIt = (event) =>
-          event.kind === "member-update" &&
-          event.members.some(({ tags }) => tags.get("r") === rumour);
-        process.dispatch((now) => serf.setTags(now, new Map([["r", rumour]]), () => {}));
+        this.#matches = (event) =>
+          event.kind === "member-update" && event.members.some(({ tags }) => tags.get("r") === id);
+        process.dispatch((now) => serf.setTags(now, new Map([["r", id]]), () => {}));
         return;
       case "leave":
-        this.#isIt = (event) =>
+        this.#matches = (event) =>
           event.kind === "member-leave" && event.members.some(({ name }) => name === node.name);
         process.dispatch((now) => serf.leave(now, () => {}));
     }
   }
 
-  #note(name: string, event: SerfEvent): void {
-    if (!this.#isIt(event)) return;
-    this.#heard.add(name);
+  #handleEvent(name: string, event: SerfEvent): void {
+    if (!this.#matches(event)) return;
+    this.#receivers.add(name);
     this.#lastAt = this.#world.now;
   }
 
-  #comeBack(node: WorldNode): void {
-    this.#isIt = () => false;
+  #restart(node: WorldNode): void {
+    this.#matches = () => false;
     this.#world.crash(node);
     this.#start(node);
     this.#world.run(seconds(3));
   }
 
   #start(node: WorldNode): void {
-    const { others = {} } = this.#options;
-    this.#world.start(node, node.index % 2 === 0 ? { config: others } : {});
+    const { alternateConfig = {} } = this.#options;
+    this.#world.start(node, node.index % 2 === 0 ? { config: alternateConfig } : {});
     this.#join(node);
   }
 

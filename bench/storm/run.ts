@@ -1,17 +1,17 @@
 import { parseArgs } from "node:util";
 import { computeDistribution } from "#sim/scenario/quantiles.js";
-import { type RumourKind, runRumours } from "./rumours.js";
-import { memberlistWays, runStorm, type StormOptions } from "./storm.js";
+import { type BroadcastKind, measureDissemination } from "./rumours.js";
+import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
 
 export const stormUsage = `       npm run bench -- storm [--members 10,50,100] [--groups 5,6,8,9,10,50] [--seeds N] [--rumours N]
 `;
 
-type Ways = Pick<StormOptions, "config" | "others">;
+type ClusterConfigs = Pick<StormOptions, "config" | "alternateConfig">;
 
 /** The cluster compositions to compare. */
-const groups: Readonly<Record<string, Ways>> = {
-  memberlist: { config: memberlistWays },
-  mixed: { others: memberlistWays },
+const clusterTypes: Readonly<Record<string, ClusterConfigs>> = {
+  memberlist: { config: memberlistConfig },
+  mixed: { alternateConfig: memberlistConfig },
   gossipd: {},
 };
 
@@ -21,10 +21,10 @@ const storms: Readonly<Record<string, Pick<StormOptions, "loss" | "spread">>> = 
   "at once, 2 % loss": { loss: 0.02 },
 };
 
-const rumourKinds: readonly RumourKind[] = ["event", "tags", "leave"];
+const broadcastKinds: readonly BroadcastKind[] = ["event", "tags", "leave"];
 
 /** Number of broadcasts per simulated world before moving to the next seed. */
-const rumoursPerSeed = 500;
+const broadcastsPerSeed = 500;
 
 /**
  * Compares convergence time and missed broadcasts between memberlist's dissemination and gossipd's.
@@ -41,7 +41,7 @@ export function benchStorm(args: readonly string[]): void {
   });
   const write = (line: string): boolean => process.stdout.write(`${line}\n`);
   const numbers = (text: string): number[] => text.split(",").filter(Boolean).map(Number);
-  const [seeds, rumours] = [Number(values.seeds), Number(values.rumours)];
+  const [seeds, broadcasts] = [Number(values.seeds), Number(values.rumours)];
   if (seeds > 0) {
     write(`${seeds} storms each: time until all see all, s; sent by each member within 20 s\n`);
     write(
@@ -50,24 +50,32 @@ export function benchStorm(args: readonly string[]): void {
     write("| ---: | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
     for (const members of numbers(values.members)) {
       for (const [storm, conditions] of Object.entries(storms)) {
-        for (const [group, ways] of Object.entries(groups)) {
-          write(stormRow([members, storm, group], { members, ...conditions, ...ways }, seeds));
+        for (const [clusterType, configs] of Object.entries(clusterTypes)) {
+          write(
+            stormRow([members, storm, clusterType], { members, ...conditions, ...configs }, seeds),
+          );
         }
       }
     }
   }
-  if (rumours > 0) {
+  if (broadcasts > 0) {
     write(
-      `\n${rumours} rumours each in a group at rest: how many miss at least one member; time to the last, ms\n`,
+      `\n${broadcasts} rumours each in a group at rest: how many miss at least one member; time to the last, ms\n`,
     );
     write(
       "| members | rumour | group | missed by at least one member | median | p99 | worst | packets each |",
     );
     write("| ---: | --- | --- | ---: | ---: | ---: | ---: | ---: |");
     for (const members of numbers(values.groups)) {
-      for (const kind of rumourKinds) {
-        for (const [group, ways] of Object.entries(groups)) {
-          write(rumourRow([members, kind, group], { members, kind, ...ways }, rumours));
+      for (const kind of broadcastKinds) {
+        for (const [clusterType, configs] of Object.entries(clusterTypes)) {
+          write(
+            disseminationRow(
+              [members, kind, clusterType],
+              { members, kind, ...configs },
+              broadcasts,
+            ),
+          );
         }
       }
     }
@@ -96,26 +104,26 @@ function stormRow(
   return `| ${[...head, ...cells].join(" | ")} |`;
 }
 
-function rumourRow(
+function disseminationRow(
   head: readonly (string | number)[],
-  options: Ways & { readonly kind: RumourKind; readonly members: number },
-  rumours: number,
+  options: ClusterConfigs & { readonly kind: BroadcastKind; readonly members: number },
+  broadcasts: number,
 ): string {
   const times: number[] = [];
   let missed = 0;
   let packets = 0;
-  for (let done = 0, seed = 1; done < rumours; done += rumoursPerSeed, seed += 1) {
-    const count = Math.min(rumoursPerSeed, rumours - done);
-    const report = runRumours({ ...options, rumours: count, seed });
+  for (let done = 0, seed = 1; done < broadcasts; done += broadcastsPerSeed, seed += 1) {
+    const count = Math.min(broadcastsPerSeed, broadcasts - done);
+    const report = measureDissemination({ ...options, broadcasts: count, seed });
     times.push(...report.times);
     missed += report.missed;
     packets += report.packets * count;
   }
   const { max, median, p99 } = computeDistribution(times);
   const cells = [
-    `${missed} of ${rumours}`,
+    `${missed} of ${broadcasts}`,
     ...[median, p99, max].map((time) => Number(time).toFixed(0)),
-    (packets / rumours).toFixed(1),
+    (packets / broadcasts).toFixed(1),
   ];
   return `| ${[...head, ...cells].join(" | ")} |`;
 }

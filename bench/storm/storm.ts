@@ -6,7 +6,7 @@ import { type NodeConfig, World, type WorldObserver } from "#sim/world.js";
 import { noGossipExtensions } from "#swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
-export const memberlistWays: NodeConfig = { gossipExtensions: noGossipExtensions };
+export const memberlistConfig: NodeConfig = { gossipExtensions: noGossipExtensions };
 
 /** Options for a join storm, in which all members start cold and join the first one. */
 export interface StormOptions {
@@ -21,7 +21,7 @@ export interface StormOptions {
   /**
    * Config overrides for every second member, starting with the first, to simulate a mixed cluster.
    */
-  readonly others?: NodeConfig;
+  readonly alternateConfig?: NodeConfig;
 }
 
 /** The result of a join storm. Times are relative to the start of the last member. */
@@ -31,7 +31,7 @@ export interface StormReport {
   /** For each member, the time until it saw all others, in ascending order. */
   readonly completeAfter: readonly Millis[];
   /** The members that each observer had not yet seen at {@link gossipDeadline}. */
-  readonly missed: readonly { readonly who: string; readonly whom: string }[];
+  readonly missed: readonly { readonly observer: string; readonly member: string }[];
   /** Number of times that a member was declared failed. */
   readonly falseFailures: number;
   /** Mean traffic per member up to {@link trafficWindow} after the last start. */
@@ -41,24 +41,24 @@ export interface StormReport {
 }
 
 /** Gossip has finished by this time. A member that it missed must wait for a push/pull. */
-const lookAfter: Millis = seconds(4);
+const gossipDeadline: Millis = seconds(4);
 
 /** By this time, the only remaining traffic from the storm is periodic push/pull. */
-const trafficTime: Millis = seconds(20);
+const trafficWindow: Millis = seconds(20);
 
 /** Long enough for Serf's second push/pull in a cluster of 100. */
-const patience: Millis = minutes(5);
+const convergenceTimeout: Millis = minutes(5);
 
 /**
  * Simulates one join storm. Compression is off, because packet budgets count uncompressed bytes.
  */
 export function runStorm(options: StormOptions): StormReport {
   const storm = new Storm(options);
-  storm.runUntil(lookAfter);
+  storm.runUntil(gossipDeadline);
   const missed = storm.missed();
-  storm.runUntil(trafficTime);
+  storm.runUntil(trafficWindow);
   const traffic = storm.traffic();
-  storm.runUntilComplete(patience);
+  storm.runUntilComplete(convergenceTimeout);
   const { completeAfter, falseFailures } = storm;
   const convergedAfter = Math.max(...completeAfter);
   return { convergedAfter, completeAfter, missed, falseFailures, ...traffic };
@@ -69,25 +69,26 @@ class Storm {
   readonly #members: number;
   readonly #world: World;
   readonly #completeAt = new Map<number, Instant>();
-  readonly #begin: Instant;
+  readonly #lastStartAt: Instant;
 
-  constructor({ config, loss = 0, members, others, seed, spread = 0 }: StormOptions) {
+  constructor({ config, loss = 0, members, alternateConfig, seed, spread = 0 }: StormOptions) {
     this.#members = members;
     this.#world = new World({
       seed,
       conditions: { ...defaultNetworkConditions, loss },
       config: { compression: false, coalescePeriod: 0, ...config },
     });
-    this.#world.observer = this.#observer();
+    this.#world.observer = this.#createObserver();
     const random = new SeededRandom(seed, 0x5707);
     const nodes = Array.from({ length: members }, (_, index) => this.#world.add(`n${index}`));
     const [first] = nodes;
     assert(first !== undefined, "a storm has members");
     const starts = nodes.map((node) => (node === first ? 0 : spread * random.next()));
-    this.#begin = Math.max(...starts);
+    this.#lastStartAt = Math.max(...starts);
     for (const node of nodes) {
       this.#world.at(starts[node.index] ?? 0, () => {
-        const mixed = node.index % 2 === 0 && others !== undefined ? { config: others } : {};
+        const mixed =
+          node.index % 2 === 0 && alternateConfig !== undefined ? { config: alternateConfig } : {};
         const process = this.#world.start(node, mixed);
         if (node !== first) process.join([first]);
       });
@@ -98,28 +99,28 @@ class Storm {
   get completeAfter(): Millis[] {
     return Array.from(this.#world.nodes, ({ index }) => {
       const at = this.#completeAt.get(index);
-      return at === undefined ? Number.POSITIVE_INFINITY : at - this.#begin;
-    }).sort((one, other) => one - other);
+      return at === undefined ? Number.POSITIVE_INFINITY : at - this.#lastStartAt;
+    }).sort((a, b) => a - b);
   }
 
   runUntil(time: Millis): void {
-    this.#world.runUntil(this.#begin + time);
+    this.#world.runUntil(this.#lastStartAt + time);
   }
 
   runUntilComplete(limit: Millis): void {
-    const end = this.#begin + limit;
+    const end = this.#lastStartAt + limit;
     while (this.#completeAt.size < this.#members && this.#world.now < end) {
       this.#world.run(seconds(1));
     }
   }
 
-  missed(): { who: string; whom: string }[] {
-    const missed: { who: string; whom: string }[] = [];
-    for (const { name: who, node, serf } of this.#world.processes()) {
+  missed(): { observer: string; member: string }[] {
+    const missed: { observer: string; member: string }[] = [];
+    for (const { name: observer, node, serf } of this.#world.processes()) {
       if (this.#completeAt.has(node)) continue;
       const seen = new Set(serf.members().map(({ name }) => name));
-      for (const { name: whom } of this.#world.nodes)
-        if (!seen.has(whom)) missed.push({ who, whom });
+      for (const { name: member } of this.#world.nodes)
+        if (!seen.has(member)) missed.push({ observer, member });
     }
     return missed;
   }
@@ -135,7 +136,7 @@ class Storm {
     return sums;
   }
 
-  #observer(): WorldObserver {
+  #createObserver(): WorldObserver {
     return {
       onStep: ({ node, serf }) => {
         if (this.#completeAt.has(node)) return;

@@ -3,9 +3,14 @@ import { parseChange } from "../../bench/peers/member-watch.js";
 import { parseTraffic } from "../../bench/peers/metric-dump.js";
 import { parsePeersOptions } from "../../bench/peers/options.js";
 import { parseMemory } from "../../bench/peers/proc.js";
-import { compare, Sheet } from "../../bench/peers/sheet.js";
-import { median, ratio, summaryOf } from "../../bench/peers/statistics.js";
-import { failureLines, markdownTable, shown, textTable } from "../../bench/peers/tables.js";
+import { BenchResults, compare } from "../../bench/peers/sheet.js";
+import { median, ratio, summarize } from "../../bench/peers/statistics.js";
+import {
+  formatFailures,
+  formatNumber,
+  markdownTable,
+  textTable,
+} from "../../bench/peers/tables.js";
 
 describe("statistics", () => {
   test.for([
@@ -18,8 +23,8 @@ describe("statistics", () => {
   });
 
   test("summarize returns the median, min and max, or undefined for no values", () => {
-    expect(summaryOf([5, 1, 9])).toEqual({ median: 5, least: 1, most: 9, count: 3 });
-    expect(summaryOf([])).toBeUndefined();
+    expect(summarize([5, 1, 9])).toEqual({ median: 5, least: 1, most: 9, count: 3 });
+    expect(summarize([])).toBeUndefined();
   });
 
   test("ratio returns 1 for 0/0 and undefined for any other division by zero", () => {
@@ -29,7 +34,7 @@ describe("statistics", () => {
 
 describe("BenchResults", () => {
   test("groups samples by metric and condition and sorts the rows by metric", () => {
-    const results = new Sheet();
+    const results = new BenchResults();
     results.add("serf", "10 agents", [{ figure: "killLast", value: 6_000 }]);
     results.add("serf", "1 agent", [{ figure: "start", value: 10 }]);
     results.add("gossipd", "10 agents", [{ figure: "killLast", value: 2_000 }]);
@@ -61,23 +66,23 @@ describe("BenchResults", () => {
     { says: "there is nothing of Serf's", serf: [], ours: [2_000], reached: undefined },
   ])("evaluates a target: $says", ({ serf, ours, reached }) => {
     const values = { serf, gossipd: ours, floor: [] };
-    expect(compare({ figure: "killLast", condition: "", values }).reached).toBe(reached);
+    expect(compare({ figure: "killLast", condition: "", values }).isTargetMet).toBe(reached);
   });
 
   test("supports targets relative to the Node.js baseline and lower-bound targets", () => {
     const start = { serf: [1], gossipd: [45], floor: [30] };
     expect(compare({ figure: "start", condition: "", values: start })).toMatchObject({
-      overSerf: 45,
-      overFloor: 1.5,
-      reached: true,
+      ratioToSerf: 45,
+      ratioToFloor: 1.5,
+      isTargetMet: true,
     });
     const rate = { serf: [54], gossipd: [53], floor: [] };
-    expect(compare({ figure: "membersRate", condition: "", values: rate }).reached).toBe(false);
+    expect(compare({ figure: "membersRate", condition: "", values: rate }).isTargetMet).toBe(false);
   });
 });
 
 describe("result tables", () => {
-  const results = new Sheet();
+  const results = new BenchResults();
   results.add("serf", "1 agent", [
     { figure: "start", value: 8.04 },
     { figure: "start", value: 7 },
@@ -113,12 +118,12 @@ describe("result tables", () => {
     [47.3, "47.3"],
     [12_345.6, "12346"],
   ] as const)("formats %f as %s", ([value, text]) => {
-    expect(shown(value)).toBe(text);
+    expect(formatNumber(value)).toBe(text);
   });
 
   test("formats a failure as one line", () => {
     const failure = results.fail("kill, 50 serf", new Error("waited in vain"));
-    expect(failureLines([failure])).toBe("FAILED kill, 50 serf: waited in vain\n");
+    expect(formatFailures([failure])).toBe("FAILED kill, 50 serf: waited in vain\n");
   });
 });
 
@@ -161,7 +166,7 @@ describe("agent output parsers", () => {
       "Private_Clean:      1024 kB",
       "Private_Dirty:      2048 kB",
     ].join("\n");
-    expect(parseMemory(text)).toEqual({ rss: 10, pss: 5, own: 3, dirty: 2 });
+    expect(parseMemory(text)).toEqual({ rss: 10, pss: 5, uss: 3, dirty: 2 });
     expect(() => parseMemory("")).toThrow("no Rss in smaps_rollup");
   });
 });

@@ -10,12 +10,12 @@ import {
 const size = 32;
 
 const swim: LifeguardConfiguration = {
-  parts: { probe: false, suspicion: false, buddy: false },
+  features: { probe: false, suspicion: false, buddy: false },
   isolation: false,
   alpha: 5,
   beta: 6,
 };
-const lifeguard = { ...swim, parts: { probe: true, suspicion: true, buddy: true } };
+const lifeguard = { ...swim, features: { probe: true, suspicion: true, buddy: true } };
 
 /** Each test takes a few seconds, and much longer on a busy machine. */
 const testOptions = { timeout: 120_000 };

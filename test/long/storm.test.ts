@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { memberlistWays as byChance, runStorm } from "../../bench/storm/storm.js";
+import { memberlistConfig as byChance, runStorm } from "../../bench/storm/storm.js";
 import { noGossipExtensions } from "../../src/swim/config.js";
 import { seeds } from "../support/seeds.js";
 
@@ -45,7 +45,7 @@ describe("join storm", () => {
 
   test("converges within ten seconds when half of the nodes use memberlist's gossip", () => {
     for (const seed of unluckySeeds) {
-      const mixed = runStorm({ members, seed, others: byChance });
+      const mixed = runStorm({ members, seed, alternateConfig: byChance });
       expect(mixed.convergedAfter).toBeLessThan(10_000);
     }
   });

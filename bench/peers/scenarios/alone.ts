@@ -3,8 +3,8 @@ import { ManagedProcess } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { type Candidate, kinds } from "../kinds.js";
-import { cpuOf, memoryOf } from "../proc.js";
-import type { LoneScenario } from "../scenario.js";
+import { readCpuMillis, readMemory } from "../proc.js";
+import type { SingleAgentScenario } from "../scenario.js";
 
 const settleMillis = 4_000;
 const windowMillis = 8_000;
@@ -17,10 +17,10 @@ require("node:net").createServer().listen(0, "127.0.0.1");`;
  * Measures the memory and CPU usage of a single idle agent against bare Node.js, all running
  * concurrently.
  */
-export const alone: LoneScenario = {
+export const aloneScenario: SingleAgentScenario = {
   name: "alone",
-  limit: 300_000,
-  async run(rounds, note) {
+  timeout: 300_000,
+  async run(rounds, record) {
     const ip = freshNet();
     for (let round = 0; round < rounds; round += 1) {
       const floor = new ManagedProcess("Node.js", [process.execPath, "-e", bareNode]);
@@ -32,17 +32,17 @@ export const alone: LoneScenario = {
         const pids: [Candidate, number][] = agents.map(({ kind, pid }) => [kind, pid]);
         pids.push(["floor", floor.pid]);
         await pause(settleMillis);
-        const before = pids.map(([, pid]) => cpuOf(pid));
-        const begin = performance.now();
+        const before = pids.map(([, pid]) => readCpuMillis(pid));
+        const startedAt = performance.now();
         await pause(windowMillis);
-        const seconds = (performance.now() - begin) / 1_000;
+        const seconds = (performance.now() - startedAt) / 1_000;
         for (const [index, [candidate, pid]] of pids.entries()) {
-          const { own, pss, rss } = memoryOf(pid);
-          note(candidate, [
+          const { uss, pss, rss } = readMemory(pid);
+          record(candidate, [
             { figure: "rss", value: rss },
             { figure: "pss", value: pss },
-            { figure: "own", value: own },
-            { figure: "cpu", value: (cpuOf(pid) - (before[index] ?? 0)) / seconds },
+            { figure: "own", value: uss },
+            { figure: "cpu", value: (readCpuMillis(pid) - (before[index] ?? 0)) / seconds },
           ]);
         }
       } finally {

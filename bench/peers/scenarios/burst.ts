@@ -1,6 +1,6 @@
 import { pause } from "#kit/waiting.js";
-import type { Group } from "../group.js";
-import type { GroupScenario } from "../scenario.js";
+import type { BenchCluster } from "../group.js";
+import type { ClusterScenario } from "../scenario.js";
 import { watchEvents } from "./event-watch.js";
 
 /** Events per second. */
@@ -15,56 +15,56 @@ const quietMillis = 2_500;
  * Maximum wait after the burst. By then, Serf's queue holds only events that are too old to be
  * accepted.
  */
-const drainLimit = 18_000;
+const drainTimeout = 18_000;
 
 /** Loss percentage below which a rate counts as lossless. */
-const lossless = 0.01;
+const losslessThreshold = 0.01;
 
 /**
  * Sends user events from one agent at increasing rates and measures the share of missed deliveries.
  */
-export const burst: GroupScenario = {
+export const burstScenario: ClusterScenario = {
   name: "burst",
-  limit: 300_000,
-  sparing: "largest group",
-  async run(group, note) {
+  timeout: 300_000,
+  onlyIn: "largest group",
+  async run(cluster, record) {
     let best = 0;
     for (const rate of rates) {
-      const { lastAfter, lost } = await burstAt(group, rate);
-      if (lost < lossless) best = Math.max(best, rate);
+      const { lastAfter, lost } = await runBurst(cluster, rate);
+      if (lost < losslessThreshold) best = Math.max(best, rate);
       const variant = `${rate}/s`;
-      note([
+      record([
         { figure: "lost", variant, value: lost },
         { figure: "drained", variant, value: lastAfter / 1_000 },
       ]);
     }
-    note([{ figure: "withoutLoss", value: best }]);
+    record([{ figure: "withoutLoss", value: best }]);
   },
 };
 
 /** Returns the percentage of lost deliveries and the time from the start to the last delivery. */
-async function burstAt(
-  group: Group,
+async function runBurst(
+  cluster: BenchCluster,
   rate: number,
 ): Promise<{ readonly lost: number; readonly lastAfter: number }> {
-  const { agents, seed } = group;
+  const { agents, seed } = cluster;
   const total = (rate * burstMillis) / 1_000;
-  const due = total * agents.length;
+  const expectedDeliveries = total * agents.length;
   const seen = new Map(agents.map(({ name }) => [name, new Uint8Array(total)]));
   let arrived = 0;
   let lastAt = 0;
-  const stop = await watchEvents(group, `burst${rate}`, (viewer, number, at) => {
+  const stop = await watchEvents(cluster, `burst${rate}`, (viewer, index, at) => {
     const marks = seen.get(viewer);
-    if (marks?.[number] !== 0) return;
-    marks[number] = 1;
+    if (marks?.[index] !== 0) return;
+    marks[index] = 1;
     arrived += 1;
     lastAt = at;
   });
-  const begin = performance.now();
+  const startedAt = performance.now();
   for (let sent = 0; sent < total; ) {
-    const now = performance.now() - begin;
-    const wanted = Math.min(total, Math.ceil((now * rate) / 1_000));
-    for (; sent < wanted; sent += 1) {
+    const now = performance.now() - startedAt;
+    const dueCount = Math.min(total, Math.ceil((now * rate) / 1_000));
+    for (; sent < dueCount; sent += 1) {
       // Do not wait for the RPC. If an overloaded agent drops the event, it shows up as lost.
       void seed.client.userEvent(`burst${rate}-${sent}`, new Uint8Array(0), false).catch(() => {});
     }
@@ -73,9 +73,13 @@ async function burstAt(
   const end = performance.now();
   const isOver = (): boolean => {
     const now = performance.now();
-    return arrived === due || now - Math.max(lastAt, end) > quietMillis || now - end > drainLimit;
+    return (
+      arrived === expectedDeliveries ||
+      now - Math.max(lastAt, end) > quietMillis ||
+      now - end > drainTimeout
+    );
   };
   while (!isOver()) await pause(20);
   await stop();
-  return { lost: 100 * (1 - arrived / due), lastAfter: lastAt - begin };
+  return { lost: 100 * (1 - arrived / expectedDeliveries), lastAfter: lastAt - startedAt };
 }

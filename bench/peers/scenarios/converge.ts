@@ -1,16 +1,16 @@
 import { pollUntil } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
-import type { Group } from "../group.js";
+import type { BenchCluster } from "../group.js";
 
 /** An agent that has not converged by then depends on a random push/pull to catch up. */
-export const convergeLimit = 45_000;
+export const convergenceTimeout = 45_000;
 
 /**
  * Joins all agents of a fresh cluster to one seed at once and measures the time until every agent
  * has seen every other. The result is capped at `convergenceTimeout`.
  */
-export async function converge(group: Group): Promise<readonly Sample[]> {
-  const { agents, size, watch } = group;
+export async function measureConvergence(cluster: BenchCluster): Promise<readonly Sample[]> {
+  const { agents, size, watch } = cluster;
   const seen = new Map(agents.map(({ name }) => [name, new Set([name])]));
   let complete = 0;
   let last = 0;
@@ -23,13 +23,13 @@ export async function converge(group: Group): Promise<readonly Sample[]> {
     last = at;
   });
   try {
-    const begin = performance.now();
-    await group.joinAll();
-    const all = await pollUntil(
+    const startedAt = performance.now();
+    await cluster.joinAll();
+    const isConverged = await pollUntil(
       () => complete === size,
-      convergeLimit - (performance.now() - begin),
+      convergenceTimeout - (performance.now() - startedAt),
     );
-    return [{ figure: "converge", value: all ? last - begin : convergeLimit }];
+    return [{ figure: "converge", value: isConverged ? last - startedAt : convergenceTimeout }];
   } finally {
     stop();
   }

@@ -1,4 +1,4 @@
-import type { Group } from "../group.js";
+import type { BenchCluster } from "../group.js";
 
 /** Called with the receiving agent, the numeric suffix of the event name, and the arrival time. */
 export type EventSink = (viewer: string, number: number, at: number) => void;
@@ -8,7 +8,7 @@ export type EventSink = (viewer: string, number: number, at: number) => void;
  * unsubscribes.
  */
 export async function watchEvents(
-  { agents }: Group,
+  { agents }: BenchCluster,
   prefix: string,
   sink: EventSink,
 ): Promise<() => Promise<void>> {

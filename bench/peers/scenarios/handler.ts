@@ -8,24 +8,24 @@ import { freshNet } from "#kit/loopback.js";
 import { pause, withDeadline } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { kinds } from "../kinds.js";
-import type { LoneScenario } from "../scenario.js";
+import type { SingleAgentScenario } from "../scenario.js";
 
-const events = 20;
+const eventsPerRound = 20;
 
 /**
  * Measures the time from sending a user event until its handler starts. The baseline spawns the
  * script directly.
  */
-export const handler: LoneScenario = {
+export const handlerScenario: SingleAgentScenario = {
   name: "handler",
-  limit: 120_000,
-  async run(rounds, note) {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
-    const bell = new Bell();
+  timeout: 120_000,
+  async run(rounds, record) {
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
+    const listener = new ConnectionTimer();
     const agents: BenchAgent[] = [];
     try {
-      const port = await bell.listen();
-      const script = join(folder, "ring.sh");
+      const port = await listener.listen();
+      const script = join(directory, "ring.sh");
       // Bash opens the connection itself, so no other process adds to the measurement.
       writeFileSync(script, `#!/bin/bash\n: > /dev/tcp/127.0.0.1/${port}\n`, { mode: 0o755 });
       const ip = freshNet();
@@ -34,26 +34,28 @@ export const handler: LoneScenario = {
         agents.push(await BenchAgent.start({ kind, name: "n1", ip: ip(1 + agents.length), args }));
       }
       await pause(1_000);
-      for (let event = 0; event < events * rounds; event += 1) {
-        const floor = await bell.after(async () => {
+      for (let event = 0; event < eventsPerRound * rounds; event += 1) {
+        const floor = await listener.measure(async () => {
           spawn(script, { stdio: "ignore" });
         });
-        note("floor", [{ figure: "handler", value: floor }]);
+        record("floor", [{ figure: "handler", value: floor }]);
         for (const { kind, client } of agents) {
-          const value = await bell.after(() => client.userEvent("ring", new Uint8Array(0), false));
-          note(kind, [{ figure: "handler", value }]);
+          const value = await listener.measure(() =>
+            client.userEvent("ring", new Uint8Array(0), false),
+          );
+          record(kind, [{ figure: "handler", value }]);
         }
       }
     } finally {
       for (const agent of agents) await agent.end();
-      bell.close();
-      rmSync(folder, { recursive: true });
+      listener.close();
+      rmSync(directory, { recursive: true });
     }
   },
 };
 
 /** A TCP server that times how long it takes for a client to connect. */
-class Bell {
+class ConnectionTimer {
   readonly #server: Server = createServer((socket) => socket.destroy());
 
   async listen(): Promise<number> {
@@ -65,11 +67,11 @@ class Bell {
   }
 
   /** Returns the time in ms from calling `action` until the next connection. */
-  async after(act: () => Promise<void>): Promise<number> {
-    const rung = once(this.#server, "connection").then(() => performance.now());
-    const begin = performance.now();
-    await act();
-    const value = (await withDeadline("the handler", 10_000, rung)) - begin;
+  async measure(action: () => Promise<void>): Promise<number> {
+    const connected = once(this.#server, "connection").then(() => performance.now());
+    const startedAt = performance.now();
+    await action();
+    const value = (await withDeadline("the handler", 10_000, connected)) - startedAt;
     // Let the CPU go idle before the next sample.
     await pause(30);
     return value;

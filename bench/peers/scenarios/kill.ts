@@ -1,17 +1,17 @@
-import type { GroupScenario } from "../scenario.js";
-import { depart } from "./departure.js";
+import type { ClusterScenario } from "../scenario.js";
+import { measureDeparture } from "./departure.js";
 
 const kills = 2;
 
 /** Kills agents one at a time and measures the detection time. */
-export const kill: GroupScenario = {
+export const killScenario: ClusterScenario = {
   name: "kill",
-  limit: 150_000,
-  leastAgents: 6,
-  async run(group, note) {
+  timeout: 150_000,
+  minAgents: 6,
+  async run(cluster, record) {
     for (let number = 0; number < kills; number += 1) {
-      const { seenAfter } = await depart(group, "SIGKILL", 60_000);
-      note([
+      const { seenAfter } = await measureDeparture(cluster, "SIGKILL", 60_000);
+      record([
         { figure: "killFirst", value: seenAfter[0] ?? Number.NaN },
         { figure: "killLast", value: seenAfter.at(-1) ?? Number.NaN },
       ]);

@@ -1,20 +1,24 @@
-import type { GroupScenario } from "../scenario.js";
-import { depart } from "./departure.js";
+import type { ClusterScenario } from "../scenario.js";
+import { measureDeparture } from "./departure.js";
 
 const leaves = 3;
 
 /** Makes agents leave gracefully one at a time and measures the propagation time. */
-export const leave: GroupScenario = {
+export const leaveScenario: ClusterScenario = {
   name: "leave",
-  limit: 120_000,
-  leastAgents: 6,
-  async run(group, note) {
+  timeout: 120_000,
+  minAgents: 6,
+  async run(cluster, record) {
     for (let number = 0; number < leaves; number += 1) {
-      const { goneAfter, seenAfter, taken } = await depart(group, "SIGINT", 30_000);
-      note([
+      const { exitedAfter, seenAfter, eventCounts } = await measureDeparture(
+        cluster,
+        "SIGINT",
+        30_000,
+      );
+      record([
         { figure: "leaveLast", value: seenAfter.at(-1) ?? Number.NaN },
-        { figure: "leaveGone", value: goneAfter },
-        { figure: "leaveFailed", value: taken.failed },
+        { figure: "leaveGone", value: exitedAfter },
+        { figure: "leaveFailed", value: eventCounts.failed },
       ]);
     }
   },

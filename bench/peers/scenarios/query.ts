@@ -1,6 +1,6 @@
 import { pause, pollUntil } from "#kit/waiting.js";
 import type { RemoteQuery } from "#rpc/client.js";
-import type { GroupScenario } from "../scenario.js";
+import type { ClusterScenario } from "../scenario.js";
 
 const queries = 6;
 const timeoutMillis = 4_000;
@@ -9,16 +9,16 @@ const timeoutMillis = 4_000;
 const pauseMillis = 400;
 
 /** Measures the time until every agent has acked a query. */
-export const query: GroupScenario = {
+export const queryScenario: ClusterScenario = {
   name: "query",
-  limit: 90_000,
-  async run({ agents }, note) {
+  timeout: 90_000,
+  async run({ agents }, record) {
     for (let number = 0; number < queries; number += 1) {
-      const asker = agents[(number * 7 + 1) % agents.length] ?? agents[0];
-      if (asker === undefined) break;
+      const sender = agents[(number * 7 + 1) % agents.length] ?? agents[0];
+      if (sender === undefined) break;
       const acks = new Set<string>();
       let last = 0;
-      const question = {
+      const params = {
         name: `bench-${number}`,
         payload: new Uint8Array(0),
         filterNodes: [],
@@ -27,17 +27,17 @@ export const query: GroupScenario = {
         relayFactor: 0,
         timeout: timeoutMillis,
       };
-      const begin = performance.now();
-      const running: RemoteQuery = await asker.client.query(question, (answer) => {
-        if (answer.kind !== "ack" || acks.has(answer.from)) return;
-        acks.add(answer.from);
+      const startedAt = performance.now();
+      const running: RemoteQuery = await sender.client.query(params, (reply) => {
+        if (reply.kind !== "ack" || acks.has(reply.from)) return;
+        acks.add(reply.from);
         last = performance.now();
       });
       if (await pollUntil(() => acks.size >= agents.length, timeoutMillis, 10)) {
-        note([{ figure: "queryLast", value: last - begin }]);
+        record([{ figure: "queryLast", value: last - startedAt }]);
       }
       const missing = 100 * (1 - acks.size / agents.length);
-      note([{ figure: "queryMissed", value: missing }]);
+      record([{ figure: "queryMissed", value: missing }]);
       await running.stop();
       await pause(pauseMillis);
     }

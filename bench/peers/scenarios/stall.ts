@@ -1,7 +1,7 @@
 import { pause } from "#kit/waiting.js";
-import type { GroupScenario } from "../scenario.js";
+import type { ClusterScenario } from "../scenario.js";
 
-const stopped = 5;
+const suspendedCount = 5;
 const stopMillis = 8_000;
 
 /** Time for the resumed agents to spread any stale suspicions. */
@@ -11,33 +11,33 @@ const afterMillis = 6_000;
  * Suspends and resumes some agents, and counts how often healthy members are wrongly declared
  * failed.
  */
-export const stall: GroupScenario = {
+export const stallScenario: ClusterScenario = {
   name: "stall",
-  limit: 180_000,
-  leastAgents: 25,
-  async run(group, note) {
-    const sleepers = group.agents.slice(-stopped);
-    const names = new Set(sleepers.map(({ name }) => name));
-    let healthy = 0;
-    let sleeping = 0;
-    const stop = group.watch.listen(({ kind, member }) => {
+  timeout: 180_000,
+  minAgents: 25,
+  async run(cluster, record) {
+    const suspended = cluster.agents.slice(-suspendedCount);
+    const names = new Set(suspended.map(({ name }) => name));
+    let healthyFailures = 0;
+    let suspendedFailures = 0;
+    const stop = cluster.watch.listen(({ kind, member }) => {
       if (kind !== "failed") return;
-      if (names.has(member)) sleeping += 1;
-      else healthy += 1;
+      if (names.has(member)) suspendedFailures += 1;
+      else healthyFailures += 1;
     });
     try {
-      for (const agent of sleepers) agent.signal("SIGSTOP");
+      for (const agent of suspended) agent.signal("SIGSTOP");
       await pause(stopMillis);
-      for (const agent of sleepers) agent.signal("SIGCONT");
+      for (const agent of suspended) agent.signal("SIGCONT");
       await pause(afterMillis);
     } finally {
       stop();
-      for (const agent of sleepers) agent.signal("SIGCONT");
+      for (const agent of suspended) agent.signal("SIGCONT");
     }
-    await group.agree(60_000, 60_000);
-    note([
-      { figure: "falseFailed", value: healthy },
-      { figure: "stoppedFailed", value: sleeping },
+    await cluster.waitForConvergence(60_000, 60_000);
+    record([
+      { figure: "falseFailed", value: healthyFailures },
+      { figure: "stoppedFailed", value: suspendedFailures },
     ]);
   },
 };
