@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { backendNumbers } from "../../docker/autoscale/controller/haproxy-stats.js";
+import { parseBackendStats } from "../../docker/autoscale/controller/haproxy-stats.js";
 import { LoadWindow } from "../../docker/autoscale/controller/load-window.js";
 
 const csv = `# pxname,svname,qcur,qmax,scur,smax,slim,stot,req_tot,type,
@@ -9,7 +9,7 @@ web,BACKEND,3,5,11,20,190,240,236,1,
 `;
 
 test("reads backend statistics by column name", () => {
-  expect(backendNumbers(csv, "web")).toEqual({ inFlight: 11, queued: 3, requests: 236 });
+  expect(parseBackendStats(csv, "web")).toEqual({ inFlight: 11, queued: 3, requests: 236 });
 });
 
 test.for([
@@ -19,7 +19,7 @@ test.for([
   { what: "no numbers", text: csv.replace("11,20", "x,20"), backend: "web" },
   { what: "an empty column", text: csv.replace("11,20", ",20"), backend: "web" },
 ])("returns undefined instead of zero load for $what", ({ text, backend }) => {
-  expect(backendNumbers(text, backend)).toBeUndefined();
+  expect(parseBackendStats(text, backend)).toBeUndefined();
 });
 
 /** Builds a four-second window with one sample per second. */

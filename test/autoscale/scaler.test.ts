@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Metric } from "../../docker/autoscale/controller/config.js";
-import { Scaler, type Situation } from "../../docker/autoscale/controller/scaler.js";
+import { type PoolState, Scaler } from "../../docker/autoscale/controller/scaler.js";
 
 const options = {
   thresholds: new Map([
@@ -18,7 +18,7 @@ function createDecider(running: number, overrides: Partial<typeof options> = {})
   return (
     seconds: number,
     inFlight: number | undefined,
-    stateOverrides: Partial<Situation> = {},
+    stateOverrides: Partial<PoolState> = {},
   ) => {
     const load = new Map<Metric, number>([["cpu_percent", 0]]);
     if (inFlight !== undefined) load.set("requests_in_flight", inFlight);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isWithin } from "../../docker/autoscale/controller/schedule.js";
+import { isWithinBusinessHours } from "../../docker/autoscale/controller/schedule.js";
 
 const size = { minimum: 1, maximum: 2 };
 const workdays = ["mon", "tue", "wed", "thu", "fri"] as const;
@@ -17,7 +17,7 @@ test.for([
   // A Saturday, which is not a business day.
   { at: "2026-11-21T10:00:00Z", within: false },
 ])("$at is within Berlin business hours: $within", ({ at, within }) => {
-  expect(isWithin(day, Date.parse(at))).toBe(within);
+  expect(isWithinBusinessHours(day, Date.parse(at))).toBe(within);
 });
 
 test.for([
@@ -27,5 +27,5 @@ test.for([
   { at: "2026-11-21T06:00:00Z", within: false },
   { at: "2026-11-20T05:00:00Z", within: false },
 ])("$at is within a Friday period that ends on Saturday: $within", ({ at, within }) => {
-  expect(isWithin(night, Date.parse(at))).toBe(within);
+  expect(isWithinBusinessHours(night, Date.parse(at))).toBe(within);
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Container } from "../../docker/autoscale/controller/docker.js";
-import { Servers } from "../../docker/autoscale/controller/servers.js";
+import { ServerTracker } from "../../docker/autoscale/controller/servers.js";
 import type { Member, MemberStatus } from "../../src/lib/members.js";
 
 const container: Container = {
@@ -22,7 +22,7 @@ function member(status: MemberStatus, state?: string, address = "10.0.0.5"): Mem
  * the phase after each.
  */
 function trackPhases(...observations: [number, Member?, Partial<Container>?][]): string[] {
-  const tracker = new Servers(30_000);
+  const tracker = new ServerTracker(30_000);
   return observations.map(([second, observedMember, overrides]) => {
     const members = observedMember === undefined ? [] : [observedMember];
     const containers = [{ ...container, ...overrides }];
@@ -85,7 +85,7 @@ test("marks a server as late after the start timeout until it becomes ready", ()
 });
 
 test("reports stopping for a container being stopped regardless of its member's state", () => {
-  const tracker = new Servers(30_000);
+  const tracker = new ServerTracker(30_000);
   const [server] = tracker.update(0, [container], [member("alive")], new Set(["c1"]));
   expect(server?.phase).toBe("stopping");
 });

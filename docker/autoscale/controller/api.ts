@@ -1,10 +1,10 @@
 import { createServer, type Server as HttpServer } from "node:http";
 import type { EventLog } from "./event-log.ts";
-import { metricsText } from "./metrics-text.ts";
+import { renderMetrics } from "./metrics-text.ts";
 import type { PoolReport } from "./pool.ts";
 import type { Server } from "./servers.ts";
 
-export interface Views {
+export interface ApiSource {
   readonly pools: () => readonly (PoolReport | undefined)[];
   readonly events: EventLog;
   /** Returns the `host:port` of each agent's metrics endpoint. */
@@ -29,15 +29,15 @@ const endpoints = {
 };
 
 /** An API response. An object is sent as JSON, and a string in the Prometheus text format. */
-interface Answer {
+interface ApiResponse {
   readonly status: number;
   readonly body: object | string;
 }
 
 /** Creates the controller's read-only HTTP API. */
-export function createApi(views: Views): HttpServer {
+export function createApi(source: ApiSource): HttpServer {
   return createServer({ requestTimeout: 10_000 }, (request, response) => {
-    const { status, body } = answerTo(views, request.method ?? "GET", request.url ?? "/");
+    const { status, body } = handleRequest(source, request.method ?? "GET", request.url ?? "/");
     const isText = typeof body === "string";
     const type = isText ? "text/plain; version=0.0.4" : "application/json";
     response.writeHead(status, { "content-type": type });
@@ -45,59 +45,59 @@ export function createApi(views: Views): HttpServer {
   });
 }
 
-function answerTo(views: Views, method: string, url: string): Answer {
+function handleRequest(source: ApiSource, method: string, url: string): ApiResponse {
   if (method !== "GET" && method !== "HEAD") {
     return { status: 405, body: { error: "nothing can be changed here" } };
   }
   const [, path = "/", query = ""] = /^([^?]*)\??(.*)$/s.exec(url) ?? [];
-  const pools = views.pools().filter((pool) => pool !== undefined);
+  const pools = source.pools().filter((pool) => pool !== undefined);
   const [, name] = /^\/services\/([^/]+)\/stats$/.exec(path) ?? [];
   const pool = pools.find(({ service }) => service.name === name);
-  if (pool !== undefined) return { status: 200, body: statsOf(pool) };
+  if (pool !== undefined) return { status: 200, body: formatStats(pool) };
   switch (path) {
     case "/":
-      return { status: 200, body: { services: pools.map(summaryOf), endpoints } };
+      return { status: 200, body: { services: pools.map(formatSummary), endpoints } };
     case "/status": {
-      const status = statusOf(views, pools);
+      const status = formatStatus(source, pools);
       return { status: status.ok ? 200 : 503, body: status };
     }
     case "/servers":
-      return { status: 200, body: pools.flatMap(serversOf) };
+      return { status: 200, body: pools.flatMap(formatServers) };
     case "/services":
-      return { status: 200, body: pools.map(summaryOf) };
+      return { status: 200, body: pools.map(formatSummary) };
     case "/events": {
       const limit = Number(new URLSearchParams(query).get("limit") ?? 100);
       const count = Number.isInteger(limit) && limit > 0 ? limit : 100;
-      return { status: 200, body: views.events.newest(count) };
+      return { status: 200, body: source.events.newest(count) };
     }
     case "/metrics":
-      return { status: 200, body: metricsText(pools, views.sinceCheck()) };
+      return { status: 200, body: renderMetrics(pools, source.sinceCheck()) };
     case "/targets":
-      return { status: 200, body: [{ targets: views.targets() }] };
+      return { status: 200, body: [{ targets: source.targets() }] };
     default:
       return { status: 404, body: { error: "there is no such page", endpoints } };
   }
 }
 
-function statusOf(
-  views: Views,
+function formatStatus(
+  source: ApiSource,
   pools: readonly PoolReport[],
 ): { readonly ok: boolean; readonly [more: string]: unknown } {
-  const since = views.sinceCheck();
-  const isOnTime = since !== undefined && since < 3 * views.checkInterval + 30_000;
-  const short = pools.filter(({ counts, size }) => counts.ready < size.minimum);
+  const since = source.sinceCheck();
+  const isOnTime = since !== undefined && since < 3 * source.checkInterval + 30_000;
+  const undersized = pools.filter(({ counts, size }) => counts.ready < size.minimum);
   return {
     ok: isOnTime,
     lastCheck: since === undefined ? null : `${Math.round(since / 100) / 10} s ago`,
-    belowMinimum: short.map(({ service }) => service.name),
+    belowMinimum: undersized.map(({ service }) => service.name),
     loadUnknown: pools
       .filter(({ service, load }) => [...service.thresholds.keys()].some((key) => !load.has(key)))
       .map(({ service }) => service.name),
-    ...views.self(),
+    ...source.self(),
   };
 }
 
-function summaryOf({ service, size, isBusinessHours, decision, counts }: PoolReport): object {
+function formatSummary({ service, size, isBusinessHours, decision, counts }: PoolReport): object {
   return {
     name: service.name,
     image: service.image,
@@ -109,19 +109,22 @@ function summaryOf({ service, size, isBusinessHours, decision, counts }: PoolRep
   };
 }
 
-function statsOf(pool: PoolReport): object {
+function formatStats(pool: PoolReport): object {
   const { service, counts, load, queued, started, stopped, ended } = pool;
   const ready = Math.max(1, counts.ready);
   const metrics = [...service.thresholds].map(([metric, { grow, shrink }]) => {
     const total = load.get(metric);
-    const each = total === undefined ? null : round(total / ready);
-    return [metric, { total: total === undefined ? null : round(total), each, grow, shrink }];
+    const perServer = total === undefined ? null : round(total / ready);
+    return [
+      metric,
+      { total: total === undefined ? null : round(total), each: perServer, grow, shrink },
+    ];
   });
-  const others = [...load].filter(([metric]) => !service.thresholds.has(metric));
+  const unthresholded = [...load].filter(([metric]) => !service.thresholds.has(metric));
   return {
-    ...summaryOf(pool),
+    ...formatSummary(pool),
     load: Object.fromEntries(metrics),
-    also: Object.fromEntries(others.map(([metric, total]) => [metric, round(total)])),
+    also: Object.fromEntries(unthresholded.map(([metric, total]) => [metric, round(total)])),
     queued: round(queued),
     started,
     stopped,
@@ -129,7 +132,7 @@ function statsOf(pool: PoolReport): object {
   };
 }
 
-function serversOf({ service, servers }: PoolReport): object[] {
+function formatServers({ service, servers }: PoolReport): object[] {
   const now = performance.now();
   return servers.map(({ container, phase, since }: Server) => ({
     name: container.name,

@@ -7,18 +7,18 @@ export class ConfigError extends Error {}
  */
 export class ConfigReader {
   readonly #value: Readonly<Record<string, unknown>>;
-  readonly #place: string;
+  readonly #path: string;
   readonly #problems: string[];
-  readonly #known = new Set<string>();
+  readonly #knownKeys = new Set<string>();
 
-  constructor(value: unknown, place: string, problems: string[]) {
-    this.#place = place;
+  constructor(value: unknown, path: string, problems: string[]) {
+    this.#path = path;
     this.#problems = problems;
     this.#value = isObject(value) ? value : {};
     if (!isObject(value)) this.#report("", "must be an object");
   }
 
-  names(): string[] {
+  keys(): string[] {
     return Object.keys(this.#value);
   }
 
@@ -28,28 +28,28 @@ export class ConfigReader {
 
   /** Returns a reader for the object at `key`. A missing key is treated as an empty object. */
   object(key: string): ConfigReader {
-    const value = this.#take(key);
-    return new ConfigReader(value ?? {}, this.#placeOf(key), this.#problems);
+    const value = this.#read(key);
+    return new ConfigReader(value ?? {}, this.#pathTo(key), this.#problems);
   }
 
-  text(key: string, fallback?: string): string {
-    const value = this.#take(key) ?? fallback;
+  string(key: string, fallback?: string): string {
+    const value = this.#read(key) ?? fallback;
     if (typeof value === "string" && value !== "") return value;
     this.#report(key, "must be a text");
     return "";
   }
 
-  texts(key: string): string[] {
-    const value = this.#take(key) ?? [];
-    if (Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
+  stringArray(key: string): string[] {
+    const value = this.#read(key) ?? [];
+    if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value;
     this.#report(key, "must be a list of texts");
     return [];
   }
 
   /** Reads an object whose values are all strings. */
   record(key: string): Record<string, string> {
-    const value = this.#take(key) ?? {};
-    if (isObject(value) && Object.values(value).every((each) => typeof each === "string")) {
+    const value = this.#read(key) ?? {};
+    if (isObject(value) && Object.values(value).every((item) => typeof item === "string")) {
       return value as Record<string, string>;
     }
     this.#report(key, "must be an object of texts");
@@ -57,13 +57,13 @@ export class ConfigReader {
   }
 
   number(key: string, { fallback, min, max }: NumberRange): number {
-    const value = this.#take(key) ?? fallback;
+    const value = this.#read(key) ?? fallback;
     if (typeof value === "number" && value >= min && value <= max) return value;
     this.#report(key, `must be a number from ${min} to ${max}`);
     return min;
   }
 
-  whole(key: string, range: NumberRange): number {
+  integer(key: string, range: NumberRange): number {
     const value = this.number(key, range);
     if (!Number.isInteger(value)) this.#report(key, "must be a whole number");
     return value;
@@ -71,40 +71,40 @@ export class ConfigReader {
 
   /** Reads a duration such as "500ms", "5s", "1.5m" or "1h" and returns it in ms. */
   duration(key: string, fallback: string): number {
-    const value = this.#take(key) ?? fallback;
+    const value = this.#read(key) ?? fallback;
     const match = typeof value === "string" ? /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(value) : null;
-    const millis = Number(match?.[1]) * (millisOf[match?.[2] ?? ""] ?? Number.NaN);
+    const millis = Number(match?.[1]) * (millisPerUnit[match?.[2] ?? ""] ?? Number.NaN);
     if (millis <= 24 * 3_600_000) return millis;
     this.#report(key, 'must be a duration such as "500ms", "5s" or "1m", at most "24h"');
     return 0;
   }
 
   /** Records a problem with the value at `key`. */
-  problem(key: string, what: string): void {
-    this.#report(key, what);
+  addProblem(key: string, message: string): void {
+    this.#report(key, message);
   }
 
   /** Reports every key that was not read, so that a misspelled option is not silently ignored. */
-  end(): void {
-    for (const key of this.names()) {
-      if (!this.#known.has(key)) {
-        this.#report(key, `is not known; there are ${[...this.#known].join(", ")}`);
+  rejectUnknownKeys(): void {
+    for (const key of this.keys()) {
+      if (!this.#knownKeys.has(key)) {
+        this.#report(key, `is not known; there are ${[...this.#knownKeys].join(", ")}`);
       }
     }
   }
 
-  #take(key: string): unknown {
-    this.#known.add(key);
+  #read(key: string): unknown {
+    this.#knownKeys.add(key);
     return this.#value[key];
   }
 
-  #placeOf(key: string): string {
-    return [this.#place, key].filter((part) => part !== "").join(".");
+  #pathTo(key: string): string {
+    return [this.#path, key].filter((part) => part !== "").join(".");
   }
 
-  #report(key: string, what: string): void {
-    const place = this.#placeOf(key);
-    this.#problems.push(`${place === "" ? "the whole" : place} ${what}`);
+  #report(key: string, message: string): void {
+    const path = this.#pathTo(key);
+    this.#problems.push(`${path === "" ? "the whole" : path} ${message}`);
   }
 }
 
@@ -114,7 +114,12 @@ interface NumberRange {
   readonly max: number;
 }
 
-const millisOf: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
+const millisPerUnit: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+};
 
 function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);

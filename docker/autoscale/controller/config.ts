@@ -65,12 +65,12 @@ export interface Config {
  */
 export function parseConfig(text: string, file: string): Config {
   const problems: string[] = [];
-  const config = readConfig(new ConfigReader(jsonOf(text, file), "", problems), problems);
+  const config = readConfig(new ConfigReader(parseJson(text, file), "", problems), problems);
   if (problems.length > 0) throw new ConfigError(`${file}: ${problems.join("; ")}`);
   return config;
 }
 
-function jsonOf(text: string, file: string): unknown {
+function parseJson(text: string, file: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
@@ -80,15 +80,15 @@ function jsonOf(text: string, file: string): unknown {
 
 function readConfig(reader: ConfigReader, problems: string[]): Config {
   const services = reader.object("services");
-  const names = services.names();
+  const names = services.keys();
   if (names.length === 0) problems.push("services must name one or more");
   const config: Config = {
     listen: {
-      host: reader.text("listen_host", "0.0.0.0"),
-      port: reader.whole("listen_port", { fallback: 8000, min: 0, max: 65_535 }),
+      host: reader.string("listen_host", "0.0.0.0"),
+      port: reader.integer("listen_port", { fallback: 8000, min: 0, max: 65_535 }),
     },
-    dockerSocket: reader.text("docker_socket", "/var/run/docker.sock"),
-    join: reader.texts("join"),
+    dockerSocket: reader.string("docker_socket", "/var/run/docker.sock"),
+    join: reader.stringArray("join"),
     checkInterval: reader.duration("check_interval", "30s"),
     sampleInterval: reader.duration("sample_interval", "1s"),
     loadWindow: reader.duration("load_window", "30s"),
@@ -100,12 +100,12 @@ function readConfig(reader: ConfigReader, problems: string[]): Config {
       problems.push(`services.${name} must be named by small letters, digits and dashes`);
     }
   }
-  if (config.checkInterval < 1_000) reader.problem("check_interval", 'must be "1s" or more');
-  if (config.sampleInterval < 100) reader.problem("sample_interval", 'must be "100ms" or more');
+  if (config.checkInterval < 1_000) reader.addProblem("check_interval", 'must be "1s" or more');
+  if (config.sampleInterval < 100) reader.addProblem("sample_interval", 'must be "100ms" or more');
   if (config.loadWindow < 2 * config.sampleInterval) {
-    reader.problem("load_window", "must be twice the sample_interval or more");
+    reader.addProblem("load_window", "must be twice the sample_interval or more");
   }
-  reader.end();
+  reader.rejectUnknownKeys();
   return config;
 }
 
@@ -114,9 +114,9 @@ function readService(name: string, reader: ConfigReader): ServiceConfig {
   const balancer = reader.object("balancer");
   const service: ServiceConfig = {
     name,
-    image: reader.text("image"),
+    image: reader.string("image"),
     environment: reader.record("environment"),
-    inheritEnvironment: reader.texts("inherit_environment"),
+    inheritEnvironment: reader.stringArray("inherit_environment"),
     memory: reader.number("memory_mb", { fallback: 0, min: 0, max: 1_000_000 }) * 1024 * 1024,
     size,
     businessHours: readHours(reader, size),
@@ -126,33 +126,33 @@ function readService(name: string, reader: ConfigReader): ServiceConfig {
     startTimeout: reader.duration("start_timeout", "60s"),
     stopTimeout: reader.duration("stop_timeout", "15s"),
     balancer: {
-      backend: balancer.text("backend", name),
-      port: balancer.whole("stats_port", { fallback: 8404, min: 1, max: 65_535 }),
+      backend: balancer.string("backend", name),
+      port: balancer.integer("stats_port", { fallback: 8404, min: 1, max: 65_535 }),
     },
   };
-  balancer.end();
-  reader.end();
+  balancer.rejectUnknownKeys();
+  reader.rejectUnknownKeys();
   return service;
 }
 
 function readSize(reader: ConfigReader, fallback: PoolSize): PoolSize {
   const range = { min: 1, max: 100 };
-  const minimum = reader.whole("minimum", { ...range, fallback: fallback.minimum });
-  const maximum = reader.whole("maximum", { ...range, fallback: fallback.maximum });
-  if (minimum > maximum) reader.problem("minimum", `is more than the maximum, ${maximum}`);
+  const minimum = reader.integer("minimum", { ...range, fallback: fallback.minimum });
+  const maximum = reader.integer("maximum", { ...range, fallback: fallback.maximum });
+  if (minimum > maximum) reader.addProblem("minimum", `is more than the maximum, ${maximum}`);
   return { minimum, maximum };
 }
 
 function readHours(service: ConfigReader, size: PoolSize): BusinessHours | undefined {
-  const isGiven = service.has("business_hours");
+  const isPresent = service.has("business_hours");
   const reader = service.object("business_hours");
-  if (!isGiven) return undefined;
-  const timeZone = reader.text("time_zone", "UTC");
-  if (!isTimeZone(timeZone)) reader.problem("time_zone", "must be one such as Europe/Berlin");
-  const days = reader.texts("days");
-  const wrong = days.filter((day) => !(daysOfWeek as readonly string[]).includes(day));
-  if (days.length === 0 || wrong.length > 0) {
-    reader.problem("days", `must be some of ${daysOfWeek.join(", ")}`);
+  if (!isPresent) return undefined;
+  const timeZone = reader.string("time_zone", "UTC");
+  if (!isTimeZone(timeZone)) reader.addProblem("time_zone", "must be one such as Europe/Berlin");
+  const days = reader.stringArray("days");
+  const invalidDays = days.filter((day) => !(daysOfWeek as readonly string[]).includes(day));
+  if (days.length === 0 || invalidDays.length > 0) {
+    reader.addProblem("days", `must be some of ${daysOfWeek.join(", ")}`);
   }
   const hours = {
     timeZone,
@@ -161,14 +161,14 @@ function readHours(service: ConfigReader, size: PoolSize): BusinessHours | undef
     to: readTime(reader, "to"),
     size: readSize(reader, size),
   };
-  reader.end();
+  reader.rejectUnknownKeys();
   return hours;
 }
 
 /** Reads a time of day such as "08:30" as minutes since midnight. */
 function readTime(reader: ConfigReader, key: string): number {
-  const [, hour, minute] = /^([01]\d|2[0-3]):([0-5]\d)$/.exec(reader.text(key)) ?? [];
-  if (hour === undefined) reader.problem(key, 'must be a time such as "08:30"');
+  const [, hour, minute] = /^([01]\d|2[0-3]):([0-5]\d)$/.exec(reader.string(key)) ?? [];
+  if (hour === undefined) reader.addProblem(key, 'must be a time such as "08:30"');
   return Number(hour ?? 0) * 60 + Number(minute ?? 0);
 }
 
@@ -176,16 +176,16 @@ function readThresholds(service: ConfigReader): Map<Metric, Threshold> {
   const all = service.object("thresholds");
   const thresholds = new Map<Metric, Threshold>();
   for (const metric of metrics) {
-    const isGiven = all.has(metric);
+    const isPresent = all.has(metric);
     const reader = all.object(metric);
-    if (!isGiven) continue;
+    if (!isPresent) continue;
     const grow = reader.number("grow", { min: 0.01, max: 1_000_000 });
     const shrink = reader.number("shrink", { min: 0, max: 1_000_000 });
-    if (shrink >= grow) reader.problem("shrink", "must be less than grow, or it never rests");
+    if (shrink >= grow) reader.addProblem("shrink", "must be less than grow, or it never rests");
     thresholds.set(metric, { grow, shrink });
-    reader.end();
+    reader.rejectUnknownKeys();
   }
-  if (thresholds.size === 0) service.problem("thresholds", `must have ${metrics.join(" or ")}`);
-  all.end();
+  if (thresholds.size === 0) service.addProblem("thresholds", `must have ${metrics.join(" or ")}`);
+  all.rejectUnknownKeys();
   return thresholds;
 }

@@ -1,8 +1,8 @@
 import { isIPv6 } from "node:net";
 import type { Agent, Member } from "gossipd";
-import type { Views } from "./api.ts";
+import type { ApiSource } from "./api.ts";
 import type { Config } from "./config.ts";
-import type { Docker, Surroundings } from "./docker.ts";
+import type { ComposeContext, DockerClient } from "./docker.ts";
 import type { EventLog } from "./event-log.ts";
 import { Pool, type PoolReport } from "./pool.ts";
 
@@ -11,28 +11,28 @@ export const agentPort = 7380;
 
 export interface ControllerOptions {
   readonly config: Config;
-  readonly docker: Docker;
-  readonly surroundings: Surroundings;
+  readonly docker: DockerClient;
+  readonly composeContext: ComposeContext;
   readonly agent: Agent;
   readonly events: EventLog;
 }
 
 /** Reconciles all pools periodically, and immediately after a membership change. */
-export class Controller implements Views {
+export class Controller implements ApiSource {
   readonly events: EventLog;
   readonly checkInterval: number;
   readonly #options: ControllerOptions;
   readonly #pools: readonly Pool[];
   readonly #startedAt = performance.now();
   #checkedAt: number | undefined;
-  #isOver = false;
-  #isPoked = false;
+  #isStopped = false;
+  #isCheckRequested = false;
   /** Interrupts the wait before the next check. */
   #wake = (): void => {};
   #loop: Promise<void> = Promise.resolve();
 
   constructor(options: ControllerOptions) {
-    const { config, docker, surroundings, agent, events } = options;
+    const { config, docker, composeContext, agent, events } = options;
     this.#options = options;
     this.events = events;
     this.checkInterval = config.checkInterval;
@@ -41,7 +41,7 @@ export class Controller implements Views {
         new Pool({
           service,
           docker,
-          surroundings,
+          composeContext,
           events,
           members: () => agent.members(),
           window: config.loadWindow,
@@ -53,24 +53,24 @@ export class Controller implements Views {
   async run(): Promise<void> {
     const { agent, config } = this.#options;
     this.events.add("started", undefined, `every ${config.checkInterval / 1_000} s`);
-    const poke = (): void => {
-      this.#isPoked = true;
+    const requestCheck = (): void => {
+      this.#isCheckRequested = true;
       this.#wake();
     };
     // React to membership changes without waiting for the next interval.
     for (const name of ["member-join", "member-update", "member-failed", "member-leave"] as const) {
-      agent.on(name, poke);
+      agent.on(name, requestCheck);
     }
     const sampler = setInterval(() => {
       for (const pool of this.#pools) void pool.sample();
     }, config.sampleInterval);
-    this.#loop = this.#checks();
+    this.#loop = this.#runLoop();
     await this.#loop.finally(() => clearInterval(sampler));
   }
 
   /** Stops the loop and resolves when the check in progress has finished. */
-  async end(): Promise<void> {
-    this.#isOver = true;
+  async stop(): Promise<void> {
+    this.#isStopped = true;
     this.#wake();
     await this.#loop;
   }
@@ -81,7 +81,7 @@ export class Controller implements Views {
     this.#checkedAt === undefined ? undefined : performance.now() - this.#checkedAt;
 
   readonly targets = (): string[] =>
-    this.#alive().map(
+    this.#aliveMembers().map(
       ({ address }) => `${isIPv6(address) ? `[${address}]` : address}:${agentPort}`,
     );
 
@@ -89,19 +89,19 @@ export class Controller implements Views {
     uptimeSeconds: Math.round((performance.now() - this.#startedAt) / 1_000),
     checkIntervalSeconds: this.checkInterval / 1_000,
     memoryMegabytes: Math.round(process.memoryUsage.rss() / 1e6),
-    members: this.#alive().length,
+    members: this.#aliveMembers().length,
   });
 
-  #alive(): Member[] {
+  #aliveMembers(): Member[] {
     return this.#options.agent.members().filter(({ status }) => status === "alive");
   }
 
-  async #checks(): Promise<void> {
-    while (!this.#isOver) {
-      this.#isPoked = false;
+  async #runLoop(): Promise<void> {
+    while (!this.#isStopped) {
+      this.#isCheckRequested = false;
       const results = await Promise.all(this.#pools.map((pool) => this.#check(pool)));
-      if (results.every((each) => each)) this.#checkedAt = performance.now();
-      await this.#pause();
+      if (results.every((isOk) => isOk)) this.#checkedAt = performance.now();
+      await this.#waitForNextCheck();
     }
   }
 
@@ -115,8 +115,8 @@ export class Controller implements Views {
     }
   }
 
-  async #pause(): Promise<void> {
-    if (this.#isPoked || this.#isOver) return;
+  async #waitForNextCheck(): Promise<void> {
+    if (this.#isCheckRequested || this.#isStopped) return;
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, this.checkInterval);
       this.#wake = () => {

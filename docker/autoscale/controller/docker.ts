@@ -17,7 +17,7 @@ export interface Container {
 }
 
 /** The parameters for creating a container. */
-export interface ContainerPlan {
+export interface ContainerSpec {
   readonly containerName: string;
   readonly hostname: string;
   readonly image: string;
@@ -29,7 +29,7 @@ export interface ContainerPlan {
 }
 
 /** The Compose project and network that the controller runs in. */
-export interface Surroundings {
+export interface ComposeContext {
   /**
    * Pool containers are labelled with this project, so that `docker compose` commands include them.
    */
@@ -40,9 +40,9 @@ export interface Surroundings {
 /** The label that holds {@link Container.name}. */
 const nameLabel = "gossipd.autoscale.name";
 /** In characters. */
-const maxAnswer = 8_000_000;
+const maxResponseLength = 8_000_000;
 
-interface Answer {
+interface EngineResponse {
   readonly status: number;
   readonly text: string;
   /** The engine's API version, from the `Api-Version` header. */
@@ -53,7 +53,7 @@ interface Answer {
  * A minimal Docker Engine API client for Docker 20.10 and later. Requests use the engine's own API
  * version, because an engine rejects versions that are too old or too new for it.
  */
-export class Docker {
+export class DockerClient {
   readonly #socket: string;
   /**
    * The negotiated API version. Undefined before the first request and after a 400, which may mean
@@ -66,8 +66,8 @@ export class Docker {
   }
 
   /** Inspects the controller's own container to find its project and network. */
-  async surroundings(hostname: string): Promise<Surroundings> {
-    const self = (await this.#ask("GET", `/containers/${encodeURIComponent(hostname)}/json`)) as {
+  async inspectSelf(hostname: string): Promise<ComposeContext> {
+    const self = (await this.#call("GET", `/containers/${encodeURIComponent(hostname)}/json`)) as {
       Config: { Labels: Record<string, string> };
       NetworkSettings: { Networks: Record<string, unknown> };
     };
@@ -80,7 +80,7 @@ export class Docker {
   async list(labels: Readonly<Record<string, string>>): Promise<Container[]> {
     const label = Object.entries(labels).map(([name, value]) => `${name}=${value}`);
     const filters = encodeURIComponent(JSON.stringify({ label }));
-    const all = (await this.#ask("GET", `/containers/json?all=1&filters=${filters}`)) as {
+    const all = (await this.#call("GET", `/containers/json?all=1&filters=${filters}`)) as {
       Id: string;
       State: string;
       Status: string;
@@ -96,22 +96,20 @@ export class Docker {
       address: Object.values(NetworkSettings.Networks)[0]?.IPAddress || undefined,
       createdAt: Created * 1_000,
     }));
-    return containers.sort((one, other) =>
-      one.name.localeCompare(other.name, "en", { numeric: true }),
-    );
+    return containers.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   }
 
   /** Creates and starts a container. Removes it again if it fails to start. */
-  async run(plan: ContainerPlan): Promise<void> {
-    const name = encodeURIComponent(plan.containerName);
-    const created = (await this.#ask("POST", `/containers/create?name=${name}`, {
-      Image: plan.image,
-      Hostname: plan.hostname,
-      Env: plan.environment,
-      Labels: { ...plan.labels, [nameLabel]: plan.hostname },
+  async run(spec: ContainerSpec): Promise<void> {
+    const name = encodeURIComponent(spec.containerName);
+    const created = (await this.#call("POST", `/containers/create?name=${name}`, {
+      Image: spec.image,
+      Hostname: spec.hostname,
+      Env: spec.environment,
+      Labels: { ...spec.labels, [nameLabel]: spec.hostname },
       HostConfig: {
-        NetworkMode: plan.network,
-        Memory: plan.memory,
+        NetworkMode: spec.network,
+        Memory: spec.memory,
         CapDrop: ["ALL"],
         SecurityOpt: ["no-new-privileges"],
         // The controller replaces containers that exit. A restart policy would race with it.
@@ -119,7 +117,7 @@ export class Docker {
       },
     })) as { Id: string };
     try {
-      await this.#ask("POST", `/containers/${created.Id}/start`);
+      await this.#call("POST", `/containers/${created.Id}/start`);
     } catch (error) {
       await this.remove(created.Id);
       throw error;
@@ -129,17 +127,17 @@ export class Docker {
   /** Sends SIGTERM, then SIGKILL after `timeout` ms. Resolves when the container has exited. */
   async stop(id: string, timeout: number): Promise<void> {
     const seconds = Math.ceil(timeout / 1_000);
-    await this.#ask("POST", `/containers/${id}/stop?t=${seconds}`, undefined, timeout + 10_000);
+    await this.#call("POST", `/containers/${id}/stop?t=${seconds}`, undefined, timeout + 10_000);
   }
 
   /** Force-removes the container and its volumes. */
   async remove(id: string): Promise<void> {
-    await this.#ask("DELETE", `/containers/${id}?force=1&v=1`);
+    await this.#call("DELETE", `/containers/${id}?force=1&v=1`);
   }
 
   /** Returns the container's total CPU time in ms. */
   async cpuTime(id: string): Promise<number> {
-    const stats = (await this.#ask(
+    const stats = (await this.#call(
       "GET",
       `/containers/${id}/stats?stream=false&one-shot=true`,
     )) as {
@@ -152,19 +150,20 @@ export class Docker {
    * Calls the API and rejects with a one-line {@link OperatorError} on failure. A 404 from
    * starting, stopping or removing a container is not an error.
    */
-  async #ask(method: string, path: string, body?: unknown, timeout = 20_000): Promise<unknown> {
-    const what = `Docker engine at ${this.#socket}: ${method} ${path.replace(/\?.*/s, "")}`;
+  async #call(method: string, path: string, body?: unknown, timeout = 20_000): Promise<unknown> {
+    const description = `Docker engine at ${this.#socket}: ${method} ${path.replace(/\?.*/s, "")}`;
     const { status, text } = await this.#sendVersioned(method, path, body, timeout).catch(
       (error: unknown) => {
-        throw new OperatorError(`${what}: ${(error as Error).message}`);
+        throw new OperatorError(`${description}: ${(error as Error).message}`);
       },
     );
     if (status === 400) this.#version = undefined;
-    const value = jsonOf(text);
-    const isGone = status === 404 && method !== "GET" && !path.startsWith("/containers/create");
-    if (status < 400 || isGone) return value;
+    const value = tryParseJson(text);
+    const isAlreadyGone =
+      status === 404 && method !== "GET" && !path.startsWith("/containers/create");
+    if (status < 400 || isAlreadyGone) return value;
     const message = (value as { message?: unknown } | undefined)?.message;
-    throw new OperatorError(`${what}: ${String(message ?? status)}`);
+    throw new OperatorError(`${description}: ${String(message ?? status)}`);
   }
 
   async #sendVersioned(
@@ -172,39 +171,40 @@ export class Docker {
     path: string,
     body: unknown,
     timeout: number,
-  ): Promise<Answer> {
+  ): Promise<EngineResponse> {
     this.#version ??= (await this.#send("GET", "/_ping", undefined, timeout)).version;
     return await this.#send(method, `/v${this.#version ?? "1.41"}${path}`, body, timeout);
   }
 
-  #send(method: string, path: string, body: unknown, timeout: number): Promise<Answer> {
+  #send(method: string, path: string, body: unknown, timeout: number): Promise<EngineResponse> {
     return new Promise((resolve, reject) => {
-      const asked = request({
+      const clientRequest = request({
         socketPath: this.#socket,
         method,
         path,
         headers: { host: "docker", "content-type": "application/json" },
         signal: AbortSignal.timeout(timeout),
       });
-      asked.once("error", reject);
-      asked.once("response", (response) => {
+      clientRequest.once("error", reject);
+      clientRequest.once("response", (response) => {
         let text = "";
         response.setEncoding("utf8");
-        response.on("data", (part: string) => {
-          text += part;
-          if (text.length > maxAnswer) response.destroy(new Error("the answer is too long"));
+        response.on("data", (chunk: string) => {
+          text += chunk;
+          if (text.length > maxResponseLength)
+            response.destroy(new Error("the answer is too long"));
         });
         response.once("error", reject);
         const { headers, statusCode: status = 500 } = response;
         const version = headers["api-version"]?.toString();
         response.once("end", () => resolve({ status, text, version }));
       });
-      asked.end(body === undefined ? undefined : JSON.stringify(body));
+      clientRequest.end(body === undefined ? undefined : JSON.stringify(body));
     });
   }
 }
 
-function jsonOf(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

@@ -1,7 +1,7 @@
 import { get } from "node:http";
 
 /** In characters. This is far more than HAProxy's statistics for a thousand servers. */
-const maxText = 2_000_000;
+const maxBodyLength = 2_000_000;
 
 /**
  * Fetches `url` over HTTP and returns the body. The global `fetch` is avoided because it would add
@@ -9,12 +9,12 @@ const maxText = 2_000_000;
  */
 export function fetchText(url: string, timeout: number): Promise<string> {
   return new Promise((resolve, reject) => {
-    const asked = get(url, { signal: AbortSignal.timeout(timeout) }, (response) => {
+    const request = get(url, { signal: AbortSignal.timeout(timeout) }, (response) => {
       let text = "";
       response.setEncoding("utf8");
-      response.on("data", (part: string) => {
-        text += part;
-        if (text.length > maxText) response.destroy(new Error("the answer is too long"));
+      response.on("data", (chunk: string) => {
+        text += chunk;
+        if (text.length > maxBodyLength) response.destroy(new Error("the answer is too long"));
       });
       response.once("error", reject);
       response.once("end", () => {
@@ -22,6 +22,6 @@ export function fetchText(url: string, timeout: number): Promise<string> {
         else reject(new Error(`status ${response.statusCode}`));
       });
     });
-    asked.once("error", reject);
+    request.once("error", reject);
   });
 }

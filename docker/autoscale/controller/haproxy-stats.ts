@@ -1,5 +1,5 @@
 /** HAProxy's aggregate statistics for one backend. */
-export interface BackendNumbers {
+export interface BackendStats {
   /** Requests that are being served or are queued. */
   readonly inFlight: number;
   /** The subset of `inFlight` that is waiting for a server. */
@@ -13,13 +13,13 @@ export interface BackendNumbers {
  * Columns are looked up by their header names. Returns undefined if the backend is missing or the
  * input is malformed.
  */
-export function backendNumbers(csv: string, backend: string): BackendNumbers | undefined {
+export function parseBackendStats(csv: string, backend: string): BackendStats | undefined {
   const [head = "", ...rows] = csv.split("\n", 10_000);
   const names = head.replace(/^# /, "").split(",");
   const column = (row: readonly string[], name: string): string => row[names.indexOf(name)] ?? "";
   const row = rows
     .map((line) => line.split(","))
-    .find((each) => column(each, "pxname") === backend && column(each, "svname") === "BACKEND");
+    .find((cells) => column(cells, "pxname") === backend && column(cells, "svname") === "BACKEND");
   if (row === undefined) return undefined;
   const [inFlight, queued, requests] = ["scur", "qcur", "req_tot"].map((name) =>
     Number(column(row, name) || Number.NaN),

@@ -1,9 +1,9 @@
 import { isIP } from "node:net";
 import type { Member } from "gossipd";
 import type { Metric, ServiceConfig } from "./config.ts";
-import type { Docker } from "./docker.ts";
+import type { DockerClient } from "./docker.ts";
 import { fetchText } from "./fetch-text.ts";
-import { backendNumbers } from "./haproxy-stats.ts";
+import { parseBackendStats } from "./haproxy-stats.ts";
 import { LoadWindow } from "./load-window.ts";
 
 /**
@@ -15,18 +15,18 @@ import { LoadWindow } from "./load-window.ts";
  */
 export class LoadMeter {
   readonly #service: ServiceConfig;
-  readonly #docker: Docker;
-  readonly #length: number;
+  readonly #docker: DockerClient;
+  readonly #windowMillis: number;
   /** Keyed by the name of each alive balancer. */
   readonly #windows = new Map<string, LoadWindow>();
   /** Keyed by the ID of each running container. */
   readonly #cpuTimes = new Map<string, { readonly at: number; readonly time: number }>();
   #cpuPercent: number | undefined;
 
-  constructor(service: ServiceConfig, docker: Docker, length: number) {
+  constructor(service: ServiceConfig, docker: DockerClient, windowMillis: number) {
     this.#service = service;
     this.#docker = docker;
-    this.#length = length;
+    this.#windowMillis = windowMillis;
   }
 
   /** Polls the statistics of every balancer. */
@@ -36,7 +36,7 @@ export class LoadMeter {
     );
     const names = new Set(balancers.map(({ name }) => name));
     for (const name of this.#windows.keys()) if (!names.has(name)) this.#windows.delete(name);
-    await Promise.all(balancers.map(({ name, address }) => this.#ask(name, address)));
+    await Promise.all(balancers.map(({ name, address }) => this.#sampleBalancer(name, address)));
   }
 
   /** Measures the containers' CPU usage since the previous call. */
@@ -44,7 +44,7 @@ export class LoadMeter {
     if (!this.#service.thresholds.has("cpu_percent")) return;
     const before = new Map(this.#cpuTimes);
     this.#cpuTimes.clear();
-    const shares = await Promise.all(
+    const percents = await Promise.all(
       ids.map(async (id) => {
         const time = await this.#docker.cpuTime(id);
         const at = performance.now();
@@ -53,7 +53,7 @@ export class LoadMeter {
         return last === undefined ? 0 : (100 * (time - last.time)) / (at - last.at);
       }),
     ).catch(() => undefined);
-    this.#cpuPercent = shares?.reduce((sum, share) => sum + share, 0);
+    this.#cpuPercent = percents?.reduce((sum, percent) => sum + percent, 0);
   }
 
   /** Returns the totals across all balancers. Metrics that could not be measured are omitted. */
@@ -74,15 +74,15 @@ export class LoadMeter {
     return sum([...this.#windows.values()].map((window) => window.load(now)?.queued ?? 0));
   }
 
-  async #ask(name: string, address: string): Promise<void> {
-    const window = this.#windows.get(name) ?? new LoadWindow(this.#length);
+  async #sampleBalancer(name: string, address: string): Promise<void> {
+    const window = this.#windows.get(name) ?? new LoadWindow(this.#windowMillis);
     this.#windows.set(name, window);
     const { backend, port } = this.#service.balancer;
     const host = isIP(address) === 6 ? `[${address}]` : address;
     try {
       const csv = await fetchText(`http://${host}:${port}/;csv`, 1_000);
-      const numbers = backendNumbers(csv, backend);
-      if (numbers !== undefined) window.add(performance.now(), numbers);
+      const stats = parseBackendStats(csv, backend);
+      if (stats !== undefined) window.add(performance.now(), stats);
     } catch {
       // Skip this sample. The window reports an unknown load once its samples have expired.
     }

@@ -1,7 +1,7 @@
-import type { BackendNumbers } from "./haproxy-stats.ts";
+import type { BackendStats } from "./haproxy-stats.ts";
 
 /** A balancer's statistics at one point in time. */
-interface Sample extends BackendNumbers {
+interface Sample extends BackendStats {
   readonly at: number;
 }
 
@@ -18,22 +18,22 @@ export interface BalancerLoad {
  * so the first and last samples give the exact rate.
  */
 export class LoadWindow {
-  readonly #length: number;
+  readonly #windowMillis: number;
   /** The samples within the window, plus the last one before it as the counter's baseline. */
   #samples: Sample[] = [];
 
-  constructor(length: number) {
-    this.#length = length;
+  constructor(windowMillis: number) {
+    this.#windowMillis = windowMillis;
   }
 
-  add(now: number, numbers: BackendNumbers): void {
+  add(now: number, stats: BackendStats): void {
     const last = this.#samples.at(-1);
     // The counter was reset, so HAProxy has restarted.
-    if (last !== undefined && numbers.requests < last.requests) this.#samples = [];
-    this.#samples.push({ ...numbers, at: now });
-    const begin = now - this.#length;
-    const inside = this.#samples.findIndex(({ at }) => at > begin);
-    if (inside > 1) this.#samples.splice(0, inside - 1);
+    if (last !== undefined && stats.requests < last.requests) this.#samples = [];
+    this.#samples.push({ ...stats, at: now });
+    const windowStart = now - this.#windowMillis;
+    const firstInWindow = this.#samples.findIndex(({ at }) => at > windowStart);
+    if (firstInWindow > 1) this.#samples.splice(0, firstInWindow - 1);
   }
 
   /**
@@ -41,8 +41,8 @@ export class LoadWindow {
    * balancer might be idle or overloaded.
    */
   load(now: number): BalancerLoad | undefined {
-    const begin = now - this.#length;
-    const recent = this.#samples.filter(({ at }) => at > begin);
+    const windowStart = now - this.#windowMillis;
+    const recent = this.#samples.filter(({ at }) => at > windowStart);
     const [first] = this.#samples;
     const last = this.#samples.at(-1);
     if (first === undefined || last === undefined || recent.length === 0 || last.at <= first.at) {

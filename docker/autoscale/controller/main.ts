@@ -5,7 +5,7 @@ import { createApi } from "./api.ts";
 import { type Config, parseConfig } from "./config.ts";
 import { ConfigError } from "./config-reader.ts";
 import { agentPort, Controller } from "./controller.ts";
-import { Docker } from "./docker.ts";
+import { DockerClient } from "./docker.ts";
 import { EventLog } from "./event-log.ts";
 
 /** Usage: `node main.ts CONFIG`, or `node main.ts -check CONFIG` to only validate the file. */
@@ -17,9 +17,9 @@ async function main(args: readonly string[]): Promise<void> {
 }
 
 async function run(config: Config): Promise<void> {
-  const tell = (line: string): void => void process.stdout.write(`${line}\n`);
-  const docker = new Docker(config.dockerSocket);
-  const surroundings = await docker.surroundings(hostname());
+  const writeLine = (line: string): void => void process.stdout.write(`${line}\n`);
+  const docker = new DockerClient(config.dockerSocket);
+  const composeContext = await docker.inspectSelf(hostname());
   const agent = await Agent.start({
     name: "controller",
     tags: { role: "controller" },
@@ -29,37 +29,37 @@ async function run(config: Config): Promise<void> {
     rpcAddr: "127.0.0.1:7373",
     httpAddr: [`0.0.0.0:${agentPort}`],
     logLevel: "warn",
-    log: tell,
+    log: writeLine,
   });
   const controller = new Controller({
     config,
     docker,
-    surroundings,
+    composeContext,
     agent,
-    events: new EventLog(tell),
+    events: new EventLog(writeLine),
   });
   const { host, port } = config.listen;
   const api = createApi(controller).listen(port, host);
   api.once("error", (error) => fail(new OperatorError(`${host}:${port}: ${error.message}`)));
   // Leave the pool's containers running, so that the controller can be replaced without downtime.
-  const end = (): void => {
+  const shutDown = (): void => {
     api.close();
     void controller
-      .end()
+      .stop()
       .then(() => agent.leave())
       .then(() => process.exit(0), fail);
   };
-  process.once("SIGTERM", end);
-  process.once("SIGINT", end);
+  process.once("SIGTERM", shutDown);
+  process.once("SIGINT", shutDown);
   await controller.run();
 }
 
 function fail(error: unknown): never {
-  const isPlain =
+  const isExpected =
     error instanceof OperatorError ||
     error instanceof ConfigError ||
     (error as { code?: unknown }).code === "ENOENT";
-  process.stderr.write(`${isPlain ? (error as Error).message : (error as Error).stack}\n`);
+  process.stderr.write(`${isExpected ? (error as Error).message : (error as Error).stack}\n`);
   process.exit(1);
 }
 

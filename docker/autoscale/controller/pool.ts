@@ -1,16 +1,16 @@
 import type { Member } from "gossipd";
 import type { Metric, ServiceConfig } from "./config.ts";
-import type { Container, Docker, Surroundings } from "./docker.ts";
+import type { ComposeContext, Container, DockerClient } from "./docker.ts";
 import type { EventLog } from "./event-log.ts";
 import { LoadMeter } from "./load-meter.ts";
 import { type Decision, Scaler } from "./scaler.ts";
-import { isWithin, type PoolSize } from "./schedule.ts";
-import { type Phase, type Server, Servers } from "./servers.ts";
+import { isWithinBusinessHours, type PoolSize } from "./schedule.ts";
+import { type Phase, type Server, ServerTracker } from "./servers.ts";
 
 export interface PoolOptions {
   readonly service: ServiceConfig;
-  readonly docker: Docker;
-  readonly surroundings: Surroundings;
+  readonly docker: DockerClient;
+  readonly composeContext: ComposeContext;
   readonly events: EventLog;
   /** Returns the current member list. */
   readonly members: () => readonly Member[];
@@ -34,7 +34,7 @@ export interface PoolReport {
   readonly ended: number;
 }
 
-const nobody: Readonly<Record<Phase, number>> = {
+const zeroCounts: Readonly<Record<Phase, number>> = {
   starting: 0,
   ready: 0,
   away: 0,
@@ -44,8 +44,8 @@ const nobody: Readonly<Record<Phase, number>> = {
   ended: 0,
 };
 /** Exponential backoff after failed starts, in ms. */
-const firstWait = 2_000;
-const longestWait = 300_000;
+const initialBackoff = 2_000;
+const maxBackoff = 300_000;
 
 /**
  * Manages the containers of one service. All durable state is in the Docker engine and the cluster,
@@ -56,13 +56,13 @@ const longestWait = 300_000;
 export class Pool {
   readonly #options: PoolOptions;
   readonly #meter: LoadMeter;
-  readonly #servers: Servers;
+  readonly #servers: ServerTracker;
   /** Stop operations in progress, by container ID. */
   readonly #stopping = new Map<string, Promise<void>>();
   #scaler: Scaler | undefined;
   #report: PoolReport | undefined;
   #failedStarts = 0;
-  #noStartBefore = 0;
+  #backoffUntil = 0;
   #started = 0;
   #stopped = 0;
   #ended = 0;
@@ -70,7 +70,7 @@ export class Pool {
   constructor(options: PoolOptions) {
     this.#options = options;
     this.#meter = new LoadMeter(options.service, options.docker, options.window);
-    this.#servers = new Servers(options.service.startTimeout);
+    this.#servers = new ServerTracker(options.service.startTimeout);
   }
 
   get name(): string {
@@ -89,47 +89,54 @@ export class Pool {
   /** Runs one reconciliation. Rejects with an `OperatorError` if a Docker call fails. */
   async check(): Promise<void> {
     const now = performance.now();
-    const servers = await this.#look(now);
+    const servers = await this.#observe(now);
     await this.#meter.sampleCpu(servers.filter(isRunning).map(({ container }) => container.id));
     const decision = this.#decide(now, servers);
     const before = this.#report?.servers ?? [];
-    this.#describe(now, servers, decision);
-    await this.#clear(now, servers, before);
-    await this.#follow(now, servers, decision);
+    this.#updateReport(now, servers, decision);
+    await this.#cleanUp(now, servers, before);
+    await this.#scaleTo(now, servers, decision);
   }
 
-  async #look(now: number): Promise<Server[]> {
+  async #observe(now: number): Promise<Server[]> {
     const { docker, members } = this.#options;
     const containers = await docker.list(this.#labels());
-    const before = new Map(this.#report?.servers.map((each) => [each.container.id, each.phase]));
-    const known = members();
-    const servers = this.#servers.update(now, containers, known, new Set(this.#stopping.keys()));
+    const before = new Map(
+      this.#report?.servers.map((server) => [server.container.id, server.phase]),
+    );
+    const currentMembers = members();
+    const servers = this.#servers.update(
+      now,
+      containers,
+      currentMembers,
+      new Set(this.#stopping.keys()),
+    );
     for (const { container, phase } of servers) {
       if (phase !== "ready" || before.get(container.id) === "ready") continue;
       this.#failedStarts = 0;
-      this.#tell("ready", `${container.name} is ready at ${container.address}`);
+      this.#logEvent("ready", `${container.name} is ready at ${container.address}`);
     }
     return servers;
   }
 
   #decide(now: number, servers: readonly Server[]): Decision {
-    const running = count(servers, "ready") + count(servers, "starting");
-    this.#scaler ??= this.#takeOver(running, now);
+    const running = countInPhase(servers, "ready") + countInPhase(servers, "starting");
+    this.#scaler ??= this.#createScaler(running, now);
     const decision = this.#scaler.decide({
       now,
-      size: this.#size().size,
-      ready: count(servers, "ready"),
-      starting: count(servers, "starting"),
+      size: this.#currentBounds().size,
+      ready: countInPhase(servers, "ready"),
+      starting: countInPhase(servers, "starting"),
       load: this.#meter.totals(now),
     });
     if (decision.change !== "none") {
-      this.#tell(decision.change, `to ${decision.target}: ${decision.reason}`);
+      this.#logEvent(decision.change, `to ${decision.target}: ${decision.reason}`);
     }
     return decision;
   }
 
-  #takeOver(running: number, now: number): Scaler {
-    if (running > 0) this.#tell("started", `takes over ${running} that run`);
+  #createScaler(running: number, now: number): Scaler {
+    if (running > 0) this.#logEvent("started", `takes over ${running} that run`);
     return new Scaler(this.#options.service, running, now);
   }
 
@@ -137,46 +144,50 @@ export class Pool {
    * Removes containers that have exited, and stops running ones that never became ready or whose
    * member failed.
    */
-  async #clear(now: number, servers: readonly Server[], before: readonly Server[]): Promise<void> {
+  async #cleanUp(
+    now: number,
+    servers: readonly Server[],
+    before: readonly Server[],
+  ): Promise<void> {
     const { docker, members } = this.#options;
     for (const { container, phase } of servers) {
       if (phase !== "ended") continue;
       this.#ended += 1;
-      this.#tell("ended", `${container.name}: ${container.status || container.state}`);
-      const last = before.find((each) => each.container.id === container.id);
-      if (last === undefined || last.phase === "starting") this.#putOff(now);
+      this.#logEvent("ended", `${container.name}: ${container.status || container.state}`);
+      const last = before.find((server) => server.container.id === container.id);
+      if (last === undefined || last.phase === "starting") this.#backOff(now);
       await docker.remove(container.id);
     }
     const late = servers.filter(({ phase }) => phase === "late");
     for (const { container } of late) {
-      this.#putOff(now);
+      this.#backOff(now);
       this.#stop(container, `was not ready within ${this.#options.service.startTimeout / 1_000} s`);
     }
     // If the controller sees no other member, it is the one that is isolated. Many lost members
     // suggest the same, so stop only one at a time.
     const lost = servers.find(({ phase }) => phase === "lost");
-    const sees = members().filter(({ status }) => status === "alive").length;
-    if (lost && sees > 1 && count(servers, "stopping") === 0) {
+    const aliveCount = members().filter(({ status }) => status === "alive").length;
+    if (lost && aliveCount > 1 && countInPhase(servers, "stopping") === 0) {
       this.#stop(lost.container, "runs, but its member failed");
     }
   }
 
-  async #follow(now: number, servers: readonly Server[], { target }: Decision): Promise<void> {
+  async #scaleTo(now: number, servers: readonly Server[], { target }: Decision): Promise<void> {
     const usable = servers.filter(({ phase }) => phase === "ready" || phase === "starting");
-    if (usable.length < target && now >= this.#noStartBefore) {
+    if (usable.length < target && now >= this.#backoffUntil) {
       const taken = servers.filter(({ phase }) => phase !== "ended");
-      const names = this.#freeNames(taken, target - usable.length);
+      const names = this.#allocateNames(taken, target - usable.length);
       await Promise.all(names.map((name) => this.#start(now, name)));
     }
     // Stop starting containers first, then the newest, because the oldest have proved stable.
     const surplus = usable
-      .toSorted((one, other) => rank(one) - rank(other) || age(one) - age(other))
+      .toSorted((a, b) => stopPriority(a) - stopPriority(b) || age(a) - age(b))
       .slice(0, Math.max(0, usable.length - target));
     for (const { container } of surplus) this.#stop(container, "is not needed any more");
   }
 
   async #start(now: number, name: string): Promise<void> {
-    const { docker, service, surroundings } = this.#options;
+    const { docker, service, composeContext } = this.#options;
     const inherited = service.inheritEnvironment.flatMap((key) => {
       const value = process.env[key] ?? "";
       return value === "" ? [] : [[key, value] as const];
@@ -184,50 +195,50 @@ export class Pool {
     const environment = [...inherited, ...Object.entries(service.environment)];
     try {
       await docker.run({
-        containerName: `${surroundings.project}-${name}`,
+        containerName: `${composeContext.project}-${name}`,
         hostname: name,
         image: service.image,
         environment: environment.map(([key, value]) => `${key}=${value}`),
-        network: surroundings.network,
+        network: composeContext.network,
         memory: service.memory,
         labels: { ...this.#labels(), "com.docker.compose.oneoff": "False" },
       });
       this.#started += 1;
-      this.#tell("start", name);
+      this.#logEvent("start", name);
     } catch (error) {
-      this.#putOff(now);
+      this.#backOff(now);
       throw error;
     }
   }
 
   /** Stops and removes the container in the background, so that checks continue while it drains. */
-  #stop(container: Container, why: string): void {
+  #stop(container: Container, reason: string): void {
     if (this.#stopping.has(container.id)) return;
-    this.#tell("stop", `${container.name} ${why}`);
+    this.#logEvent("stop", `${container.name} ${reason}`);
     const { docker, service } = this.#options;
-    const work = async (): Promise<void> => {
+    const stopAndRemove = async (): Promise<void> => {
       try {
         await docker.stop(container.id, service.stopTimeout);
         await docker.remove(container.id);
         this.#stopped += 1;
       } catch (error) {
-        this.#tell("error", (error as Error).message);
+        this.#logEvent("error", (error as Error).message);
       } finally {
         this.#stopping.delete(container.id);
       }
     };
-    this.#stopping.set(container.id, work());
+    this.#stopping.set(container.id, stopAndRemove());
   }
 
   /** Delays further starts with exponential backoff. */
-  #putOff(now: number): void {
-    const wait = Math.min(firstWait * 2 ** this.#failedStarts, longestWait);
+  #backOff(now: number): void {
+    const delay = Math.min(initialBackoff * 2 ** this.#failedStarts, maxBackoff);
     this.#failedStarts = Math.min(this.#failedStarts + 1, 20);
-    this.#noStartBefore = Math.max(this.#noStartBefore, now + wait);
+    this.#backoffUntil = Math.max(this.#backoffUntil, now + delay);
   }
 
   /** Returns the lowest unused names. Reusing names keeps the member list bounded. */
-  #freeNames(servers: readonly Server[], count: number): string[] {
+  #allocateNames(servers: readonly Server[], count: number): string[] {
     const taken = new Set(servers.map(({ container }) => container.name));
     const names: string[] = [];
     for (let number = 1; names.length < count; number += 1) {
@@ -239,23 +250,24 @@ export class Pool {
 
   #labels(): Record<string, string> {
     return {
-      "com.docker.compose.project": this.#options.surroundings.project,
+      "com.docker.compose.project": this.#options.composeContext.project,
       "com.docker.compose.service": this.name,
       "gossipd.autoscale.service": this.name,
     };
   }
 
-  #size(): { size: PoolSize; isBusinessHours: boolean } {
+  #currentBounds(): { size: PoolSize; isBusinessHours: boolean } {
     const { businessHours, size } = this.#options.service;
-    const isBusinessHours = businessHours !== undefined && isWithin(businessHours, Date.now());
+    const isBusinessHours =
+      businessHours !== undefined && isWithinBusinessHours(businessHours, Date.now());
     return { size: isBusinessHours ? businessHours.size : size, isBusinessHours };
   }
 
-  #describe(now: number, servers: readonly Server[], decision: Decision): void {
-    const counts = { ...nobody };
+  #updateReport(now: number, servers: readonly Server[], decision: Decision): void {
+    const counts = { ...zeroCounts };
     for (const { phase } of servers) counts[phase] += 1;
     this.#report = {
-      ...this.#size(),
+      ...this.#currentBounds(),
       service: this.#options.service,
       decision,
       counts,
@@ -268,7 +280,7 @@ export class Pool {
     };
   }
 
-  #tell(kind: Parameters<EventLog["add"]>[0], text: string): void {
+  #logEvent(kind: Parameters<EventLog["add"]>[0], text: string): void {
     this.#options.events.add(kind, this.name, text);
   }
 }
@@ -277,11 +289,11 @@ function isRunning({ container }: Server): boolean {
   return container.state === "running";
 }
 
-function count(servers: readonly Server[], wanted: Phase): number {
-  return servers.filter(({ phase }) => phase === wanted).length;
+function countInPhase(servers: readonly Server[], targetPhase: Phase): number {
+  return servers.filter(({ phase }) => phase === targetPhase).length;
 }
 
-function rank({ phase }: Server): number {
+function stopPriority({ phase }: Server): number {
   return phase === "starting" ? 0 : 1;
 }
 

@@ -2,7 +2,7 @@ import type { Metric, Threshold } from "./config.ts";
 import type { PoolSize } from "./schedule.ts";
 
 /** The state of a pool at one point in time. */
-export interface Situation {
+export interface PoolState {
   /** Monotonic time in ms. */
   readonly now: number;
   readonly size: PoolSize;
@@ -41,7 +41,7 @@ export class Scaler {
   readonly #options: ScalerOptions;
   #target: number;
   #changedAt: number;
-  #calmSince: number | undefined;
+  #lowLoadSince: number | undefined;
 
   /** Uses the number of `running` servers as the initial target. */
   constructor(options: ScalerOptions, running: number, now: number) {
@@ -54,61 +54,62 @@ export class Scaler {
     return this.#target;
   }
 
-  decide(situation: Situation): Decision {
-    const { now, size } = situation;
-    const isCalm = this.#isCalm(situation);
-    if (!isCalm) this.#calmSince = undefined;
-    else this.#calmSince ??= now;
+  decide(state: PoolState): Decision {
+    const { now, size } = state;
+    const isLowLoad = this.#isLowLoad(state);
+    if (!isLowLoad) this.#lowLoadSince = undefined;
+    else this.#lowLoadSince ??= now;
     if (this.#target < size.minimum) {
-      return this.#change(now, size.minimum, `at least ${servers(size.minimum)} now`);
+      return this.#change(now, size.minimum, `at least ${formatServers(size.minimum)} now`);
     }
     if (this.#target > size.maximum) {
-      return this.#change(now, size.maximum, `at most ${servers(size.maximum)} now`);
+      return this.#change(now, size.maximum, `at most ${formatServers(size.maximum)} now`);
     }
-    return this.#grow(situation) ?? this.#shrink(situation);
+    return this.#grow(state) ?? this.#shrink(state);
   }
 
   /** Returns undefined if the load does not require more servers. */
-  #grow({ now, size, ready, starting, load }: Situation): Decision | undefined {
+  #grow({ now, size, ready, starting, load }: PoolState): Decision | undefined {
     const needs = [...this.#options.thresholds].map(([metric, { grow }]) => {
       const total = load.get(metric) ?? 0;
       return { metric, total, grow, needed: Math.ceil(total / grow) };
     });
-    const [most] = needs.sort((one, other) => other.needed - one.needed);
-    if (most === undefined || most.needed <= this.#target) return undefined;
-    const { metric, total, grow, needed } = most;
-    const why = `${amount(total, metric)} need ${servers(needed)} with ${round(grow)} each`;
-    if (this.#target >= size.maximum) return this.#rest(`${why}, but this is the maximum`);
-    if (starting > 0) return this.#rest(`${why}; ${servers(starting)} still starting`);
-    if (ready < this.#target) return this.#rest(`${why}; ${ready} of ${this.#target} ready`);
-    const left = this.#changedAt + this.#options.growCooldown - now;
-    if (left > 0) return this.#rest(`${why}; cooling down for ${seconds(left)}`);
-    return this.#change(now, Math.min(needed, 2 * this.#target, size.maximum), why);
+    const [highest] = needs.sort((a, b) => b.needed - a.needed);
+    if (highest === undefined || highest.needed <= this.#target) return undefined;
+    const { metric, total, grow, needed } = highest;
+    const reason = `${formatLoad(total, metric)} need ${formatServers(needed)} with ${round(grow)} each`;
+    if (this.#target >= size.maximum) return this.#hold(`${reason}, but this is the maximum`);
+    if (starting > 0) return this.#hold(`${reason}; ${formatServers(starting)} still starting`);
+    if (ready < this.#target) return this.#hold(`${reason}; ${ready} of ${this.#target} ready`);
+    const remaining = this.#changedAt + this.#options.growCooldown - now;
+    if (remaining > 0) return this.#hold(`${reason}; cooling down for ${formatSeconds(remaining)}`);
+    return this.#change(now, Math.min(needed, 2 * this.#target, size.maximum), reason);
   }
 
-  #shrink({ now, size, ready, load }: Situation): Decision {
+  #shrink({ now, size, ready, load }: PoolState): Decision {
     const unknown = [...this.#options.thresholds.keys()].filter((metric) => !load.has(metric));
     if (unknown.length > 0)
-      return this.#rest(`${words(unknown)} cannot be measured: kept as it is`);
-    if (this.#calmSince === undefined) return this.#rest("the load fits");
-    if (this.#target <= size.minimum) return this.#rest("little load, but this is the minimum");
+      return this.#hold(`${formatMetricNames(unknown)} cannot be measured: kept as it is`);
+    if (this.#lowLoadSince === undefined) return this.#hold("the load fits");
+    if (this.#target <= size.minimum) return this.#hold("little load, but this is the minimum");
     if (ready < this.#target) {
-      return this.#rest(`little load; ${ready} of ${this.#target} ready`);
+      return this.#hold(`little load; ${ready} of ${this.#target} ready`);
     }
-    const since = Math.max(this.#calmSince, this.#changedAt);
-    const left = since + this.#options.shrinkCooldown - now;
-    if (left > 0) return this.#rest(`little load; one less if it stays so for ${seconds(left)}`);
-    const rest = this.#target - 1;
-    const loads = [...load].map(([metric, total]) => amount(total, metric)).join(", ");
-    return this.#change(now, rest, `${loads}: ${servers(rest)} can carry it`);
+    const since = Math.max(this.#lowLoadSince, this.#changedAt);
+    const remaining = since + this.#options.shrinkCooldown - now;
+    if (remaining > 0)
+      return this.#hold(`little load; one less if it stays so for ${formatSeconds(remaining)}`);
+    const reducedSize = this.#target - 1;
+    const loads = [...load].map(([metric, total]) => formatLoad(total, metric)).join(", ");
+    return this.#change(now, reducedSize, `${loads}: ${formatServers(reducedSize)} can carry it`);
   }
 
   /** Returns whether every metric would stay below its `shrink` threshold with one server fewer. */
-  #isCalm({ load }: Situation): boolean {
-    const rest = Math.max(1, this.#target - 1);
+  #isLowLoad({ load }: PoolState): boolean {
+    const reducedSize = Math.max(1, this.#target - 1);
     return [...this.#options.thresholds].every(([metric, { shrink }]) => {
       const total = load.get(metric);
-      return total !== undefined && total / rest < shrink;
+      return total !== undefined && total / reducedSize < shrink;
     });
   }
 
@@ -116,24 +117,24 @@ export class Scaler {
     const change = target > this.#target ? "grow" : "shrink";
     this.#target = target;
     this.#changedAt = now;
-    this.#calmSince = undefined;
+    this.#lowLoadSince = undefined;
     return { target, change, reason };
   }
 
-  #rest(reason: string): Decision {
+  #hold(reason: string): Decision {
     return { target: this.#target, change: "none", reason };
   }
 }
 
-function servers(count: number): string {
+function formatServers(count: number): string {
   return `${count} ${count === 1 ? "server" : "servers"}`;
 }
 
-function amount(total: number, metric: Metric): string {
-  return `${round(total)} ${words([metric])}`;
+function formatLoad(total: number, metric: Metric): string {
+  return `${round(total)} ${formatMetricNames([metric])}`;
 }
 
-function words(names: readonly string[]): string {
+function formatMetricNames(names: readonly string[]): string {
   return names.join(", ").replaceAll("_", " ");
 }
 
@@ -141,6 +142,6 @@ function round(value: number): string {
   return String(Math.round(value * 10) / 10);
 }
 
-function seconds(millis: number): string {
+function formatSeconds(millis: number): string {
   return `${Math.ceil(millis / 1_000)} s`;
 }

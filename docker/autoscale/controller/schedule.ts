@@ -21,8 +21,8 @@ export interface BusinessHours {
  * Returns whether `time` (epoch ms) is within business hours. Uses local wall-clock time, so a
  * daylight saving change can shorten or lengthen the period.
  */
-export function isWithin(hours: BusinessHours, time: number): boolean {
-  const { day, minute } = wallClock(time, hours.timeZone);
+export function isWithinBusinessHours(hours: BusinessHours, time: number): boolean {
+  const { day, minute } = toLocalTime(time, hours.timeZone);
   const { from, to, days } = hours;
   const yesterday = daysOfWeek[(daysOfWeek.indexOf(day) + 6) % 7] ?? day;
   if (from < to) return days.includes(day) && minute >= from && minute < to;
@@ -31,25 +31,25 @@ export function isWithin(hours: BusinessHours, time: number): boolean {
 
 export function isTimeZone(name: string): boolean {
   try {
-    formatOf(name);
+    createFormatter(name);
     return true;
   } catch {
     return false;
   }
 }
 
-function wallClock(time: number, timeZone: string): { day: DayOfWeek; minute: number } {
+function toLocalTime(time: number, timeZone: string): { day: DayOfWeek; minute: number } {
   const parts = new Map(
-    formatOf(timeZone)
+    createFormatter(timeZone)
       .formatToParts(time)
       .map(({ type, value }) => [type, value]),
   );
   const name = parts.get("weekday")?.toLowerCase();
-  const day = daysOfWeek.find((each) => each === name) ?? "mon";
+  const day = daysOfWeek.find((candidate) => candidate === name) ?? "mon";
   return { day, minute: Number(parts.get("hour")) * 60 + Number(parts.get("minute")) };
 }
 
-function formatOf(timeZone: string): Intl.DateTimeFormat {
+function createFormatter(timeZone: string): Intl.DateTimeFormat {
   return new Intl.DateTimeFormat("en-US", {
     timeZone,
     weekday: "short",

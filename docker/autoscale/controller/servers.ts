@@ -22,17 +22,17 @@ export interface Server {
   readonly since: number;
 }
 
-interface Memory {
+interface TrackedState {
   phase: Phase;
   since: number;
   wasAlive: boolean;
 }
 
 /** Derives each server's phase from the engine's container list and the cluster's member list. */
-export class Servers {
+export class ServerTracker {
   readonly #startTimeout: number;
   /** Keyed by container ID. An entry is deleted when its container disappears. */
-  readonly #memories = new Map<string, Memory>();
+  readonly #states = new Map<string, TrackedState>();
 
   constructor(startTimeout: number) {
     this.#startTimeout = startTimeout;
@@ -46,31 +46,31 @@ export class Servers {
     stopping: ReadonlySet<string>,
   ): Server[] {
     const ids = new Set(containers.map(({ id }) => id));
-    for (const id of this.#memories.keys()) if (!ids.has(id)) this.#memories.delete(id);
+    for (const id of this.#states.keys()) if (!ids.has(id)) this.#states.delete(id);
     return containers.map((container) => {
-      const memory = this.#memories.get(container.id) ?? fresh(now);
-      this.#memories.set(container.id, memory);
+      const state = this.#states.get(container.id) ?? initialState(now);
+      this.#states.set(container.id, state);
       // A member with this name at a different address belongs to an earlier container.
       const member = members.find(
         ({ name, address }) => name === container.name && address === container.address,
       );
-      if (member?.status === "alive") memory.wasAlive = true;
+      if (member?.status === "alive") state.wasAlive = true;
       const phase = stopping.has(container.id)
         ? "stopping"
-        : this.#phase(now, container, member, memory);
-      if (phase !== memory.phase) {
-        memory.phase = phase;
-        memory.since = now;
+        : this.#computePhase(now, container, member, state);
+      if (phase !== state.phase) {
+        state.phase = phase;
+        state.since = now;
       }
-      return { container, phase, since: memory.since };
+      return { container, phase, since: state.since };
     });
   }
 
-  #phase(
+  #computePhase(
     now: number,
     container: Container,
     member: Member | undefined,
-    { phase, since, wasAlive }: Memory,
+    { phase, since, wasAlive }: TrackedState,
   ): Phase {
     if (["created", "exited", "dead", "removing"].includes(container.state)) return "ended";
     if (member?.status === "alive") {
@@ -86,6 +86,6 @@ export class Servers {
   }
 }
 
-function fresh(now: number): Memory {
+function initialState(now: number): TrackedState {
   return { phase: "starting", since: now, wasAlive: false };
 }
