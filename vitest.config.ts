@@ -16,18 +16,19 @@ const longTests = [
   "test/cli/simulate.test.ts",
   "test/bundled-handlers/update-block.test.ts",
   "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",
-  "test/serf/{name-contest,partition,reclaim,return-adversity,return-elsewhere}.test.ts",
-  "test/sim/{balancer,history,isolation,mutants,reunion,scenario,swarm}.test.ts",
+  "test/serf/{address-change-churn,address-change-lossy,partition}.test.ts",
+  "test/serf/{name-conflict-resolver,name-reclaimer}.test.ts",
+  "test/sim/{balancer,history,isolation,mutants,rejoin,scenario,swarm}.test.ts",
   "test/observe/why.test.ts",
-  "test/swim/group.test.ts",
-  "test/{swim,wire}/junk.test.ts",
+  "test/swim/cluster.test.ts",
+  "test/{swim,wire}/fuzz.test.ts",
 ];
 
 /** Coverage is collected from the sources, so a coverage run does not use the compiler's output. */
 const measuresCoverage = process.argv.includes("--coverage");
 
 /** These tests mock modules that `src` imports, which only works when they import the sources. */
-const mockingTests = /\/(interface-address|local-network|no-descriptors)\.test\.ts$/;
+const mockingTests = /\/(interface-address|mdns-component|no-descriptors)\.test\.ts$/;
 
 /**
  * Resolves the tests' imports of `src` to the compiler's output, which saves a tenth of the run time.

@@ -1,7 +1,7 @@
 import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
-import { benchLbIdle } from "./lb/rest.js";
+import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
 import { benchObserve, observeUsage } from "./observe.js";

@@ -5,8 +5,8 @@ import { parseArgs } from "node:util";
 import { generatePlan, type TrialPlan } from "#trial/plan.js";
 import { formatFailureReport, formatPlan, withSteps } from "#trial/report.js";
 import { runTrial } from "#trial/trial.js";
-import { ReorderBuffer } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
+import { ReorderBuffer } from "./sim-reorder-buffer.js";
 
 const usage = `usage: npm run sim -- [--seeds N] [--first N] [--minutes M] [--jobs N] [--digests]
          many seeds, or as many as fit into M minutes, on all cores or on N

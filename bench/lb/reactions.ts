@@ -7,10 +7,10 @@ import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
 import { silentLog } from "#sim/process.js";
 import { runCrashScenario } from "#traffic/crash.js";
-import { WebFleet } from "#traffic/crowd-process.js";
 import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";
 import { LoadGenerator } from "#traffic/load-client.js";
-import { lbConfig, Testbed, type TestbedOptions } from "#traffic/stage.js";
+import { lbConfig, Testbed, type TestbedOptions } from "#traffic/testbed.js";
+import { WebFleet } from "#traffic/web-fleet.js";
 
 /** Each scenario sets up its own proxy and resolves with one sample, in milliseconds. */
 export const reactions: Readonly<Record<string, () => Promise<number>>> = {

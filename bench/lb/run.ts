@@ -2,8 +2,8 @@ import { cpus } from "node:os";
 import { parseArgs } from "node:util";
 import { timeUntil } from "#kit/waiting.js";
 import { LoadGenerator } from "#traffic/load-client.js";
-import { formatLoadReport } from "#traffic/load-record.js";
-import { Testbed, type TestbedOptions } from "#traffic/stage.js";
+import { formatLoadReport } from "#traffic/load-recorder.js";
+import { Testbed, type TestbedOptions } from "#traffic/testbed.js";
 import { formatNumber } from "../peers/tables.js";
 import { reactions } from "./reactions.js";
 

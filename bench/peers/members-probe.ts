@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { rpcPort } from "#kit/agent-program.js";
+import { rpcPort } from "#kit/agent-process.js";
 import { withDeadline } from "#kit/waiting.js";
 import { packValues, ValueReader } from "#rpc/framing.js";
 

@@ -1,12 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import type { AgentKind } from "#kit/agent-program.js";
-import { exitOnSignals } from "#kit/program.js";
+import type { AgentKind } from "#kit/agent-process.js";
+import { exitOnSignals } from "#kit/managed-process.js";
 import { withDeadline } from "#kit/waiting.js";
-import type { Sample } from "./figures.js";
-import { BenchCluster } from "./group.js";
+import { BenchCluster } from "./bench-cluster.js";
 import { kinds, readVersion } from "./kinds.js";
+import type { Sample } from "./metrics.js";
 import { type PeersOptions, parsePeersOptions, peersUsage } from "./options.js";
+import { BenchResults } from "./results.js";
 import type { ClusterScenario, SingleAgentScenario } from "./scenario.js";
 import { aloneScenario } from "./scenarios/alone.js";
 import { burstScenario } from "./scenarios/burst.js";
@@ -20,7 +21,6 @@ import { membersScenario } from "./scenarios/members.js";
 import { queryScenario } from "./scenarios/query.js";
 import { stallScenario } from "./scenarios/stall.js";
 import { cliScenario, startScenario } from "./scenarios/start.js";
-import { BenchResults } from "./sheet.js";
 import { formatFailures, markdownTable, textTable } from "./tables.js";
 
 const singleAgentScenarios: readonly SingleAgentScenario[] = [

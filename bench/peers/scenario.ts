@@ -1,6 +1,6 @@
-import type { Sample } from "./figures.js";
-import type { BenchCluster } from "./group.js";
+import type { BenchCluster } from "./bench-cluster.js";
 import type { Candidate } from "./kinds.js";
+import type { Sample } from "./metrics.js";
 
 /** A scenario that measures individual processes. It interleaves the candidates itself. */
 export interface SingleAgentScenario {

@@ -1,5 +1,5 @@
-import { type Metric, metrics } from "./figures.js";
-import { type Comparison, compare, type Failure, type Row } from "./sheet.js";
+import { type Metric, metrics } from "./metrics.js";
+import { type Comparison, compare, type Failure, type Row } from "./results.js";
 import type { Summary } from "./statistics.js";
 
 const header = ["figure", "at", "unit", "Serf", "gossipd", "x Serf", "x floor", "aim", ""];

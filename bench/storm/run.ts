@@ -1,6 +1,6 @@
 import { parseArgs } from "node:util";
 import { computeDistribution } from "#sim/scenario/quantiles.js";
-import { type BroadcastKind, measureDissemination } from "./rumours.js";
+import { type BroadcastKind, measureDissemination } from "./dissemination.js";
 import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
 
 export const stormUsage = `       npm run bench -- storm [--members 10,50,100] [--groups 5,6,8,9,10,50] [--seeds N] [--rumours N]

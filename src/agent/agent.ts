@@ -5,6 +5,8 @@ import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
+import type { Component } from "./component.js";
+import { createComponents } from "./components.js";
 import type { Config } from "./config/config.js";
 import { loadLbConfig } from "./config/lb-config.js";
 import {
@@ -20,8 +22,6 @@ import { now } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
 import { startSeedDiscovery } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
-import type { Component } from "./part.js";
-import { createComponents } from "./part-list.js";
 import { Drain } from "./services/drain.js";
 
 /**

@@ -9,17 +9,17 @@ import {
 import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
+import type { SupervisedApp } from "./component.js";
 import { type Config, type ConfigInputs, loadConfig } from "./config/config.js";
-import { throwConfigError } from "./config/faults.js";
+import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
 import { LogRouter } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
-import type { SupervisedApp } from "./part.js";
 import { planAgent } from "./preflight/plan.js";
-import type { SupervisedAppFactory } from "./services/supervision.js";
+import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
 const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import {
   FlagError,

@@ -1,5 +1,5 @@
 import type { OptionSpec, Subcommand } from "./command.js";
-import { flattenCommandTree, loadCommandTree } from "./completion/outline.js";
+import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
 import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../base/compare-texts.js";
+import { sortedByKey } from "../base/compare-strings.js";
 import { OperatorError } from "../base/errors.js";
 import { formatLocalTime } from "../system/timers.js";
 import type { OptionSpec, ParsedArgs, Terminal } from "./command.js";

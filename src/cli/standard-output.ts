@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";
-import { NonBlockingWriter, type TextStream } from "../base/record-outlet.js";
-import { formatSystemError } from "../base/system-texts.js";
+import { NonBlockingWriter, type TextStream } from "../base/non-blocking-writer.js";
+import { formatSystemError } from "../base/system-errors.js";
 import type { Bytes } from "../base/units.js";
 
 /**

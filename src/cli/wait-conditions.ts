@@ -1,17 +1,17 @@
-import { sortedByKey } from "../base/compare-texts.js";
+import { sortedByKey } from "../base/compare-strings.js";
 import { withPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
 import { formatTruncatedList } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
-import { parseStatusResponses, type StatusResponse } from "../lb/questions.js";
+import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
 import type { SelfInfo } from "../observe/member-info.js";
-import type { DigestResponse } from "../observe/view/view-exchange.js";
+import type { DigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { fetchMembers, getAliveNames, queryPeers } from "./asking.js";
 import { createViewDigest, queryDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControls, escapeField } from "./output.js";
+import { fetchMembers, getAliveNames, queryPeers } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if

@@ -4,9 +4,9 @@ import { isIPv4 } from "node:net";
 import { join } from "node:path";
 import { errorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { packageRoot } from "../kit/agent-program.js";
+import { packageRoot } from "../kit/agent-process.js";
+import { type DemoEnvironment, startServer } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
-import { type DemoEnvironment, startServer } from "./workshop.js";
 
 /** Timeout for a backend's response. */
 const backendTimeout: Millis = 5_000;

@@ -1,14 +1,14 @@
 import { join } from "node:path";
 import { shellQuote } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
-import { AgentProcess, type AgentProcessOptions, packageRoot } from "../kit/agent-program.js";
+import { AgentProcess, type AgentProcessOptions, packageRoot } from "../kit/agent-process.js";
 import { findFreePort } from "../kit/loopback.js";
-import type { ManagedProcess } from "../kit/program.js";
+import type { ManagedProcess } from "../kit/managed-process.js";
+import { reportLogLine } from "./agent-monitor.js";
+import { type DemoEnvironment, startServer } from "./environment.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { reportLogLine } from "./news.js";
 import { printEvent } from "./screen.js";
-import { type DemoEnvironment, startServer } from "./workshop.js";
 
 /** The balancer uses host number 10, and each web node that starts gets the next one. */
 const balancerHost = 10;

@@ -2,20 +2,20 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { findFreePort, hasFullLoopbackRange } from "../kit/loopback.js";
+import { watchConfigFile } from "./agent-monitor.js";
 import { startBuiltin } from "./builtin.js";
 import { DemoCluster } from "./cluster.js";
+import type { DemoEnvironment } from "./environment.js";
 import type { DemoStep } from "./expectation.js";
 import { startHaproxy } from "./haproxy.js";
 import { InteractiveSession } from "./interactive.js";
 import { type RequestOutcome, startLoad } from "./load.js";
 import type { DemoProxy, ListenConfig } from "./load-balancer.js";
-import { watchConfigFile } from "./news.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import { evaluateRun, formatSummary } from "./report.js";
 import { paint, paintName, printEvent, printLine, startStatusLine } from "./screen.js";
-import { formatStepTitle, StepRunner } from "./stage.js";
-import type { DemoEnvironment } from "./workshop.js";
+import { formatStepTitle, StepRunner } from "./step-runner.js";
 
 /** Key hints for the status line. Each key is the first letter of its label. */
 const keyLabels = ["add", "stop", "kill", "return", "help", "quit"] as const;

@@ -2,9 +2,9 @@ import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { text as readText } from "node:stream/consumers";
-import { ManagedProcess } from "../kit/program.js";
+import { ManagedProcess } from "../kit/managed-process.js";
+import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
-import { type DemoEnvironment, startTimeout } from "./workshop.js";
 
 /** Starts HAProxy in master-worker mode with a generated configuration. */
 export async function startHaproxy(

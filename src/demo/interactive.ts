@@ -7,7 +7,7 @@ import type { DemoCluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { formatSeconds } from "./report.js";
 import { printEvent } from "./screen.js";
-import type { StepRunner } from "./stage.js";
+import type { StepRunner } from "./step-runner.js";
 
 /** Nodes are selected by digit, which limits them to nine. */
 const nodeNames = Array.from("123456789", (digit) => `web${digit}`);

@@ -2,13 +2,13 @@ import { constants } from "node:os";
 import { inspect } from "node:util";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { killAll, stopAll } from "../kit/program.js";
+import { killAll, stopAll } from "../kit/managed-process.js";
 import { runBalancer } from "./builtin.js";
 import { runDemo } from "./demo.js";
+import { DemoEnvironment } from "./environment.js";
 import { type DemoOptions, helpText, parseOptions } from "./options.js";
 import { mute } from "./screen.js";
 import { runWebServer } from "./web-server.js";
-import { DemoEnvironment } from "./workshop.js";
 
 /** Grace period for child processes to exit. */
 const shutdownGrace: Millis = 2_000;

@@ -1,8 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { ManagedProcess } from "../kit/program.js";
+import { ManagedProcess } from "../kit/managed-process.js";
+import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
-import { type DemoEnvironment, startTimeout } from "./workshop.js";
 
 /**
  * Number of consecutive responses that must come from the same worker, because the old worker

@@ -1,7 +1,7 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import { type DnsView, NameIndex, type NamingConfig } from "./directory.js";
-import type { DnsTarget } from "./group.js";
+import { type DnsView, NameIndex, type NamingConfig } from "./name-index.js";
+import type { DnsTarget } from "./targets.js";
 
 /**
  * Returns the DNS result for `name` with the reason for each member. The domain suffix is optional.

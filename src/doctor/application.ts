@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { classifyExit } from "../base/application-exit.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
-import { getPortState, listProcessTreeListeners } from "../system/listeners.js";
+import { getPortState, listProcessTreeListeners } from "../system/listening-sockets.js";
 import {
   downgradeToWarning,
   FindingCollector,

@@ -3,8 +3,8 @@ import { formatDuration } from "../base/duration.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
-import { buildRoster, type Candidate, PoolCandidates } from "../lb/policy/backends.js";
-import type { StatusResponse } from "../lb/questions.js";
+import { buildRoster, type Candidate, PoolCandidates } from "../lb/policy/candidates.js";
+import type { StatusResponse } from "../lb/queries.js";
 import { describeStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findUnservedMembers } from "../lb/report/unserved.js";
@@ -23,7 +23,7 @@ import { checkReadableFile, checkWritableDirectory } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
 import { checkProxy } from "./proxy.js";
 import type { ServerDeps } from "./servers.js";
-import { checkVirtualIp } from "./shared-address.js";
+import { checkVirtualIp } from "./virtual-ip.js";
 
 export interface BalancerCheckContext {
   readonly config: LbConfig;

@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import type { Member } from "../base/member.js";
-import type { Reachability } from "../observe/reach.js";
+import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import {
   type CheckName,
@@ -10,7 +10,7 @@ import {
   formatNameList,
   quoteOperand,
 } from "./finding.js";
-import type { PeerClient, ReachResponses } from "./peers.js";
+import type { PeerClient, ReachResponses } from "./peer-client.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;

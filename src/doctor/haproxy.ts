@@ -1,15 +1,19 @@
 import { stat } from "node:fs/promises";
 import { canonicalIp } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
-import { parseStatRows } from "../lb/haproxy/answers.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { validateHaproxyConfig } from "../lb/haproxy/check.js";
 import { type ConfigServer, listConfigServers } from "../lb/haproxy/config-servers.js";
-import { ParsedConfig, type Section } from "../lb/haproxy/config-text.js";
+import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/launch.js";
+import { ParsedConfig, type Section } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
+import { parseStatRows } from "../lb/haproxy/responses.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
-import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/start.js";
-import { findSocketOwner, readListeningSockets, type SocketOwner } from "../system/listeners.js";
+import {
+  findSocketOwner,
+  readListeningSockets,
+  type SocketOwner,
+} from "../system/listening-sockets.js";
 import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
 import { FindingCollector, type FindingList } from "./finding.js";
 import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./inspection.js";

@@ -6,7 +6,7 @@ import {
   findSocketOwner,
   readListeningSockets,
   tryListen,
-} from "../system/listeners.js";
+} from "../system/listening-sockets.js";
 import { FindingCollector, type FindingList } from "./finding.js";
 
 export interface HostPort {

@@ -8,17 +8,16 @@ import { readTextAnyEncoding } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
 import { listConfigServers } from "../lb/haproxy/config-servers.js";
-import { ParsedConfig } from "../lb/haproxy/config-text.js";
+import { ParsedConfig } from "../lb/haproxy/parsed-config.js";
 import { toLbMember } from "../lb/model.js";
 import { readLbStatus, statusFilePath } from "../lb/report/read-status.js";
 import type { AgentSetup } from "../observe/setup.js";
-import { listProcessTreeListeners } from "../system/listeners.js";
+import { listProcessTreeListeners } from "../system/listening-sockets.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { sharesRootDirectory } from "../system/processes.js";
-import type { AgentConnection } from "./agent-contact.js";
+import type { AgentConnection } from "./agent-connection.js";
 import { checkBalancers, checkReportedStatus } from "./balancers.js";
-import type { CheckTask, DoctorOptions } from "./examination.js";
 import {
   FindingCollector,
   type FindingDetails,
@@ -28,8 +27,9 @@ import {
   quotePath,
 } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
+import type { CheckTask, DoctorOptions } from "./options.js";
 import { quoteBundledPath, readTextHead } from "./paths.js";
-import { ApplicationProblemCache } from "./peers.js";
+import { ApplicationProblemCache } from "./peer-client.js";
 import type { CommandEnv } from "./programs.js";
 import { checkProxy } from "./proxy.js";
 import type { ServerDeps } from "./servers.js";

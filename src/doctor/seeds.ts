@@ -1,5 +1,5 @@
 import { type Address, formatAddress, formatIp } from "../base/address.js";
-import type { Reachability } from "../observe/reach.js";
+import type { Reachability } from "../observe/reachability.js";
 import { downgradeToWarning, FindingCollector, type FindingList, quoteOperand } from "./finding.js";
 
 export interface SeedDeps {

@@ -2,16 +2,16 @@ import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
 import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
-import { classifySocketError } from "../observe/reach.js";
+import { classifySocketError } from "../observe/reachability.js";
 import {
   filterListenersByIp,
   findSocketOwner,
   type ListeningSocket,
   readListeningSockets,
-} from "../system/listeners.js";
+} from "../system/listening-sockets.js";
 import { raceTimeout } from "../system/timers.js";
 import { FindingCollector, type FindingList, quoteOperand } from "./finding.js";
-import type { ApplicationProblemCache, PeerClient } from "./peers.js";
+import type { ApplicationProblemCache, PeerClient } from "./peer-client.js";
 import { listLocalIps } from "./ports.js";
 
 /** A server entry in a proxy's config file. */

@@ -2,7 +2,7 @@ import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
 import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { getPortState, readListeningSockets } from "../system/listeners.js";
+import { getPortState, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
 import { FindingCollector, type FindingList, quotePath } from "./finding.js";
 import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";

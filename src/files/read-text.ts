@@ -1,8 +1,8 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-texts.js";
-import { decodeFileText, decodeLossless } from "./file-text.js";
+import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { decodeFileText, decodeLossless } from "./text-encoding.js";
 
 /**
  * Default size limit. Hand-written files are about a hundred times smaller, and reading more would

@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { errnoCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-errors.js";
 import { trySyscall } from "../system/paths.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
 import { withFileDescriptor } from "./read-text.js";

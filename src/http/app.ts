@@ -5,13 +5,12 @@ import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
-import { lazyImport } from "../base/late-module.js";
-import { writeRoutes } from "./changing.js";
+import { lazyImport } from "../base/lazy-import.js";
 import { rejectForeignRequest, rejectIfBacklogged, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
+import { HttpError } from "./http-error.js";
 import { readParameters } from "./inputs.js";
-import { readRoutes } from "./reading.js";
-import { HttpError } from "./refusal.js";
+import { readRoutes } from "./read-routes.js";
 import {
   get,
   type HttpEnv,
@@ -23,6 +22,7 @@ import {
   type Route,
 } from "./route.js";
 import { responseSpec, stringSchema } from "./schema.js";
+import { writeRoutes } from "./write-routes.js";
 
 /**
  * Headers set on every response to disable caching, cross-origin reads, referrers and MIME

@@ -1,7 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import type { HistoryEntry } from "../observe/chronicle.js";
-import type { AgentEvent } from "../observe/deed.js";
+import type { AgentEvent } from "../observe/agent-event.js";
+import type { HistoryEntry } from "../observe/event-history.js";
 import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
 import type { StreamRecord } from "../rpc/api.js";
 import type { HttpHost } from "./host.js";

@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
 import type { EventLog, ResumePoint } from "./event-log.js";
 import type { HttpLimits } from "./host.js";
-import { HttpError } from "./refusal.js";
+import { HttpError } from "./http-error.js";
 
 /**
  * Approximate size of one write. A slow client holds at most about this much memory, or one event.

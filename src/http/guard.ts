@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { clientIp, createTokenVerifier } from "../rpc/listener.js";
-import { HttpError } from "./refusal.js";
+import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 
 /** The parts of a request that the Host check needs. */

@@ -2,7 +2,7 @@ import type { Log } from "../base/log.js";
 import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/event-history.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 

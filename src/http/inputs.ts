@@ -6,7 +6,7 @@ import {
   isStringArray,
   parseJson,
 } from "../base/json-object.js";
-import { HttpError } from "./refusal.js";
+import { HttpError } from "./http-error.js";
 import type { RouteContext } from "./route.js";
 import {
   arraySchema,

@@ -1,9 +1,8 @@
 import { memberEvents, memberStatuses } from "../base/member.js";
 import { adminStates } from "../lb/model.js";
 import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
-import { agentEventKinds } from "../observe/why/deed-rows.js";
-import { eventFields, queryFields, rerunFields } from "./changing.js";
-import { httpErrorCodes } from "./refusal.js";
+import { agentEventKinds } from "../observe/why/event-descriptors.js";
+import { httpErrorCodes } from "./http-error.js";
 import { healthCheckPaths, type Route } from "./route.js";
 import {
   arraySchema,
@@ -22,6 +21,7 @@ import {
   stringSchema,
   withDescription,
 } from "./schema.js";
+import { eventFields, queryFields, rerunFields } from "./write-routes.js";
 
 const info = {
   title: "gossipd",

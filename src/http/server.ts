@@ -11,15 +11,15 @@ import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
+import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { errorMessage, OperatorError } from "../base/errors.js";
-import { lazyImport } from "../base/late-module.js";
-import { ConnectionLimiter } from "../base/places.js";
+import { lazyImport } from "../base/lazy-import.js";
 import { bind } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
 import { createHttpLimits, type HttpHost, type HttpLimits } from "./host.js";
-import { HttpError } from "./refusal.js";
+import { HttpError } from "./http-error.js";
 import type { HttpExchange, HttpServerState } from "./route.js";
 
 export type HttpAddress =

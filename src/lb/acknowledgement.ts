@@ -2,7 +2,7 @@ import { balancerTag } from "../base/member.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainResponse } from "./host.js";
 import type { LbMember } from "./model.js";
-import { parseDrainResponses } from "./questions.js";
+import { parseDrainResponses } from "./queries.js";
 
 /**
  * The state that a node waits for all balancers to report: removed from rotation, or back in

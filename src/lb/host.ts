@@ -1,10 +1,10 @@
 import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { BalancerReconciled } from "../observe/deed.js";
+import type { BalancerReconciled } from "../observe/agent-event.js";
 import type { BalancerConfig } from "./config/config.js";
+import type { runHealthCheck } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyCommand } from "./policy/decision.js";
-import type { runHealthCheck } from "./probe.js";
 import type { ProxyDeps, ProxyDriver } from "./proxy.js";
 
 /** The services that the load balancer needs from its host process. */

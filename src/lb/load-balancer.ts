@@ -1,12 +1,12 @@
 import { join } from "node:path";
 import { catchOperatorError, errorMessage, OperatorError } from "../base/errors.js";
-import { lazyImport } from "../base/late-module.js";
+import { lazyImport } from "../base/lazy-import.js";
 import { balancerTag, isOutOfService } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
+import { createExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateInUseError } from "./file/state-dir.js";
-import { createExecutor, ReloadQueue } from "./hands.js";
 import type { DrainResponse, LbCommand, LbHost, ReconcilePreview } from "./host.js";
 import { Balancer, type BalancerResources } from "./machine/balancer.js";
 import type { ClusterView, LbMember } from "./model.js";

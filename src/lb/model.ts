@@ -1,5 +1,5 @@
 import { formatIp } from "../base/address.js";
-import { compareStrings } from "../base/compare-texts.js";
+import { compareStrings } from "../base/compare-strings.js";
 import type { Member } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 

@@ -1,8 +1,8 @@
 import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Instant } from "../base/units.js";
+import type { CheckTransport } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./model.js";
-import type { CheckTransport } from "./probe.js";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error

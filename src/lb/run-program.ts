@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { OutputTail } from "../base/output-tail.js";
-import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildExit } from "../system/child.js";
 import { defaultSearchPath } from "../system/paths.js";

@@ -3,7 +3,7 @@ import type { Agent as Embedded } from "../agent/agent.js";
 import type { KeyOperation } from "../base/key-report.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { RpcApi } from "../rpc/api.js";
-import { queryInProcess } from "../rpc/ask-members.js";
+import { queryInProcess } from "../rpc/query-members.js";
 import type { AgentOptions } from "./agent-options.js";
 import {
   type Payload,
@@ -13,18 +13,6 @@ import {
   validateStringRecord,
   validateUserEventArgs,
 } from "./arguments.js";
-import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
-import { Lifecycle } from "./life.js";
-import { ListenerRegistry } from "./listeners.js";
-import {
-  type Coordinate,
-  estimateRtt,
-  type Member,
-  type MemberFilter,
-  type Stats,
-  type StringRecord,
-} from "./members.js";
-import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
   callWithRpcCode,
   iterateReplies,
@@ -35,7 +23,19 @@ import {
   toPublicStats,
   toRpcMemberFilter,
   toRpcQuery,
-} from "./translation.js";
+} from "./conversions.js";
+import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
+import { Lifecycle } from "./lifecycle.js";
+import { ListenerRegistry } from "./listeners.js";
+import {
+  type Coordinate,
+  estimateRtt,
+  type Member,
+  type MemberFilter,
+  type Stats,
+  type StringRecord,
+} from "./members.js";
+import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 
 /**
  * A cluster member that runs inside the current process. It is the same agent that `gossipd agent`

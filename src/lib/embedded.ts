@@ -15,9 +15,9 @@ import { suggest } from "../base/suggest.js";
 import type { Warn } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
 import { isStringRecord } from "./arguments.js";
+import { callWithRpcCode, toClusterEvent } from "./conversions.js";
 import type { ClusterEvent } from "./events.js";
-import type { Lifecycle } from "./life.js";
-import { callWithRpcCode, toClusterEvent } from "./translation.js";
+import type { Lifecycle } from "./lifecycle.js";
 
 /**
  * Settings that apply only to a standalone agent process. The settings of `gossipd run` are

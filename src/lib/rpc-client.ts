@@ -13,6 +13,16 @@ import {
   validateUserEventArgs,
 } from "./arguments.js";
 import {
+  iterateReplies,
+  rethrowJoinError,
+  toClusterEvent,
+  toKeyReport,
+  toPublicMember,
+  toPublicStats,
+  toRpcMemberFilter,
+  toRpcQuery,
+} from "./conversions.js";
+import {
   type EventName,
   type EventOf,
   type Listener,
@@ -29,16 +39,6 @@ import {
   type StringRecord,
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
-import {
-  iterateReplies,
-  rethrowJoinError,
-  toClusterEvent,
-  toKeyReport,
-  toPublicMember,
-  toPublicStats,
-  toRpcMemberFilter,
-  toRpcQuery,
-} from "./translation.js";
 
 /** Address and credentials of an agent's RPC server. */
 export interface RpcAddress {

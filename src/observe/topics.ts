@@ -1,10 +1,10 @@
-import type { HistoryEntry } from "./chronicle.js";
+import type { HistoryEntry } from "./event-history.js";
 import type { HandlerRun, HandlerState, RerunResult, RunResult } from "./handler-run.js";
 import type { MemberInfo, SelfInfo } from "./member-info.js";
-import type { Reachability } from "./reach.js";
+import type { Reachability } from "./reachability.js";
 import type { Resolution } from "./resolution.js";
 import type { AgentSetup, ApplicationState } from "./setup.js";
-import type { DigestResponse } from "./view/view-exchange.js";
+import type { DigestResponse } from "./view/view-query.js";
 
 /**
  * gossipd's extensions to the Serf RPC API, served by the `ask` RPC command and over HTTP. Each

@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
+import { formatMemberNames } from "./descriptions.js";
 import {
   formatAgo,
   formatCoarseDuration,
@@ -10,7 +11,6 @@ import {
 } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
 import { findDriftedServers, PoolServers } from "./pool.js";
-import { formatMemberNames } from "./words.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;

@@ -1,9 +1,9 @@
 import type { ComponentProps, JSX } from "preact";
-import { sortedByKey } from "../base/compare-texts.js";
+import { sortedByKey } from "../base/compare-strings.js";
+import type { SentencePart } from "./descriptions.js";
 import { sanitizeText, truncateMiddle } from "./format.js";
 import { useActions } from "./hooks.js";
 import type { DisplayStatus } from "./members.js";
-import type { SentencePart } from "./words.js";
 
 /** Renders a sentence in which member names are clickable. */
 export function Sentence({ parts }: { parts: readonly SentencePart[] }): (JSX.Element | string)[] {

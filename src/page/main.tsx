@@ -1,7 +1,7 @@
 import { type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BalancerCard } from "./balancer.js";
-import { TopBar } from "./bar.js";
+import { toPlainText } from "./descriptions.js";
 import { PageFeed } from "./feed.js";
 import { sanitizeText } from "./format.js";
 import { ActionsContext, ClockSkewContext, useIsNarrowViewport } from "./hooks.js";
@@ -12,7 +12,7 @@ import { MembersCard } from "./members-card.js";
 import { buildHeadlines, Overview } from "./overview.js";
 import type { PageState } from "./state.js";
 import { Timeline } from "./timeline.js";
-import { toPlainText } from "./words.js";
+import { TopBar } from "./top-bar.js";
 
 function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
   const [selected, select] = useState<string>();

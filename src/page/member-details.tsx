@@ -2,6 +2,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useContext } from "preact/hooks";
 import type { SelfInfo } from "../observe/member-info.js";
 import { CopyableCommand, suggestWhyCommand } from "./commands.js";
+import type { SentencePart } from "./descriptions.js";
 import {
   formatAgo,
   formatCoarseDuration,
@@ -13,7 +14,6 @@ import { ClockSkewContext, useActions, useNow } from "./hooks.js";
 import { Sentence, StatusIcon, TagButtons } from "./inline.js";
 import { getDisplayStatus } from "./members.js";
 import type { WatchedMember } from "./state.js";
-import type { SentencePart } from "./words.js";
 
 const [width, height] = [120, 28];
 

@@ -1,7 +1,13 @@
 import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/event-history.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import {
+  formatMemberList,
+  formatMemberNames,
+  getFailureCause,
+  type SentencePart,
+} from "./descriptions.js";
 import {
   formatAgo,
   formatCoarseDuration,
@@ -15,12 +21,6 @@ import { Sentence } from "./inline.js";
 import { getDisplayStatus } from "./members.js";
 import { findDriftedServers } from "./pool.js";
 import type { PageState } from "./state.js";
-import {
-  formatMemberList,
-  formatMemberNames,
-  getFailureCause,
-  type SentencePart,
-} from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;

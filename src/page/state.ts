@@ -1,5 +1,5 @@
 import type { LbStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/event-history.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
 import { getTag } from "./members.js";

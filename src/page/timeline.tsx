@@ -1,6 +1,14 @@
 import type { JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import { filterEntriesByNode, type HistoryEntry } from "../observe/chronicle.js";
+import { filterEntriesByNode, type HistoryEntry } from "../observe/event-history.js";
+import {
+  describeAgentEvent,
+  type EventDescription,
+  type SentencePart,
+  type TimelineTopic,
+  type Tone,
+  timelineTopics,
+} from "./descriptions.js";
 import {
   formatAgo,
   formatClockTime,
@@ -13,14 +21,6 @@ import {
 import { ClockSkewContext, memo, useActions, useNow } from "./hooks.js";
 import { Sentence, Toggle } from "./inline.js";
 import type { PageState } from "./state.js";
-import {
-  describeAgentEvent,
-  type EventDescription,
-  type SentencePart,
-  type TimelineTopic,
-  type Tone,
-  timelineTopics,
-} from "./words.js";
 
 interface TimelineProps {
   readonly history: readonly HistoryEntry[];

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../base/compare-texts.js";
+import { sortedByKey } from "../base/compare-strings.js";
 import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
 

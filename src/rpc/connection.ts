@@ -3,7 +3,7 @@ import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
 import { errorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { toRpcError } from "./errors.js";
 import { FramingError, ValueReader } from "./framing.js";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { Server, Socket } from "node:net";
 import { canonicalIp, formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import { formatSystemError, listenErrorCode } from "../base/system-texts.js";
+import { formatSystemError, listenErrorCode } from "../base/system-errors.js";
 
 type ServerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 

@@ -1,7 +1,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
+import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { errorMessage } from "../base/errors.js";
-import { ConnectionLimiter } from "../base/places.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";

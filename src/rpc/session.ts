@@ -17,7 +17,7 @@ import {
   rpcErrors,
   rpcVersion,
 } from "./messages.js";
-import { type RecordQueue, ResponseWriter } from "./outlet.js";
+import { type RecordQueue, ResponseWriter } from "./response-writer.js";
 import { Subscriptions } from "./subscriptions.js";
 
 interface CommandResult<Body> {

@@ -11,7 +11,7 @@ import {
   queryRecord,
   rpcErrors,
 } from "./messages.js";
-import { RecordQueue, type ResponseWriter } from "./outlet.js";
+import { RecordQueue, type ResponseWriter } from "./response-writer.js";
 
 /** The active subscriptions of one kind, keyed by their record queue. */
 type SubscriptionMap = Map<RecordQueue, { readonly seq: Sequence; readonly end: Unsubscribe }>;

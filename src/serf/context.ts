@@ -4,7 +4,7 @@ import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./ba
 import { BroadcastQueues } from "./broadcasts.js";
 import type { SerfConfig } from "./config.js";
 import { nextLamportTime } from "./lamport.js";
-import { MemberEventCoalescer } from "./member-events.js";
+import { MemberEventCoalescer } from "./member-event-coalescer.js";
 import { Membership } from "./membership.js";
 import { createVersionVector } from "./membership-record.js";
 import { QueryManager } from "./queries.js";

@@ -2,12 +2,12 @@ import { type Address, sameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { probeNameAtAll } from "../swim/asking.js";
+import { probeNameAtAll } from "../swim/name-probe.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
-import { handleKeyChange, handleListKeys, keyChanges } from "./key-answers.js";
+import { handleKeyChange, handleListKeys, keyChanges } from "./key-query-handler.js";
 import { encodeReply, type ReplyDeps, sendResponse } from "./query-replies.js";
 
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */

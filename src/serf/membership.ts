@@ -5,7 +5,7 @@ import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intents.js";
-import type { MemberEventCoalescer } from "./member-events.js";
+import type { MemberEventCoalescer } from "./member-event-coalescer.js";
 import { type MembershipRecord, type PendingLeave, toMember } from "./membership-record.js";
 
 type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };

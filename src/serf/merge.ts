@@ -1,8 +1,8 @@
 import type { Bytes, Instant } from "../base/units.js";
 import { isDeadOrLeft } from "../swim/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
-import { handleLeaveIntent, handleLocalStatusLtime } from "./announcements.js";
 import type { SerfContext } from "./context.js";
+import { handleLeaveIntent, handleLocalStatusLtime } from "./join-leave.js";
 import { nextLamportTime } from "./lamport.js";
 
 /* Serf's user state in a push/pull: Lamport clocks, member statuses and recent user events. */

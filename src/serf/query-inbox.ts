@@ -4,10 +4,10 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeFilter } from "../wire/serf-codec.js";
 import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
+import { DedupBuffer, recordDropped } from "./dedup-buffer.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
 import { expressionCost, PatternCache } from "./pattern.js";
 import { type QueryOrigin, type ReplyDeps, sendAck, sendResponse } from "./query-replies.js";
-import { DedupBuffer, recordDropped } from "./recent-times.js";
 
 /** Maximum number of query IDs kept for deduplication, across all Lamport times. */
 const maxBufferedQueries = 65_536;

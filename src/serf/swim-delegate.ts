@@ -4,17 +4,17 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Delegate, LocalNameConflict } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
+import { internBytes } from "../wire/intern.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
-import { internBytes } from "../wire/recent-values.js";
 import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
 import type { SerfMessage } from "../wire/serf-messages.js";
-import { handleLeaveIntent } from "./announcements.js";
 import type { BroadcastKind, BroadcastQueues } from "./broadcasts.js";
 import type { SerfContext } from "./context.js";
+import { handleLeaveIntent } from "./join-leave.js";
 import type { Membership } from "./membership.js";
 import { encodeLocalState, mergeRemoteState } from "./merge.js";
+import { NameReclaimer } from "./name-reclaimer.js";
 import { forwardReply } from "./query-replies.js";
-import { NameReclaimer } from "./reclaim.js";
 import { encodeLocalTags } from "./tags.js";
 
 /**

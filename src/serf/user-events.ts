@@ -7,9 +7,9 @@ import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcasts.js";
+import { DedupBuffer, recordDropped } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
-import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
-import { DedupBuffer, recordDropped } from "./recent-times.js";
+import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";
 
 type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
 import { deferred } from "../base/deferred.js";
-import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { findInPath, getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
@@ -12,7 +12,7 @@ import {
   signalProcess,
 } from "../system/process-group.js";
 import { readOwnProcessEntry } from "../system/processes.js";
-import type { Watchdog } from "./guard.js";
+import type { Watchdog } from "./watchdog.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
 export interface LaunchSpec {

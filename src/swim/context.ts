@@ -1,13 +1,13 @@
 import type { Instant } from "../base/units.js";
-import { NameProbe } from "./asking.js";
+import { AddressChangeVerifier } from "./address-change-verifier.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import type { Delegate, Host } from "./host.js";
-import { AddressChangeVerifier } from "./inquiries.js";
+import { JoinStormSync } from "./join-storm.js";
 import { LocalMember } from "./local-member.js";
+import { NameProbe } from "./name-probe.js";
 import { Sender } from "./sender.js";
 import { Streams } from "./streams.js";
-import { JoinStormSync } from "./surge.js";
 
 /** The state and components that the protocol code of one SWIM node shares. */
 export interface SwimContext extends SwimBaseContext {

@@ -1,8 +1,8 @@
 import type { Instant } from "../base/units.js";
-import { createDeadMessage } from "./accusations.js";
 import type { SwimContext } from "./context.js";
 import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
 import { pushPullWithRandomPeer } from "./push-pull.js";
+import { createDeadMessage } from "./suspect-dead.js";
 
 /**
  * Number of pings that a privately dead member may miss, once we are reconnected, before it is

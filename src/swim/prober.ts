@@ -1,12 +1,12 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { createSuspectMessage, handleSuspect } from "./accusations.js";
 import { randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import { supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
 import { recordTimerLag, reportProbe } from "./probe-report.js";
-import type { RefusalDetector } from "./refusals.js";
+import type { RefusalDetector } from "./refusal-detector.js";
+import { createSuspectMessage, handleSuspect } from "./suspect-dead.js";
 
 /**
  * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if

@@ -1,8 +1,7 @@
 import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
-import { createSuspectMessage, handleDead, handleSuspect } from "./accusations.js";
-import { handleAlive, isValidAlive } from "./alive-claims.js";
+import { handleAlive, isValidAlive } from "./alive.js";
 import { countDecodeError, randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { UpdateSource } from "./host.js";
@@ -10,6 +9,7 @@ import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./memb
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { pushPullInterval } from "./scaling.js";
 import type { SendReply, StreamOutcome } from "./streams.js";
+import { createSuspectMessage, handleDead, handleSuspect } from "./suspect-dead.js";
 
 /*
  * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically

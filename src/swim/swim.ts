@@ -3,9 +3,7 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import { openPacket } from "../wire/envelope.js";
 import { decodePacket } from "../wire/packet.js";
 import type { PacketMessage, RemoteState, StreamMessage } from "../wire/swim-messages.js";
-import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./accusations.js";
-import { handleAlive } from "./alive-claims.js";
-import type { NameProbe } from "./asking.js";
+import { handleAlive } from "./alive.js";
 import { countDecodeError } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
@@ -22,11 +20,13 @@ import { type JoinResult, joinAll } from "./join.js";
 import type { LocalMember } from "./local-member.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
-import { PingHandler } from "./pings.js";
+import type { NameProbe } from "./name-probe.js";
+import { PingHandler } from "./ping-handler.js";
 import { Prober } from "./prober.js";
 import { handlePushPull, pushPull, pushPullWithRandomPeer, startAntiEntropy } from "./push-pull.js";
-import { RefusalDetector } from "./refusals.js";
+import { RefusalDetector } from "./refusal-detector.js";
 import type { SendReply, Streams } from "./streams.js";
+import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./suspect-dead.js";
 
 /** A suspicion that has not been refuted yet. */
 export interface ActiveSuspicion {

@@ -1,6 +1,6 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
-import { errnoCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-errors.js";
 
 /** The type of file at a path. */
 export type PathKind = "missing" | "folder" | "file" | "other";

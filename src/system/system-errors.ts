@@ -1,6 +1,6 @@
 import { errorMessage, OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
-import { errnoCode, errnoMessage } from "../base/system-texts.js";
+import { errnoCode, errnoMessage } from "../base/system-errors.js";
 
 /**
  * Describes a system error without the syscall and its arguments, using Go's wording where known.

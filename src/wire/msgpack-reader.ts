@@ -1,10 +1,10 @@
-import { compareByName } from "../base/compare-texts.js";
+import { compareByName } from "../base/compare-strings.js";
 import { isString, lengthWidth } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
+import { bytesEqualAt, internBytes, internString } from "./intern.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { readUnsigned } from "./plain-bytes.js";
-import { bytesEqualAt, internBytes, internString } from "./recent-values.js";
 import { decodeText } from "./text.js";
 
 export const maxU8 = 0xff;

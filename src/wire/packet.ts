@@ -1,6 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { unpackCompound } from "./compound.js";
 import { DecodeError } from "./errors.js";
+import { bytesEqualAt, hashBytes } from "./intern.js";
 import {
   maxPacketDecompressedBytes,
   maxPacketDepth,
@@ -10,7 +11,6 @@ import {
 import { decompressFrame } from "./lzw.js";
 import { Reader } from "./msgpack-reader.js";
 import { writer } from "./msgpack-writer.js";
-import { bytesEqualAt, hashBytes } from "./recent-values.js";
 import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
 
 /** State for decoding one packet. All nested frames share the same limits. */

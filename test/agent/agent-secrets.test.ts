@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { paths } from "../http/documented.js";
+import { paths } from "../http/openapi-validation.js";
 import { runCli } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
 import { httpUrl, openEventStream } from "./http-client.js";

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { agentTest, getOutputLines, runAgentToExit, waitForOutput } from "./agent-process.js";

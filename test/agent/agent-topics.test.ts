@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
-import type { HistoryEntry } from "../../src/observe/chronicle.js";
+import type { HistoryEntry } from "../../src/observe/event-history.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";

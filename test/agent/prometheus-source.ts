@@ -1,6 +1,6 @@
+import { createPrometheusExporter } from "../../src/agent/prometheus/exporter.js";
 import type { MetricSource } from "../../src/agent/prometheus/family.js";
-import { createPrometheusExporter } from "../../src/agent/prometheus/open.js";
-import { EventHistory } from "../../src/observe/chronicle.js";
+import { EventHistory } from "../../src/observe/event-history.js";
 import { parseScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 

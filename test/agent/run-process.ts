@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
-import { AgentProcess, gossipdBin } from "../../src/kit/agent-program.js";
+import { AgentProcess, gossipdBin } from "../../src/kit/agent-process.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";

@@ -6,7 +6,7 @@ import { readTagsFile, writeTagsFile } from "../../src/agent/disk/agent-files.js
 import { loadKeyring, saveKeyring } from "../../src/agent/disk/keyring-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
-import { startEmbeddedAgent } from "../lib/embedding.js";
+import { startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { agentTest, waitForOutput } from "./agent-process.js";
 import { tempDir } from "./temp-dir.js";
 

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { parseChange } from "../../bench/peers/member-watch.js";
+import { parseChange } from "../../bench/peers/member-watcher.js";
 import { parseTraffic } from "../../bench/peers/metric-dump.js";
 import { parsePeersOptions } from "../../bench/peers/options.js";
 import { parseMemory } from "../../bench/peers/proc.js";
-import { BenchResults, compare } from "../../bench/peers/sheet.js";
+import { BenchResults, compare } from "../../bench/peers/results.js";
 import { median, ratio, summarize } from "../../bench/peers/statistics.js";
 import {
   formatFailures,

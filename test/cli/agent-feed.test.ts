@@ -3,8 +3,8 @@ import { OperatorError } from "../../src/base/errors.js";
 import { type AgentFeed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 
 const hour = 3_600_000;
 

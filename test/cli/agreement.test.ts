@@ -3,11 +3,11 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { handleViewRequest, viewQuery } from "../../src/observe/view/view-exchange.js";
+import { handleViewRequest, viewQuery } from "../../src/observe/view/view-query.js";
 import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
-import { getGossipAddress, startEmbeddedAgent } from "../lib/embedding.js";
-import { TestRpcServer } from "../rpc/bench.js";
+import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
 
 /** Starts a fake agent named `a` in a cluster where each member has the view given in `views`. */

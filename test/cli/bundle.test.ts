@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { Metafile } from "esbuild";
 import { describe, expect, test } from "vitest";
 import { commandRegistry } from "../../src/cli/registry.js";
-import { packageRoot } from "../../src/kit/agent-program.js";
+import { packageRoot } from "../../src/kit/agent-process.js";
 
 const { inputs }: Metafile = JSON.parse(
   readFileSync(join(packageRoot, "dist/cli-modules/metafile.json"), "utf8"),

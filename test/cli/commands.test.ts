@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { failureResult, runCliCommand, successResult } from "./run-command.js";
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { failureResult, runCliCommand, startCommand, successResult } from "./run-command.js";
 
 const responseFrom = (from: string, text: string): QueryRecord => {

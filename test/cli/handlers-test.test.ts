@@ -11,16 +11,16 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
+import {
+  collectHandlerTestWarnings,
+  formatHandlerTestReport,
+} from "../../src/cli/handlers/test-report.js";
 import {
   buildScriptInput,
   type HandlerTestOptions,
   runHandlerTest,
-} from "../../src/cli/handlers/bench.js";
-import {
-  collectHandlerTestWarnings,
-  formatHandlerTestReport,
-} from "../../src/cli/handlers/bench-report.js";
-import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
+} from "../../src/cli/handlers/test-runner.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
 import { eventually } from "../../src/kit/waiting.js";

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { formatHandlerStates } from "../../src/cli/handlers/text.js";
+import { formatHandlerStates } from "../../src/cli/handlers/format.js";
 import { formatTimestamp } from "../../src/cli/output.js";
 import type { HandlerRun, HandlerState, RerunResult } from "../../src/observe/handler-run.js";
-import { TestRpcServer } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
 
 const at = "2030-01-01T00:00:00.000Z";

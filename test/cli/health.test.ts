@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
-import { TestRpcServer } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { failureResult, runCliCommand, successResult } from "./run-command.js";
 

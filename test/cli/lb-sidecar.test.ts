@@ -6,8 +6,8 @@ import { eventually } from "../../src/kit/waiting.js";
 import type { LbCommand } from "../../src/lb/host.js";
 import type { ClusterView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const lb = member("lb1", { ip: [10, 0, 0, 1] });

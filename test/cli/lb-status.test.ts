@@ -10,8 +10,8 @@ import {
   type LbStatus,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { balancerStatus } from "../support/balancer-status.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
 import { type CommandResult, runCliCommand } from "./run-command.js";

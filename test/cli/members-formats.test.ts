@@ -10,8 +10,8 @@ import {
   formatMembersHosts,
   renderMembersTemplate,
 } from "../../src/cli/members/formats.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { anyCharacter } from "../support/seed.js";
 import { runCliCommand } from "./run-command.js";
 

@@ -4,8 +4,8 @@ import { runCommandLine } from "../../src/cli/main.js";
 import { diffMemberLists } from "../../src/cli/members/changes.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
 import { startCommand } from "./run-command.js";
 

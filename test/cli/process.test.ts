@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { runCli } from "../support/agents.js";
 
 /** Each client command, with the prefix of its error message when authentication is required. */

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { eventually } from "../../src/kit/waiting.js";
 
 /**

@@ -1,5 +1,5 @@
 import { runCommandLine } from "../../src/cli/main.js";
-import type { TestRpcServer } from "../rpc/bench.js";
+import type { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 export interface CommandResult {

@@ -2,7 +2,7 @@ import { openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { formatSystemError } from "../../src/base/system-texts.js";
+import { formatSystemError } from "../../src/base/system-errors.js";
 import { StandardOutput } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 

@@ -4,8 +4,8 @@ import { renderTable } from "../../src/cli/live/table.js";
 import { parseKeys } from "../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../src/cli/standard-output.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { missingPrograms } from "../support/programs.js";
 import { Pty } from "./pty.js";
 

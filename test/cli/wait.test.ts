@@ -9,12 +9,12 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { handleViewRequest } from "../../src/observe/view/view-exchange.js";
+import { handleViewRequest } from "../../src/observe/view/view-query.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { getGossipAddress, startEmbeddedAgent } from "../lib/embedding.js";
-import { TestRpcServer } from "../rpc/bench.js";
+import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { runCliCommand, startCommand } from "./run-command.js";
 

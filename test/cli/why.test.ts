@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { handleWhyQuery } from "../../src/agent/queries/why-answers.js";
+import { handleWhyQuery } from "../../src/agent/queries/why-query.js";
 import type { MemberStatus } from "../../src/base/member.js";
-import { EventHistory } from "../../src/observe/chronicle.js";
-import type { AgentEvent } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
+import { EventHistory } from "../../src/observe/event-history.js";
 import type { RpcQueryParams } from "../../src/rpc/api.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
 
 /**

@@ -5,8 +5,8 @@ import { timeUntil } from "../../src/kit/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
-import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
+import { recordFaultResult } from "./support/results.js";
 
 const stack = new AutoscaleStack();
 const { project } = stack;

@@ -3,9 +3,9 @@ import { timeUntil } from "../../src/kit/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
 import { diagnose, extractRemedyCommands, formatFinding } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";
-import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
 import { ComposeProject } from "./support/project.js";
+import { recordFaultResult } from "./support/results.js";
 
 const project = new ComposeProject({ stack: "cache" });
 const nodes = ["cache1", "cache2", "cache3", "cache4"];

@@ -5,7 +5,7 @@ import manifest from "../../package.json" with { type: "json" };
 import { timeUntil } from "../../src/kit/waiting.js";
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
-import { recordFaultResult } from "./support/figures.js";
+import { recordFaultResult } from "./support/results.js";
 
 const stack = "image";
 const copiedImage = "gossipd-test-image-copied";

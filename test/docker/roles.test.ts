@@ -3,8 +3,8 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vi
 import { timeUntil } from "../../src/kit/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
-import { recordFaultResult } from "./support/figures.js";
 import { ComposeProject } from "./support/project.js";
+import { recordFaultResult } from "./support/results.js";
 
 const project = new ComposeProject({ stack: "roles" });
 const database = new Database(project);

@@ -4,10 +4,10 @@ import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
-import { type ContainerOptions, TestContainer } from "./run/box.js";
+import { type ContainerOptions, TestContainer } from "./run/container.js";
 import { docker, gossipdImage } from "./support/engine.js";
-import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
+import { recordFaultResult } from "./support/results.js";
 
 const directory = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";

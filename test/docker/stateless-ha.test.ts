@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { eventually, timeUntil } from "../../src/kit/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
-import type { LoadReport } from "../traffic/support/load-record.js";
+import type { LoadReport } from "../traffic/support/load-recorder.js";
 import { docker } from "./support/engine.js";
-import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
 import { ComposeProject } from "./support/project.js";
+import { recordFaultResult } from "./support/results.js";
 
 const webs = ["nginx1", "nginx2", "nginx3"];
 const balancers = ["balancer1", "balancer2"];

@@ -5,7 +5,7 @@ import manifest from "../../package.json" with { type: "json" };
 import { FlagError, HelpWanted, parseArguments } from "../../src/cli/argv.js";
 import type { Command } from "../../src/cli/command.js";
 import { commandRegistry } from "../../src/cli/registry.js";
-import { docPages, readCodeBlocks, readDocPage, root } from "../support/pages.js";
+import { docPages, readCodeBlocks, readDocPage, root } from "../support/doc-pages.js";
 
 /** Returns the anchors that Git hosts generate for the page's headings. */
 function listAnchors(page: string): readonly string[] {

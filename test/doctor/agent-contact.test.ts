@@ -1,9 +1,9 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { asOperatorError } from "../../src/base/errors.js";
-import { checkAgent, connectToAgent } from "../../src/doctor/agent-contact.js";
-import type { DoctorOptions } from "../../src/doctor/examination.js";
-import { TestRpcServer } from "../rpc/bench.js";
+import { checkAgent, connectToAgent } from "../../src/doctor/agent-connection.js";
+import type { DoctorOptions } from "../../src/doctor/options.js";
+import { TestRpcServer } from "../rpc/test-server.js";
 
 /** Refuses every connection of this test before any DNS lookup or network traffic. */
 function refuseConnections(): void {

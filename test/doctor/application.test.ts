@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { checkApplication, parsePortTag } from "../../src/doctor/application.js";
 import type { ApplicationState } from "../../src/observe/setup.js";
 import { closedPort } from "../support/ports.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "./files.js";
+import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
 const exitedState: ApplicationState = {
   command: ["/bin/sleep"],

@@ -1,11 +1,11 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { checkBalancers } from "../../src/doctor/balancers.js";
-import { ApplicationProblemCache } from "../../src/doctor/peers.js";
+import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import type { StatusResponse } from "../../src/lb/questions.js";
+import type { StatusResponse } from "../../src/lb/queries.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { formatProblems, summarizeFindings } from "./files.js";
+import { formatProblems, summarizeFindings } from "./helpers.js";
 
 const inSyncStatus: StatusResponse = {
   balancer: "haproxy",

@@ -4,13 +4,13 @@ import type { MemberStatus } from "../../src/base/member.js";
 import { checkCluster } from "../../src/doctor/cluster.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
 import { checkReadableFile } from "../../src/doctor/paths.js";
-import { PeerClient } from "../../src/doctor/peers.js";
-import type { AgentEvent } from "../../src/observe/deed.js";
-import type { Reachability } from "../../src/observe/reach.js";
+import { PeerClient } from "../../src/doctor/peer-client.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
+import type { Reachability } from "../../src/observe/reachability.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { formatProblems, summarizeFindings } from "./files.js";
+import { TestRpcServer } from "../rpc/test-server.js";
+import { formatProblems, summarizeFindings } from "./helpers.js";
 
 const reachable: Reachability = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
 

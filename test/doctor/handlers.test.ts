@@ -3,7 +3,7 @@ import { getProgramName, parseFirstCommand } from "../../src/base/shell-words.js
 import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "./files.js";
+import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
 test.for([
   ["/bin/x a b", ["/bin/x", "a", "b"], true],

@@ -9,7 +9,7 @@ import { checkSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { parseTestIp, startMember } from "../agent/loopback-member.js";
-import { formatProblems, summarizeFindings } from "./files.js";
+import { formatProblems, summarizeFindings } from "./helpers.js";
 
 const host = freshIp();
 

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { ApplicationProblemCache } from "../../src/doctor/peers.js";
+import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { checkProxy } from "../../src/doctor/proxy.js";
-import { summarizeFindings, TestDirectory } from "./files.js";
+import { summarizeFindings, TestDirectory } from "./helpers.js";
 
 test("does not count untested servers as healthy in a large pool", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));

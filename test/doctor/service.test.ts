@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { checkService } from "../../src/doctor/service.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "./files.js";
+import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
 async function runCheck(command: string, dir: TestDirectory, shouldStart = false) {
   const path = "/usr/bin:/bin";

@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { errnoCode } from "../../src/base/system-texts.js";
+import { errnoCode } from "../../src/base/system-errors.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { routes } from "../../src/http/app.js";
-import type { AgentEvent } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";
-import { openapi, paths, validateAgainstSchema, validateResponse } from "./documented.js";
+import { openapi, paths, validateAgainstSchema, validateResponse } from "./openapi-validation.js";
 import { ScriptedHost, secret, startHttpFixture } from "./scripted-host.js";
 
 const json = { "content-type": "application/json" };

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createCommandProxy } from "../../src/lb/command.js";
 import type { CommandConfig } from "../../src/lb/config/config.js";
-import { applyTakeoverHolds } from "../../src/lb/machine/file-change.js";
+import { applyTakeoverHolds } from "../../src/lb/machine/managed-file.js";
 import type { DesiredState, Server } from "../../src/lb/model.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";

@@ -3,7 +3,7 @@ import {
   debianCommandLine,
   parseEnvironmentFile,
   parseHaproxyArgs,
-} from "../../src/lb/haproxy/start.js";
+} from "../../src/lb/haproxy/launch.js";
 
 test.for([
   {

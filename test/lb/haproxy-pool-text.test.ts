@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
+import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
 import {
   buildPoolLines,
   rejectSharedBackends,

@@ -14,7 +14,7 @@ import {
   estimateFileDescriptors,
   summarizeAlerts,
 } from "../../src/lb/haproxy/check.js";
-import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
+import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedConfig =>

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { listConfigServers } from "../../src/lb/haproxy/config-servers.js";
-import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
+import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { filterServerStates } from "../../src/lb/haproxy/state-filter.js";
 import type { AdminState } from "../../src/lb/model.js";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
+import { ChaosScenario } from "./support/chaos-scenario.js";
 import { isValidConfig } from "./support/fake-proxy.js";
-import { ChaosScenario } from "./support/history.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 
 /**

@@ -3,14 +3,14 @@ import { describe, expect, test } from "vitest";
 import { type Random, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Server } from "../../src/lb/model.js";
-import { maxSuspendedServers } from "../../src/lb/policy/admissions.js";
+import { maxSuspendedServers } from "../../src/lb/policy/admin-states.js";
 import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import {
   eligibleMembers,
   gracefulStepKinds,
   MembershipModel,
   type MembershipStep,
-} from "./support/histories.js";
+} from "./support/membership-model.js";
 import {
   createView,
   edgeConfig,

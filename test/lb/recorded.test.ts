@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { ChaosScenario } from "./support/history.js";
+import { ChaosScenario } from "./support/chaos-scenario.js";
 import { createSyncedBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
 
 /** Members that never change. They are recorded only when they are not alive. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { VipCluster } from "./support/vip-group.js";
+import { VipCluster } from "./support/vip-cluster.js";
 
 /** Creates a stable cluster in which lb1 holds the virtual IP. */
 async function createStableCluster(balancers = 2, witnesses = 3): Promise<VipCluster> {

@@ -12,9 +12,9 @@ import {
   OperatorError,
   RpcClient,
 } from "../../src/lib/index.js";
-import { Lifecycle } from "../../src/lib/life.js";
+import { Lifecycle } from "../../src/lib/lifecycle.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
 async function bindUdpSocket(ip: string): Promise<Socket> {
   const socket = createSocket("udp4");

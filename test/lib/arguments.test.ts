@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { OperatorError, RpcClient } from "../../src/lib/index.js";
-import { Lifecycle } from "../../src/lib/life.js";
-import { startEmbeddedAgent } from "./embedding.js";
+import { Lifecycle } from "../../src/lib/lifecycle.js";
+import { startEmbeddedAgent } from "./embedded-agent.js";
 
 /** An agent or client as a plain JavaScript caller sees it. */
 // biome-ignore lint/suspicious/noExplicitAny: these tests pass arguments of the wrong type on purpose

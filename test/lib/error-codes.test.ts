@@ -6,7 +6,7 @@ import {
   withPrefixAsync,
   wrapOperatorError,
 } from "../../src/base/errors.js";
-import { errnoCode } from "../../src/base/system-texts.js";
+import { errnoCode } from "../../src/base/system-errors.js";
 import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../src/lib/index.js";
 import { rpcErrorCode } from "../../src/rpc/errors.js";
 

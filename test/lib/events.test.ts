@@ -10,7 +10,7 @@ import {
   type UserEvent,
 } from "../../src/lib/index.js";
 import { ListenerRegistry } from "../../src/lib/listeners.js";
-import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
 const createUserEvent = (name: string): UserEvent => ({
   type: "user",

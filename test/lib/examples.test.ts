@@ -2,8 +2,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { readCodeBlocks } from "../support/pages.js";
-import { startEmbeddedAgent } from "./embedding.js";
+import { readCodeBlocks } from "../support/doc-pages.js";
+import { startEmbeddedAgent } from "./embedded-agent.js";
 
 const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/library.md", "js");
 

@@ -8,7 +8,7 @@ import {
   type QueryReply,
   RpcClient,
 } from "../../src/lib/index.js";
-import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
 async function collectReplies(replies: AsyncIterable<QueryReply>): Promise<string[]> {
   const lines: string[] = [];

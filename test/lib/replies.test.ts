@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { iterateReplies } from "../../src/lib/conversions.js";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
-import { iterateReplies } from "../../src/lib/translation.js";
 import type { RpcQueryReply } from "../../src/rpc/api.js";
 
 /** A fake query whose replies and completion the test controls. */

@@ -8,9 +8,9 @@ import {
   RpcClient,
   type UserEvent,
 } from "../../src/lib/index.js";
-import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
+import { TestRpcServer } from "../rpc/test-server.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
 async function connect(port: number, authKey?: string): Promise<RpcClient> {
   const client = await RpcClient.connect({ address: `127.0.0.1:${port}`, authKey });

@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
-import { readCodeBlocks } from "../support/pages.js";
+import { readCodeBlocks } from "../support/doc-pages.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const tempRoot = mkdtempSync(join(tmpdir(), "gossipd-consumer-"));

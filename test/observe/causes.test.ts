@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../src/observe/deed.js";
-import type { MemberReport, PeerLoss } from "../../src/observe/why/account.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
+import type { Diagnosis } from "../../src/observe/why/diagnosis.js";
 import { explainMember } from "../../src/observe/why/explain.js";
-import type { Diagnosis } from "../../src/observe/why/verdict.js";
+import type { MemberReport, PeerLoss } from "../../src/observe/why/member-report.js";
 import type { ProbeReport } from "../../src/swim/observation.js";
-import { plainFormatter } from "./witnesses.js";
+import { plainFormatter } from "./reporting-cluster.js";
 
 /**
  * Builds a member report with `events` one second apart, starting at 100 s, and acks at the given

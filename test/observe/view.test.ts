@@ -8,7 +8,7 @@ import {
   parseBucketsResponse,
   parseDigestResponse,
   parseListResponse,
-} from "../../src/observe/view/view-exchange.js";
+} from "../../src/observe/view/view-query.js";
 import { anyCharacter } from "../support/seed.js";
 
 function entry(name: string, overrides: Partial<ViewEntry> = {}): ViewEntry {

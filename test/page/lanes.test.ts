@@ -6,7 +6,7 @@ import {
   findGroupingTags,
   groupIntoLanes,
 } from "../../src/page/lanes.js";
-import { manyMembers } from "../support/page-scenes.js";
+import { manyMembers } from "../support/page-fixtures.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 test("sorts members by name in natural order", () => {

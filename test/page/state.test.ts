@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { AgentEvent } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import type { HistoryEntryJson } from "../../src/observe/topics.js";
 import {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";

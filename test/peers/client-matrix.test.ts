@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
@@ -11,7 +11,7 @@ import {
   longQueryTimeout,
   type MatrixResult,
   normalizeCliOutput,
-} from "../support/cells.js";
+} from "../support/client-matrix.js";
 import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshIp, freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, runCli } from "../support/agents.js";

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
-import { docPages, readCodeBlocks, root } from "../support/pages.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
+import { docPages, readCodeBlocks, root } from "../support/doc-pages.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 
 /** These commands are tested elsewhere: by test/install.sh, the scripts in .ci, and test/docker. */

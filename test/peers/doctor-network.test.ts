@@ -2,14 +2,14 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { type DropRule, type Host, Network } from "../traffic/support/network.js";
 import { WebProcess } from "../traffic/support/web-process.js";
-import { type DoctorResult, formatFindings, listFailures } from "./doctor-cases.js";
+import { type DoctorResult, formatFindings, listFailures } from "./doctor-helpers.js";
 
 const missing = missingPrograms("ip");
 const shouldSkip = missing.length > 0 || process.getuid?.() !== 0;

@@ -15,7 +15,7 @@ import {
   listFailures,
   pathWithSbin,
   runDoctor,
-} from "./doctor-cases.js";
+} from "./doctor-helpers.js";
 
 const missing = missingPrograms("haproxy", "nginx", "keepalived");
 

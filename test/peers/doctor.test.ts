@@ -12,9 +12,9 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
@@ -26,7 +26,7 @@ import {
   pathWithSbin,
   runDoctor,
   runDoctorText,
-} from "./doctor-cases.js";
+} from "./doctor-helpers.js";
 
 const missing = missingPrograms("haproxy", "serf", "socat");
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
@@ -10,7 +10,7 @@ import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy, isInService } from "../traffic/support/haproxy.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
-import { formatLoadReport } from "../traffic/support/load-record.js";
+import { formatLoadReport } from "../traffic/support/load-recorder.js";
 import { WebProcess } from "../traffic/support/web-process.js";
 
 const missing = missingPrograms("serf", "haproxy", "socat");

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { rpcPort } from "../../src/kit/agent-program.js";
+import { rpcPort } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";

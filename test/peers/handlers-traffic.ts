@@ -2,7 +2,7 @@ import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import type { ListedMember, Sandbox, ScriptResult } from "../bundled-handlers/sandbox.js";
 

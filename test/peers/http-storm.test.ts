@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import { eventually, pause } from "../../src/kit/waiting.js";
-import type { HistoryEntry } from "../../src/observe/chronicle.js";
-import type { AgentEvent } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
+import type { HistoryEntry } from "../../src/observe/event-history.js";
 import { agentTest } from "../agent/agent-process.js";
 import { httpUrl, openEventStream, startHttpAgent } from "../agent/http-client.js";
 import { formatGetRequest, RawHttpClient } from "../http/raw-client.js";

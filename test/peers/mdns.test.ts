@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-process.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";

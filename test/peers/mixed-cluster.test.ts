@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";

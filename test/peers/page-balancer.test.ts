@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Agent, runCli } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
-import { getPageViolations, openPage } from "../support/opened-page.js";
+import { getPageViolations, openPage } from "../support/open-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
 test("the page shows HAProxy's live state next to the desired state during and after drift", async () => {

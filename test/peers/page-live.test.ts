@@ -2,12 +2,12 @@ import { spawn } from "node:child_process";
 import { text } from "node:stream/consumers";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-program.js";
+import { gossipdBin } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
-import { getPageViolations, openPage } from "../support/opened-page.js";
+import { getPageViolations, openPage } from "../support/open-page.js";
 
 const ip = freshNet();
 const url = `http://${ip(1)}:8080/`;

@@ -2,8 +2,8 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { startBrowser } from "../support/browser.js";
-import { getPageViolations, openPage } from "../support/opened-page.js";
-import { createDegradedAgent, fiveMembers, manyMembers } from "../support/page-scenes.js";
+import { getPageViolations, openPage } from "../support/open-page.js";
+import { createDegradedAgent, fiveMembers, manyMembers } from "../support/page-fixtures.js";
 import { memberInfo, ScriptedAgent } from "../support/scripted-agent.js";
 
 let browser: Browser;

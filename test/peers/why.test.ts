@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-process.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";

@@ -7,8 +7,8 @@ import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
 import { packValues } from "../../src/rpc/framing.js";
-import { TestRpcServer } from "./bench.js";
 import { member } from "./scripted-api.js";
+import { TestRpcServer } from "./test-server.js";
 
 const shortTimeouts: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
 

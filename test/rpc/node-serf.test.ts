@@ -2,8 +2,8 @@ import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "./bench.js";
 import { member } from "./scripted-api.js";
+import { TestRpcServer } from "./test-server.js";
 
 async function connectClient(port: number): Promise<NodeSerf> {
   const serf = await new Promise<NodeSerf>((resolve, reject) => {

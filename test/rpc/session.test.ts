@@ -6,9 +6,9 @@ import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { Session } from "../../src/rpc/session.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { TestRpcServer } from "./bench.js";
 import { ok } from "./raw-client.js";
 import { member, ScriptedApi } from "./scripted-api.js";
+import { TestRpcServer } from "./test-server.js";
 
 const error = (Seq: number, text: string) => ({ Error: text, Seq });
 

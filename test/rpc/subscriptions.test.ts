@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
-import { TestRpcServer } from "./bench.js";
 import { ok, type PlainValue } from "./raw-client.js";
 import { member } from "./scripted-api.js";
+import { TestRpcServer } from "./test-server.js";
 
 const error = (Seq: number, text: string): PlainValue => ({ Error: text, Seq });
 

@@ -8,8 +8,8 @@ import type { QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };
-import { TestRpcServer } from "./bench.js";
 import type { ScriptedApi } from "./scripted-api.js";
+import { TestRpcServer } from "./test-server.js";
 
 interface Vector {
   readonly command: string;

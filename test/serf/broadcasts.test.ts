@@ -4,7 +4,7 @@ import { SerfCounters } from "../../src/serf/counters.js";
 import type { Members } from "../../src/swim/members.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { createTestSerfContext } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-context.js";
 
 class Fixture {
   readonly log = new RecordedLog();

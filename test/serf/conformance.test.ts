@@ -4,9 +4,9 @@ import { LamportClock } from "../../src/serf/lamport.js";
 import { replaySnapshot } from "../../src/serf/snapshot.js";
 import { encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfMessage } from "../../src/wire/serf-messages.js";
-import { startRecordedQuery } from "../support/asked.js";
-import { peerAddress, remoteState, SerfHarness } from "../support/lone-serf.js";
+import { startRecordedQuery } from "../support/query-recorder.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
+import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
 
 const hex = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString("hex");
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));

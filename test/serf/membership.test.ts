@@ -7,7 +7,7 @@ import { LamportClock } from "../../src/serf/lamport.js";
 import { Membership } from "../../src/serf/membership.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { createTestSerfContext } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-context.js";
 
 class Fixture {
   readonly timers = new TimerQueue();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { UserEvent } from "../../src/serf/events.js";
-import { peerAddress, remoteState, SerfHarness } from "../support/lone-serf.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
+import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
 
 test("sends the local clocks, status times and left members in a push/pull", () => {
   const local = new SerfHarness();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
-import { SerfHarness } from "../support/lone-serf.js";
 import { RecordedMeter } from "../support/recorded-meter.js";
+import { SerfHarness } from "../support/serf-harness.js";
 
 const payload = new Uint8Array(3);
 

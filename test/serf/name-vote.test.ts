@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { countVotes, judgeVotes, winsTie } from "../../src/serf/name-contest.js";
+import { countVotes, judgeVotes, winsTie } from "../../src/serf/name-conflict-resolver.js";
 import { address } from "../support/swim-host.js";
 
 const ours = address("10.0.0.1:7946");

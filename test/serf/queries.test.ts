@@ -10,9 +10,9 @@ import {
   QueryRecorder,
   respondToQueries,
   startRecordedQuery,
-} from "../support/asked.js";
-import { SerfHarness } from "../support/lone-serf.js";
+} from "../support/query-recorder.js";
 import { type ClusterNode, type ClusterOptions, SerfCluster } from "../support/serf-cluster.js";
+import { SerfHarness } from "../support/serf-harness.js";
 
 const threeNames = ["a", "b", "c"];
 

@@ -4,7 +4,7 @@ import { matchesFilters } from "../../src/serf/query-inbox.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { createTestSerfContext } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-context.js";
 
 const tags = new Map([["role", "web-frontend"]]);
 

@@ -4,7 +4,7 @@ import { minutes } from "../../src/base/units.js";
 import type { QueryEvent } from "../../src/serf/events.js";
 import { decodeSerfMessage, encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryFilter, QueryMessage } from "../../src/wire/serf-messages.js";
-import { peerAddress, SerfHarness } from "../support/lone-serf.js";
+import { peerAddress, SerfHarness } from "../support/serf-harness.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 const originator = peerAddress(50);

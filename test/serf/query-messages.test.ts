@@ -10,9 +10,9 @@ import type { SwimMember } from "../../src/swim/member.js";
 import type { Members } from "../../src/swim/members.js";
 import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
-import { makeQueryParams, QueryRecorder } from "../support/asked.js";
-import { SerfHarness } from "../support/lone-serf.js";
-import { createTestSerfContext } from "../support/serf-parts.js";
+import { makeQueryParams, QueryRecorder } from "../support/query-recorder.js";
+import { createTestSerfContext } from "../support/serf-context.js";
+import { SerfHarness } from "../support/serf-harness.js";
 import { hex, loadVectors, unhex } from "../wire/vectors.js";
 
 interface Setup {

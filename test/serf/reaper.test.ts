@@ -7,7 +7,7 @@ import { startReaper } from "../../src/serf/reaper.js";
 import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { createTestSerfContext } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-context.js";
 
 /**
  * Starts a reaper with `here` active and `failed` failed members. The random source always returns

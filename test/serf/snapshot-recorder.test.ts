@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
 import { profiles } from "../../src/swim/config.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
-import { peerAddress, remoteState, SerfHarness } from "../support/lone-serf.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
+import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 

@@ -3,7 +3,7 @@ import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
 import type { WorldNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
-import { BalancerSimulation } from "./balanced-world.js";
+import { BalancerSimulation } from "./balancer-simulation.js";
 
 /** Number of web servers that never fail, which keeps the panic threshold out of this test. */
 const stableServers = 5;

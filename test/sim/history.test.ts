@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { World } from "#sim/world.js";
 import { seeds } from "../support/seeds.js";
-import { Trace } from "./trial/history.js";
 import { generatePlan } from "./trial/plan.js";
+import { Trace } from "./trial/trace.js";
 import { runTrial } from "./trial/trial.js";
 
 test("the trace digest depends on every byte, number and line, and on their order", () => {

@@ -2,7 +2,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
 import { profiles } from "../../src/swim/config.js";
-import { BalancerSimulation } from "./balanced-world.js";
+import { BalancerSimulation } from "./balancer-simulation.js";
 
 export interface IsolationScenario {
   readonly seed: number;

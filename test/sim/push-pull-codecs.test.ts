@@ -9,8 +9,8 @@ import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { emptyBytes } from "#wire/plain-bytes.js";
 import { StreamReader } from "#wire/stream.js";
 import { address } from "../support/swim-host.js";
-import { Trace } from "./trial/history.js";
 import { generatePlan } from "./trial/plan.js";
+import { Trace } from "./trial/trace.js";
 import { runTrial } from "./trial/trial.js";
 
 afterEach(() => {

@@ -7,7 +7,7 @@ import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
 import { spawnInForeground } from "../../src/supervise/application.js";
-import { runChecks } from "../../src/supervise/ask.js";
+import { runChecks } from "../../src/supervise/run-checks.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Test files share a module cache, so reset it before and after mocking.

@@ -5,8 +5,8 @@ import {
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "../../src/kit/agent-program.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+} from "../../src/kit/agent-process.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 

@@ -1,7 +1,7 @@
 import type { Member, MemberStatus } from "../../src/base/member.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import { encodeTags } from "../../src/wire/serf-codec.js";
-import { peerAddress, stockVersions } from "./lone-serf.js";
+import { peerAddress, stockVersions } from "./serf-harness.js";
 
 interface MemberOverrides {
   readonly host?: number;

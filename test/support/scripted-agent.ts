@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { LbStatus } from "../../src/lb/report/status.js";
-import type { AgentEvent } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 
 const pageFile = new URL("../../dist/bundle/page/page.html", import.meta.url);

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { toMappedIp } from "../../src/base/address.js";
-import { deadMessageState, judgeDead, judgeSuspect } from "../../src/swim/accusations.js";
-import { isValidAlive, judgeAlive } from "../../src/swim/alive-claims.js";
+import { isValidAlive, judgeAlive } from "../../src/swim/alive.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
+import { deadMessageState, judgeDead, judgeSuspect } from "../../src/swim/suspect-dead.js";
 import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, stockVersions, text } from "../support/swim-host.js";
 

@@ -3,11 +3,11 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { WebFleet } from "./support/crowd-process.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { isFullRun, quickOrFull } from "./support/size.js";
-import { Testbed } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { Testbed } from "./support/testbed.js";
+import { WebFleet } from "./support/web-fleet.js";
 
 const burstSize = quickOrFull(15, 50);
 const flappingCount = quickOrFull(3, 10);

@@ -3,9 +3,9 @@ import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { type CrashResult, runCrashScenario } from "./support/crash.js";
-import { formatLoadReport, type LoadReport } from "./support/load-record.js";
-import { Testbed } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
+import { Testbed } from "./support/testbed.js";
 
 const missing = missingPrograms("haproxy");
 

@@ -14,11 +14,11 @@ import { timeUntil } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
-import { InProcessBalancer, type NamedMember } from "./kept-by-balancer.js";
+import { InProcessBalancer, type NamedMember } from "./in-process-balancer.js";
 import { bindMount, canMount, mountTmpfs, remount } from "./mounts.js";
 import { startLoad } from "./start-load.js";
 import type { LoadGenerator } from "./support/load-client.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
 import { Nginx, recommendedNginxConfig } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 

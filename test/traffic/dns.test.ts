@@ -3,14 +3,14 @@ import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import { timeUntil } from "../../src/kit/waiting.js";
-import { encodeQuery } from "../dns/asking.js";
+import { encodeQuery } from "../dns/query-helpers.js";
 import { runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { ClusterAgent } from "./support/agent-process.js";
+import { ClusterAgent } from "./support/cluster-agent.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { isFullRun } from "./support/size.js";
-import { Testbed } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { Testbed } from "./support/testbed.js";
 
 /** With `drainsFirst`, members stop only after HAProxy, which polls DNS every second, has removed them. */
 const defaultCase = { by: "DNS, each drained first", wiring: "dns", drainsFirst: true } as const;

@@ -2,14 +2,18 @@ import { expect, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
-import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./haproxy-rig.js";
+import {
+  HaproxyDriverHarness,
+  makeBalancerConfig,
+  makeDesiredState,
+} from "./haproxy-driver-harness.js";
 import {
   expectNoLossDuring,
   print,
   startHaproxy,
   startWebServer,
   toTestMember,
-} from "./haproxy-stage.js";
+} from "./haproxy-helpers.js";
 import { startLoad } from "./start-load.js";
 import { type Haproxy, recommendedConfig } from "./support/haproxy.js";
 

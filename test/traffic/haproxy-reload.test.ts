@@ -2,17 +2,17 @@ import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { HaproxyDriverHarness, makeDesiredState } from "./haproxy-rig.js";
+import { HaproxyDriverHarness, makeDesiredState } from "./haproxy-driver-harness.js";
 import {
   expectNoLossDuring,
   print,
   startHaproxy,
   startWebServer,
   toTestMember,
-} from "./haproxy-stage.js";
+} from "./haproxy-helpers.js";
 import { startLoad } from "./start-load.js";
 import { recommendedConfig } from "./support/haproxy.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

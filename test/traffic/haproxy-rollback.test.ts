@@ -2,8 +2,8 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { expectNoLossDuring, print, startHaproxy, startWebServer } from "./haproxy-stage.js";
-import { InProcessBalancer } from "./kept-by-balancer.js";
+import { expectNoLossDuring, print, startHaproxy, startWebServer } from "./haproxy-helpers.js";
+import { InProcessBalancer } from "./in-process-balancer.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);

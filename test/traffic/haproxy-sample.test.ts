@@ -1,11 +1,15 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../src/kit/agent-program.js";
+import { packageRoot } from "../../src/kit/agent-process.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./haproxy-rig.js";
+import {
+  HaproxyDriverHarness,
+  makeBalancerConfig,
+  makeDesiredState,
+} from "./haproxy-driver-harness.js";
 import {
   expectNoLossDuring,
   net,
@@ -13,7 +17,7 @@ import {
   startHaproxy,
   startWebServer,
   toTestMember,
-} from "./haproxy-stage.js";
+} from "./haproxy-helpers.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);

@@ -2,8 +2,17 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { missingPrograms } from "../support/programs.js";
-import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./haproxy-rig.js";
-import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./haproxy-stage.js";
+import {
+  HaproxyDriverHarness,
+  makeBalancerConfig,
+  makeDesiredState,
+} from "./haproxy-driver-harness.js";
+import {
+  expectNoLossDuring,
+  startHaproxy,
+  startWebServer,
+  toTestMember,
+} from "./haproxy-helpers.js";
 import { type HaproxyLayout, type HaproxyOptions, recommendedConfig } from "./support/haproxy.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);

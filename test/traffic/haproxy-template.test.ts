@@ -8,8 +8,13 @@ import {
   makeBalancerConfig,
   makeDesiredState,
   type TestMember,
-} from "./haproxy-rig.js";
-import { expectNoLossDuring, startHaproxy, startWebServer, toTestMember } from "./haproxy-stage.js";
+} from "./haproxy-driver-harness.js";
+import {
+  expectNoLossDuring,
+  startHaproxy,
+  startWebServer,
+  toTestMember,
+} from "./haproxy-helpers.js";
 import type { Haproxy } from "./support/haproxy.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);

@@ -3,7 +3,7 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { Haproxy } from "./support/haproxy.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
 import { Nginx, recommendedNginxConfig } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 

@@ -3,23 +3,23 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin, packageRoot } from "../../src/kit/agent-program.js";
+import { gossipdBin, packageRoot } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { hostileMembers } from "../bundled-handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { ClusterAgent } from "./support/agent-process.js";
+import { ClusterAgent } from "./support/cluster-agent.js";
 import { ConfigWatcher } from "./support/config-watch.js";
 import { Haproxy } from "./support/haproxy.js";
 import type { HostileMemberSpec } from "./support/hostile-crowd.js";
 import type { LoadGenerator } from "./support/load-client.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { RecordingSocket } from "./support/recording-socket.js";
 import { quickOrFull } from "./support/size.js";
-import { printMeasurement } from "./support/tell.js";
 import { WebProcess } from "./support/web-process.js";
 
 const net = freshNet();

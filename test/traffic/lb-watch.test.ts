@@ -1,17 +1,17 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "../../src/kit/agent-program.js";
+import { agentCommands } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { eventually, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { ClusterAgent } from "./support/agent-process.js";
+import { ClusterAgent } from "./support/cluster-agent.js";
 import { Haproxy, waitForServers } from "./support/haproxy.js";
 import type { LoadGenerator } from "./support/load-client.js";
-import { formatLoadReport } from "./support/load-record.js";
-import { lbConfig } from "./support/stage.js";
+import { formatLoadReport } from "./support/load-recorder.js";
+import { lbConfig } from "./support/testbed.js";
 import { WebProcess } from "./support/web-process.js";
 
 const missing = missingPrograms("haproxy", "serf");

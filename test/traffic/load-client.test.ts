@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { startLoad } from "./start-load.js";
 import type { ClientName } from "./support/load-client.js";
-import type { LoadReport } from "./support/load-record.js";
+import type { LoadReport } from "./support/load-recorder.js";
 
 const body = "web1\n";
 const okResponse = `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`;

@@ -2,9 +2,9 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { formatLoadReport, type LoadReport } from "./support/load-record.js";
-import { Testbed, type WebNode } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
+import { Testbed, type WebNode } from "./support/testbed.js";
 
 describe.skipIf(missingPrograms("haproxy").length > 0)(
   "a member that returns at a new address",

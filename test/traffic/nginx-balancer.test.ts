@@ -2,10 +2,10 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { InProcessBalancer, type NamedMember } from "./kept-by-balancer.js";
-import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./kept-nginx.js";
+import { InProcessBalancer, type NamedMember } from "./in-process-balancer.js";
+import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-driver-harness.js";
 import { startLoad } from "./start-load.js";
-import { formatLoadReport, type LoadReport } from "./support/load-record.js";
+import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";
 import { Nginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 

@@ -10,9 +10,9 @@ import type { Server } from "../../src/lb/model.js";
 import { findNginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
-import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./kept-nginx.js";
+import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-driver-harness.js";
 import { startLoad } from "./start-load.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
 import { WebProcess } from "./support/web-process.js";
 
 const ip = freshIp();

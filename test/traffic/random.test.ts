@@ -5,11 +5,11 @@ import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ConfigWatcher } from "./support/config-watch.js";
 import { readFileAndRuntime } from "./support/file-state.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { type NodeAction, planActions } from "./support/random-plan.js";
 import { quickOrFull } from "./support/size.js";
-import { Testbed, webPort } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { Testbed, webPort } from "./support/testbed.js";
 
 const seed = Number(process.env.SEED ?? 1);
 const count = quickOrFull(30, 500);

@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { formatLoadReport } from "./support/load-record.js";
-import { Testbed } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { formatLoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
+import { Testbed } from "./support/testbed.js";
 
 /** How long the restarted agent has no peers, in ms. This exceeds the balancer's settle time. */
 const isolatedMillis = 4_000;

@@ -3,10 +3,10 @@ import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { readFileAndRuntime } from "./support/file-state.js";
-import { formatLoadReport } from "./support/load-record.js";
+import { formatLoadReport } from "./support/load-recorder.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { isFullRun, quickOrFull } from "./support/size.js";
-import { Testbed } from "./support/stage.js";
-import { printMeasurement } from "./support/tell.js";
+import { Testbed } from "./support/testbed.js";
 
 /** Each round scales up to ten web nodes and back down to two. */
 const rounds = quickOrFull(2, 20);

@@ -1,7 +1,7 @@
 import { onTestFinished } from "vitest";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { LoadGenerator, type LoadOptions } from "./support/load-client.js";
-import type { LoadReport } from "./support/load-record.js";
+import type { LoadReport } from "./support/load-recorder.js";
 import type { WebProcess } from "./support/web-process.js";
 
 /** Starts a load generator that is stopped when the test finishes, even if it fails. */

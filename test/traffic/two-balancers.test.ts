@@ -1,14 +1,14 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "../../src/kit/agent-program.js";
+import { agentCommands } from "../../src/kit/agent-process.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { ClusterAgent } from "./support/agent-process.js";
+import { ClusterAgent } from "./support/cluster-agent.js";
 import { Haproxy, waitForServers } from "./support/haproxy.js";
-import { lbConfig } from "./support/stage.js";
+import { lbConfig } from "./support/testbed.js";
 import { WebProcess } from "./support/web-process.js";
 
 /**

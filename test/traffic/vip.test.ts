@@ -2,8 +2,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { packageRoot } from "../../src/kit/agent-program.js";
-import { ManagedProcess } from "../../src/kit/program.js";
+import { packageRoot } from "../../src/kit/agent-process.js";
+import { ManagedProcess } from "../../src/kit/managed-process.js";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
@@ -16,9 +16,9 @@ import {
   type HaproxyLayout,
   sendSocketCommand,
 } from "./support/haproxy.js";
-import { formatLoadReport, type LoadReport } from "./support/load-record.js";
+import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";
 import { type Host, Network } from "./support/network.js";
-import { printMeasurement } from "./support/tell.js";
+import { printMeasurement } from "./support/print-measurement.js";
 import { WebProcess } from "./support/web-process.js";
 
 const samples = join(packageRoot, "handlers", "lb");

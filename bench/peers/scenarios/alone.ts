@@ -1,5 +1,5 @@
 import { freshNet } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/program.js";
+import { ManagedProcess } from "#kit/managed-process.js";
 import { pause } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { type Candidate, kinds } from "../kinds.js";

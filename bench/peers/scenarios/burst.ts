@@ -1,5 +1,5 @@
 import { pause } from "#kit/waiting.js";
-import type { BenchCluster } from "../group.js";
+import type { BenchCluster } from "../bench-cluster.js";
 import type { ClusterScenario } from "../scenario.js";
 import { watchEvents } from "./event-watch.js";
 

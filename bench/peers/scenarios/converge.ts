@@ -1,6 +1,6 @@
 import { pollUntil } from "#kit/waiting.js";
-import type { Sample } from "../figures.js";
-import type { BenchCluster } from "../group.js";
+import type { BenchCluster } from "../bench-cluster.js";
+import type { Sample } from "../metrics.js";
 
 /** An agent that has not converged by then depends on a random push/pull to catch up. */
 export const convergenceTimeout = 45_000;

@@ -1,6 +1,6 @@
 import { pause, pollUntil } from "#kit/waiting.js";
-import type { BenchCluster } from "../group.js";
-import type { ChangeKind } from "../member-watch.js";
+import type { BenchCluster } from "../bench-cluster.js";
+import type { ChangeKind } from "../member-watcher.js";
 
 /** How the rest of the cluster observed a departure. */
 export interface Departure {

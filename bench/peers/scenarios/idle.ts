@@ -1,8 +1,8 @@
 import { eventually, pause } from "#kit/waiting.js";
-import type { Sample } from "../figures.js";
-import type { BenchCluster } from "../group.js";
+import type { BenchCluster } from "../bench-cluster.js";
 import type { Traffic } from "../metric-dump.js";
 import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-dump.js";
+import type { Sample } from "../metrics.js";
 import { readCpuMillis, readMemory } from "../proc.js";
 import type { ClusterScenario } from "../scenario.js";
 import { median } from "../statistics.js";

@@ -1,11 +1,11 @@
-import type { AgentKind } from "#kit/agent-program.js";
+import type { AgentKind } from "#kit/agent-process.js";
 import { freshNet } from "#kit/loopback.js";
 import { eventually, pause } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
-import { FakeMembers } from "../crowd.js";
-import type { Sample } from "../figures.js";
+import { FakeMembers } from "../fake-members.js";
 import { kinds } from "../kinds.js";
 import { MembersProbe } from "../members-probe.js";
+import type { Sample } from "../metrics.js";
 import { readCpuMillis, readMemory } from "../proc.js";
 import type { SingleAgentScenario } from "../scenario.js";
 import { median } from "../statistics.js";

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type AgentKind, rpcPort } from "#kit/agent-program.js";
+import { type AgentKind, rpcPort } from "#kit/agent-process.js";
 import { freshNet } from "#kit/loopback.js";
 import { eventually } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";

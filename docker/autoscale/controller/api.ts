@@ -2,7 +2,7 @@ import { createServer, type Server as HttpServer } from "node:http";
 import type { EventLog } from "./event-log.ts";
 import { renderMetrics } from "./metrics-text.ts";
 import type { PoolReport } from "./pool.ts";
-import type { Server } from "./servers.ts";
+import type { Server } from "./server-tracker.ts";
 
 export interface ApiSource {
   readonly pools: () => readonly (PoolReport | undefined)[];

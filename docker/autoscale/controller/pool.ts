@@ -5,7 +5,7 @@ import type { EventLog } from "./event-log.ts";
 import { LoadMeter } from "./load-meter.ts";
 import { type Decision, Scaler } from "./scaler.ts";
 import { isWithinBusinessHours, type PoolSize } from "./schedule.ts";
-import { type Phase, type Server, ServerTracker } from "./servers.ts";
+import { type Phase, type Server, ServerTracker } from "./server-tracker.ts";
 
 export interface PoolOptions {
   readonly service: ServiceConfig;

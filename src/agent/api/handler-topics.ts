@@ -6,13 +6,13 @@ import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
 import { eventForRerun, type RunRecord, toHandlerRun } from "../../handlers/journal/run-record.js";
-import { formatIsoTime } from "../../observe/chronicle.js";
-import { maxListedNodes } from "../../observe/deed.js";
+import { maxListedNodes } from "../../observe/agent-event.js";
+import { formatIsoTime } from "../../observe/event-history.js";
 import type { HandlerState, RerunResult, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
-import type { TopicRouter } from "../queries/insight.js";
+import type { TopicRouter } from "../queries/introspection.js";
 
 type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
 type LogParams = Partial<Topics["handlers-log"]["ask"]>;

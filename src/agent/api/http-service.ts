@@ -1,16 +1,16 @@
 import { withPrefixAsync } from "../../base/errors.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import type { HttpHost } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
+import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import type { LogRouter } from "../log/logs.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { now } from "../net/driver.js";
-import type { Component } from "../part.js";
 import type { AgentPlan } from "../preflight/plan.js";
 import type { MetricSource } from "../prometheus/family.js";
-import type { LbComponent } from "../services/balancing.js";
-import type { SelfStatus } from "../status/standing.js";
+import type { LbComponent } from "../services/lb-component.js";
+import type { SelfStatus } from "../status/self-status.js";
 
 /** Extends `MetricSource` because the service passes its dependencies on to the Prometheus exporter. */
 interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
@@ -69,7 +69,9 @@ export function createHttpService(context: ServiceContext): Component {
    */
   async function metrics(): ReturnType<HttpHost["metrics"]> {
     if (scrape === undefined) {
-      const { createPrometheusExporter } = await lazyImport(() => import("../prometheus/open.js"));
+      const { createPrometheusExporter } = await lazyImport(
+        () => import("../prometheus/exporter.js"),
+      );
       scrape ??= createPrometheusExporter({ ...context, now, loop: selfStatus.loop, http: server });
     }
     return await scrape();

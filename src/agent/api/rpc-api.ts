@@ -8,12 +8,12 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/logs.js";
+import type { LocalTags } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
-import type { LocalTags } from "../member/tag-keeper.js";
 import { type Driver, now } from "../net/driver.js";
 import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
-import type { TopicRouter } from "../queries/insight.js";
-import type { LbComponent } from "../services/balancing.js";
+import type { TopicRouter } from "../queries/introspection.js";
+import type { LbComponent } from "../services/lb-component.js";
 
 interface ApiContext {
   readonly log: Log;

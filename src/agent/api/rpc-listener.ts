@@ -6,10 +6,10 @@ import {
 } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
+import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import { isRpcExposed } from "../config/rpc-exposure.js";
 import { type ListenAddresses, splitRpcAddress, toLocalClientAddress } from "../net/addresses.js";
-import type { Component } from "../part.js";
 
 export interface RpcListenerDeps {
   readonly log: Log;

@@ -9,7 +9,7 @@ import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
-import { type ConfigErrorHandler, tryOrReport } from "./faults.js";
+import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import { options, type PartialSettings, type SettingOption, type Settings } from "./settings.js";
 

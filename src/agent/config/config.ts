@@ -7,9 +7,9 @@ import { type AnyHandlerSpec, parseHandler } from "../../handlers/dispatch/handl
 import type { Environment } from "../../system/process-group.js";
 import { getInterfaceAddresses } from "../net/interfaces.js";
 import { getMdnsServiceName } from "../net/mdns-records.js";
+import { type ConfigErrorHandler, throwConfigError, tryOrReport } from "./config-errors.js";
 import { readConfigPaths } from "./config-file.js";
 import { readEnvironmentLayer, unknownVariableWarnings } from "./environment-layer.js";
-import { type ConfigErrorHandler, throwConfigError, tryOrReport } from "./faults.js";
 import {
   type ConfigLayer,
   type ConfigSource,

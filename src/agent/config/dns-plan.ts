@@ -1,6 +1,6 @@
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { lazyImport } from "../../base/late-module.js";
-import type { NamingConfig } from "../../dns/directory.js";
+import { lazyImport } from "../../base/lazy-import.js";
+import type { NamingConfig } from "../../dns/name-index.js";
 import type { Selector } from "../../lb/selector.js";
 import { parseListenAddress } from "../net/addresses.js";
 import { type IpRange, parseIpRange } from "../net/ip-ranges.js";

@@ -5,7 +5,7 @@ import { isStringArray, parseJson, parseObject } from "../../base/json-object.js
 import { stripQuotes } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
-import { type ConfigErrorHandler, tryOrReport } from "./faults.js";
+import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
   isCommandOption,

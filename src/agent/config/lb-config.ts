@@ -1,6 +1,6 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import type { Warn } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";

@@ -18,7 +18,7 @@ import {
 } from "node:fs";
 import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { writeFileInPlace } from "../../files/in-place.js";
 

@@ -1,6 +1,6 @@
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {

@@ -1,11 +1,11 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
-import { quarantinePath } from "../../files/aside.js";
-import { stripBom } from "../../files/file-text.js";
 import { requiresInPlaceWrite } from "../../files/in-place.js";
+import { quarantinePath } from "../../files/quarantine.js";
+import { stripBom } from "../../files/text-encoding.js";
 import {
   compactSnapshot,
   replaySnapshot,

@@ -2,10 +2,10 @@ import { spawn, spawnSync } from "node:child_process";
 import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { OperatorError, wrapOperatorError } from "../../base/errors.js";
-import { NonBlockingWriter } from "../../base/record-outlet.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
+import { errnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { tryConnect } from "../../system/listeners.js";
+import { tryConnect } from "../../system/listening-sockets.js";
 import {
   formatSyslogPriority,
   type LogLevel,

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { formatLocalTime } from "../../system/timers.js";

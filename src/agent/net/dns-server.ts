@@ -2,16 +2,21 @@ import type { Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../../base/address.js";
+import { ConnectionLimiter } from "../../base/connection-limiter.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { ConnectionLimiter } from "../../base/places.js";
-import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
+import { errnoCode, listenErrorCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { type DnsClient, type DnsResponse, handleDnsQuery, type Zone } from "../../dns/answer.js";
+import {
+  type DnsClient,
+  type DnsResponse,
+  handleDnsQuery,
+  type Zone,
+} from "../../dns/responder.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { isLoopback } from "./ip-ranges.js";
-import { IpStringCache } from "./ip-text.js";
+import { IpStringCache } from "./ip-string-cache.js";
 import { bindUdp } from "./sockets.js";
 
 /** Rate limit for DNS queries. Excess queries are dropped so that they cannot delay gossip. */

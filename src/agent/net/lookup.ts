@@ -6,7 +6,7 @@ import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
 import { deferred } from "../../base/deferred.js";
 import { errorMessage, OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
 
 /**

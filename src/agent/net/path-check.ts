@@ -1,12 +1,12 @@
 import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
 import { errorMessage } from "../../base/errors.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import type { Log, LogFields } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
-import type { EventHistory, HistoryEntry, WallTime } from "../../observe/chronicle.js";
+import type { EventHistory, HistoryEntry, WallTime } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
-import type { Component } from "../part.js";
+import type { Component } from "../component.js";
 import { getHostAddresses } from "./interfaces.js";
 import type { ProbedPath } from "./reach-probe.js";
 

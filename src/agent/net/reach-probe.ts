@@ -2,7 +2,11 @@ import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatAddress, formatIp, toUnmappedIp } from "../../base/address.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { classifySocketError, type PingOutcome, type Reachability } from "../../observe/reach.js";
+import {
+  classifySocketError,
+  type PingOutcome,
+  type Reachability,
+} from "../../observe/reachability.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
 import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";

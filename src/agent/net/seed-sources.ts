@@ -4,11 +4,12 @@ import type { Log } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handlers/script/handler-input.js";
-import type { SeedSource } from "../../serf/seeds.js";
+import type { SeedSource } from "../../serf/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
 import { Child } from "../../system/child.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
+import type { AddressMonitor } from "./address-monitor.js";
 import type { Driver } from "./driver.js";
 import {
   type FindMembers,
@@ -16,8 +17,7 @@ import {
   resolveTarget,
   resolveTargets,
 } from "./join-targets.js";
-import type { MdnsComponent } from "./local-network.js";
-import type { AddressMonitor } from "./own-address.js";
+import type { MdnsComponent } from "./mdns-component.js";
 
 /** The settings that determine which seeds are contacted and how often. */
 interface SeedSettings {

@@ -2,10 +2,10 @@ import { createSocket, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
 import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import { IpStringCache } from "./ip-text.js";
+import { IpStringCache } from "./ip-string-cache.js";
 import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from "./tcp.js";
 
 /** Number of ephemeral TCP ports to try until one is also free for UDP. */

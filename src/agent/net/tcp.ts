@@ -1,16 +1,16 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { type Address, formatAddress, formatIp } from "../../base/address.js";
+import { ConnectionLimiter } from "../../base/connection-limiter.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { ConnectionLimiter } from "../../base/places.js";
-import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
+import { errnoCode, listenErrorCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
-import { IpStringCache } from "./ip-text.js";
+import { IpStringCache } from "./ip-string-cache.js";
 
 /** Maximum time for a closed stream to flush its pending writes. */
 const flushTimeout = 10_000;

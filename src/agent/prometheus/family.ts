@@ -2,7 +2,7 @@ import type { Instant } from "../../base/units.js";
 import type { QueueCounts } from "../../handlers/dispatch/handler-queue.js";
 import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import type { EventHistory } from "../../observe/chronicle.js";
+import type { EventHistory } from "../../observe/event-history.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";

@@ -1,7 +1,7 @@
 import type { Bytes } from "../../base/units.js";
 import { checkApplication } from "../../doctor/application.js";
 import type { Finding, FindingList } from "../../doctor/finding.js";
-import type { ReachResponse } from "../../observe/reach.js";
+import type { ReachResponse } from "../../observe/reachability.js";
 import type { ApplicationProblem, ApplicationState } from "../../observe/setup.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";

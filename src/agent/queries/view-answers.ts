@@ -2,14 +2,10 @@ import { formatAddress } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
-import {
-  handleViewRequest,
-  toDigestResponse,
-  viewQuery,
-} from "../../observe/view/view-exchange.js";
+import { handleViewRequest, toDigestResponse, viewQuery } from "../../observe/view/view-query.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
-import type { Introspection } from "./insight.js";
+import type { Introspection } from "./introspection.js";
 
 /**
  * Size of a query response excluding the node name and the payload: numeric fields and field names.

@@ -1,19 +1,19 @@
 import { asOperatorError } from "../../base/errors.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import type { Log } from "../../base/log.js";
 import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { BalancerAck } from "../../lb/acknowledgement.js";
 import type { RpcApi } from "../../rpc/api.js";
-import { queryInProcess, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
+import type { SupervisedApp } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
-import type { LocalTags } from "../member/tag-keeper.js";
+import type { LocalTags } from "../member/local-tags.js";
 import { now } from "../net/driver.js";
-import type { SupervisedApp } from "../part.js";
-import type { LbComponent } from "./balancing.js";
+import type { LbComponent } from "./lb-component.js";
 
 export interface DrainDeps {
   readonly log: Log;

@@ -4,8 +4,8 @@ import { type Millis, seconds } from "../../base/units.js";
 import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
 import { schedule } from "../../system/timers.js";
+import type { Component } from "../component.js";
 import { healthFileVariable } from "../config/environment-layer.js";
-import type { Component } from "../part.js";
 
 const refreshInterval: Millis = seconds(2);
 

@@ -2,8 +2,8 @@ import { OperatorError } from "../../base/errors.js";
 import { UsageError } from "../argv.js";
 import type { Command, CommandEntry } from "../command.js";
 import { generateBashCompletion } from "../completion/bash.js";
+import { loadCommandTree } from "../completion/command-tree.js";
 import { generateFishCompletion } from "../completion/fish.js";
-import { loadCommandTree } from "../completion/outline.js";
 import { generateZshCompletion } from "../completion/zsh.js";
 
 const scripts = new Map(

@@ -18,14 +18,14 @@ import {
 import { pluralize } from "../../base/phrases.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
+import { causalOrder, type Finding } from "../../doctor/finding.js";
+import type { ConfiguredHandler } from "../../doctor/handlers.js";
 import {
   type AgentConfigSummary,
   type DoctorReport,
   defaultRpcAddress,
-} from "../../doctor/examination.js";
-import { runChecks } from "../../doctor/examine.js";
-import { causalOrder, type Finding } from "../../doctor/finding.js";
-import type { ConfiguredHandler } from "../../doctor/handlers.js";
+} from "../../doctor/options.js";
+import { runChecks } from "../../doctor/run-checks.js";
 import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.js";
 import {
   type Command,

@@ -3,13 +3,13 @@ import type { RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { UsageError } from "../argv.js";
 import type { Command, ParsedArgs } from "../command.js";
-import { handlerTestCommand } from "../handlers/test.js";
 import {
   didLastRunSucceed,
   formatHandlerLog,
   formatHandlerStates,
   formatRerun,
-} from "../handlers/text.js";
+} from "../handlers/format.js";
+import { handlerTestCommand } from "../handlers/test.js";
 import { createPrinter, formatOption } from "../output.js";
 import { callAgent, defineClientFlags, rpcOptions } from "../rpc-options.js";
 

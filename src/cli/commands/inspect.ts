@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { withPrefixAsync } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { rejectedKeyReport } from "../../rpc/api.js";

@@ -1,7 +1,7 @@
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { Command, Subcommand } from "../command.js";
-import { controlSubcommands } from "../lb/orders.js";
-import { applyCommand, diffCommand, renderCommand } from "../lb/pass.js";
+import { controlSubcommands } from "../lb/control-commands.js";
+import { applyCommand, diffCommand, renderCommand } from "../lb/one-shot.js";
 import { statusCommand } from "../lb/status.js";
 import { watchCommand } from "../lb/watch.js";
 

@@ -1,13 +1,13 @@
 import { OperatorError } from "../../base/errors.js";
 import type { RpcQueryParams, RpcQueryReply } from "../../rpc/api.js";
-import type { QueryRequest } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { checkRelayFactor } from "../../rpc/messages.js";
+import type { QueryRequest } from "../../rpc/query-members.js";
 import { parseTagPairs } from "../argv.js";
-import { fetchMembers, getAliveNames, sendQuery } from "../asking.js";
 import type { Command, Terminal } from "../command.js";
 import { escapeControls, formatOption, toJson, toSortedObject } from "../output.js";
 import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
+import { fetchMembers, getAliveNames, sendQuery } from "../rpc-requests.js";
 import { parseNameAndPayload } from "./event.js";
 
 const newline = "\n".charCodeAt(0);

@@ -1,11 +1,11 @@
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import { withPrefixAsync } from "../../base/errors.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { getAliveNames, sendQuery } from "../asking.js";
 import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { defineClientFlags, waitForInterrupt, withAgent } from "../rpc-options.js";
+import { getAliveNames, sendQuery } from "../rpc-requests.js";
 
 const troubleshootingTips = `
 What to look at:

@@ -4,10 +4,10 @@ import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import { fetchNodeName } from "../asking.js";
 import type { Command } from "../command.js";
 import { quoteGoString } from "../go-syntax.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
+import { fetchNodeName } from "../rpc-requests.js";
 
 export const rttCommand: Command = {
   name: "rtt",

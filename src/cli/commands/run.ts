@@ -1,5 +1,5 @@
 import { runAgent } from "../../agent/run-agent.js";
-import { createAppFactory } from "../../agent/services/supervision.js";
+import { createAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { balancerTag, stateTag } from "../../base/member.js";
@@ -11,13 +11,13 @@ import {
   type DrainTarget,
   waitForBalancerAcks,
 } from "../../lb/acknowledgement.js";
-import { collectResponses, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { collectResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
-import { fetchNodeName } from "../asking.js";
 import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
+import { fetchNodeName } from "../rpc-requests.js";
 import { StatusLine } from "../status-line.js";
 
 /** Value of the `state` tag. `ready` is equivalent to having no tag. */

@@ -6,8 +6,8 @@ import { type LiveView, runLiveView } from "../live/live-view.js";
 import { type Colorize, createColorizer } from "../live/table.js";
 import { formatOption, parseOutputFormat, toJson } from "../output.js";
 import { connectAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { getNextSortOrder, renderTopFrame, type SortOrder, sortOrders } from "../top/lines.js";
-import { createTopReader, type TopSnapshot } from "../top/reading.js";
+import { getNextSortOrder, renderTopFrame, type SortOrder, sortOrders } from "../top/render.js";
+import { createTopReader, type TopSnapshot } from "../top/snapshot.js";
 import { memberFilterOptions, parseMemberFilter } from "./members.js";
 
 const defaultInterval: Millis = seconds(1);

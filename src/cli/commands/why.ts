@@ -1,14 +1,14 @@
 import { formatAddress } from "../../base/address.js";
 import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
-import type { MemberReport } from "../../observe/why/account.js";
+import type { MemberReport } from "../../observe/why/member-report.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { suggestName } from "../argv.js";
-import { fetchMembers, getAliveNames } from "../asking.js";
 import { type Command, defineFlags } from "../command.js";
 import { escapeField, formatOption, parseOutputFormat } from "../output.js";
 import { rpcOptions, runUntilInterrupted, withAgent } from "../rpc-options.js";
-import { collectWhyReports } from "../why/inquiry.js";
+import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+import { collectWhyReports } from "../why/collect-reports.js";
 import { formatWhyReport, type WhyReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);

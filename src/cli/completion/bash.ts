@@ -1,6 +1,6 @@
 import { shellQuote } from "../../base/shell-words.js";
 import type { Command, OptionSpec } from "../command.js";
-import { type CommandTree, flattenCommandTree } from "./outline.js";
+import { type CommandTree, flattenCommandTree } from "./command-tree.js";
 
 /**
  * Generates the bash completion script. It supports bash 3.2 and later and does not need the

@@ -1,6 +1,6 @@
 import type { ValueHint } from "../../base/value-hint.js";
 import type { Command } from "../command.js";
-import { type CommandTree, flattenCommandTree, getFirstSentence } from "./outline.js";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
 /**
  * Generates the fish completion script, which can be sourced or installed in a directory on

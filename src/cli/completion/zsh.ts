@@ -1,7 +1,7 @@
 import { shellQuote } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
 import type { Command, OptionSpec } from "../command.js";
-import { type CommandTree, flattenCommandTree, getFirstSentence } from "./outline.js";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
 /**
  * Generates the zsh completion script, which can be sourced or installed as `_PROGRAM` in a

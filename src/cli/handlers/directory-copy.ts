@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { isExecutable, trySyscall } from "../../system/paths.js";
-import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./folder-state.js";
+import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./directory-snapshot.js";
 
 /**
  * Copies the directory `source` into `root` and returns the path of the copy. No other program knows the

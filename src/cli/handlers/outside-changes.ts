@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { relative } from "node:path";
 import { trySyscall } from "../../system/paths.js";
-import { maxFileBytes } from "./folder-state.js";
+import { maxFileBytes } from "./directory-snapshot.js";
 
 /** Files outside the watched directories that the script names and that changed while it ran. */
 export interface OutsideChanges {

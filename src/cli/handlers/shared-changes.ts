@@ -2,7 +2,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { trySyscall } from "../../system/paths.js";
-import type { ChangedFile, DirectorySnapshot } from "./folder-state.js";
+import type { ChangedFile, DirectorySnapshot } from "./directory-snapshot.js";
 
 /** A file in a watched directory that changed during the hostile run. */
 export interface SharedChange {

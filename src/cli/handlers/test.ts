@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
-import { compareByName } from "../../base/compare-texts.js";
+import { compareByName } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Member, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -8,8 +8,8 @@ import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { formatOption, parseOutputFormat, toJson } from "../output.js";
-import type { HandlerTestOptions } from "./bench.js";
 import { readMembersFile, sampleMembers } from "./members-file.js";
+import type { HandlerTestOptions } from "./test-runner.js";
 
 const defaultTimeout: Millis = seconds(60);
 
@@ -41,9 +41,11 @@ export const handlerTestCommand: Command = {
     const format = parseOutputFormat(args);
     const options = parseTestOptions(args, terminal);
     // Imported lazily because no other `handlers` subcommand runs scripts.
-    const { buildScriptInput, getAgentVariables, runHandlerTest } = await import("./bench.js");
+    const { buildScriptInput, getAgentVariables, runHandlerTest } = await import(
+      "./test-runner.js"
+    );
     const { formatHandlerTestReport, formatHandlerInput, collectHandlerTestWarnings } =
-      await import("./bench-report.js");
+      await import("./test-report.js");
     if (args.isEnabled("show")) {
       const [environment, { stdin }] = [getAgentVariables(options), buildScriptInput(options)];
       const input = { environment, stdin: Buffer.from(stdin).toString("utf8") };

@@ -1,11 +1,11 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import {
   parseStatusResponses,
   parseVirtualIpResponse,
   type StatusResponse,
-} from "../../lb/questions.js";
+} from "../../lb/queries.js";
 import {
   describeStaleness,
   formatStatusAge,
@@ -37,8 +37,8 @@ import {
   balancerQueryOptions,
   noResponseError,
   queryBalancers,
-} from "./questioning.js";
-import { formatLbStatus } from "./status-text.js";
+} from "./query-balancers.js";
+import { formatLbStatus } from "./status-format.js";
 
 export const statusCommand: Command = {
   name: "lb status",

@@ -5,7 +5,7 @@ import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type LbMember, toLbMember } from "../../lb/model.js";
 import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
-import { handleLbQuery, lbQueryNames } from "../../lb/questions.js";
+import { handleLbQuery, lbQueryNames } from "../../lb/queries.js";
 import { vipClaimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";

@@ -1,6 +1,6 @@
 import { asOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
-import type { ViewDifference } from "../../observe/view/view-exchange.js";
+import type { ViewDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
 import { escapeControls, escapeField, formatColumns, toJson } from "../output.js";
 import { getErrorHint, withAgent } from "../rpc-options.js";

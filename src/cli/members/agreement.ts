@@ -1,6 +1,6 @@
 import { formatAddress } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
@@ -14,10 +14,10 @@ import {
   type ViewDifference,
   type ViewRequest,
   viewQuery,
-} from "../../observe/view/view-exchange.js";
-import type { QueryRequest } from "../../rpc/ask-members.js";
+} from "../../observe/view/view-query.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { fetchMembers, fetchNodeName, getAliveNames, queryPeers } from "../asking.js";
+import type { QueryRequest } from "../../rpc/query-members.js";
+import { fetchMembers, fetchNodeName, getAliveNames, queryPeers } from "../rpc-requests.js";
 
 /**
  * The result of comparing every member's view of the cluster with the local agent's. The field

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 
 /** The change to one member between two member lists. */

@@ -1,7 +1,7 @@
 import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
 import { countOccurrences } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { errorMessage, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";

@@ -1,11 +1,10 @@
 import { formatAddress } from "../../base/address.js";
-import { compareByName, sortedByKey } from "../../base/compare-texts.js";
+import { compareByName, sortedByKey } from "../../base/compare-strings.js";
 import { ignoreOperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { fetchMembers } from "../asking.js";
 import {
   escapeControls,
   escapeField,
@@ -14,6 +13,7 @@ import {
   toJson,
   toSortedObject,
 } from "../output.js";
+import { fetchMembers } from "../rpc-requests.js";
 
 /**
  * A balancer that keeps a member out of rotation because of flap damping. The field names are part

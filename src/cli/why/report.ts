@@ -1,16 +1,16 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
-import type { WallTime } from "../../observe/chronicle.js";
-import { formatIsoTime } from "../../observe/chronicle.js";
+import type { WallTime } from "../../observe/event-history.js";
+import { formatIsoTime } from "../../observe/event-history.js";
+import { PhraseFormatter } from "../../observe/why/diagnosis.js";
 import {
   type ExplainedIncident,
   type Explanation,
   explainMember,
 } from "../../observe/why/explain.js";
 import { formatTimelineRow } from "../../observe/why/timeline.js";
-import { PhraseFormatter } from "../../observe/why/verdict.js";
 import { escapeControls, escapeField, formatColumns, formatTimestamp, toJson } from "../output.js";
-import type { CollectedReports } from "./inquiry.js";
+import type { CollectedReports } from "./collect-reports.js";
 
 export interface WhyReport {
   readonly node: string;

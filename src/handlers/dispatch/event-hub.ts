@@ -1,11 +1,10 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { type EventDispatched, maxListedNodes } from "../../observe/deed.js";
+import { type EventDispatched, maxListedNodes } from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { eventForRerun, type RunRecord } from "../journal/run-record.js";
-import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-lane.js";
 import type { QueueCounts } from "./handler-queue.js";
 import {
   type AnyHandlerSpec,
@@ -17,9 +16,10 @@ import {
   parseStreamFilters,
   scriptsByFilter,
 } from "./handler-spec.js";
-import { type Backoff, Semaphore, type WorkerContext } from "./lane-context.js";
+import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-worker.js";
 import { type HandlerHost, ScriptRunner } from "./script-runner.js";
 import { StateHandlers } from "./state-handlers.js";
+import { type Backoff, Semaphore, type WorkerContext } from "./worker-context.js";
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */

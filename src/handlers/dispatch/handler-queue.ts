@@ -1,4 +1,4 @@
-import { compareByName } from "../../base/compare-texts.js";
+import { compareByName } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";

@@ -4,8 +4,8 @@ import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { sameTags } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
-import { type Backoff, backoffDelay, type WorkerContext } from "./lane-context.js";
 import type { HandlerHost } from "./script-runner.js";
+import { type Backoff, backoffDelay, type WorkerContext } from "./worker-context.js";
 
 type StateContext = WorkerContext & Pick<HandlerHost, "members">;
 

@@ -3,8 +3,8 @@ import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { WallTime } from "../../observe/chronicle.js";
-import { type HandlerFinished, maxListedNodes } from "../../observe/deed.js";
+import { type HandlerFinished, maxListedNodes } from "../../observe/agent-event.js";
+import type { WallTime } from "../../observe/event-history.js";
 import {
   type HandlerCounts,
   type HandlerMemberView,

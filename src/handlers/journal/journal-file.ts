@@ -11,9 +11,9 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { quarantinePath } from "../../files/aside.js";
-import { stripBom } from "../../files/file-text.js";
+import { quarantinePath } from "../../files/quarantine.js";
 import { replaceFile } from "../../files/replace-file.js";
+import { stripBom } from "../../files/text-encoding.js";
 import {
   DiskErrorTracker,
   describeOrRethrow,

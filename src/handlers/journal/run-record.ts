@@ -1,6 +1,6 @@
 import type { Member } from "../../base/member.js";
-import type { WallTime } from "../../observe/chronicle.js";
-import { maxListedNodes } from "../../observe/deed.js";
+import { maxListedNodes } from "../../observe/agent-event.js";
+import type { WallTime } from "../../observe/event-history.js";
 import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 

@@ -1,5 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";

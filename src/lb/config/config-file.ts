@@ -4,8 +4,8 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { decodeLossless } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
+import { decodeLossless } from "../../files/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerKeys,
@@ -14,7 +14,6 @@ import {
   proxyKeys,
   topLevelKeys,
 } from "./config-keys.js";
-import { isIdentifier, oneOf } from "./config-kinds.js";
 import {
   ConfigLocation,
   type Decoded,
@@ -28,6 +27,7 @@ import {
   list,
   rejectUnknownKeys,
 } from "./decode.js";
+import { isIdentifier, oneOf } from "./decoders.js";
 
 /** Maximum number of errors that are reported at once. */
 const maxErrors = 50;

@@ -1,4 +1,5 @@
 import { minutes, seconds } from "../../base/units.js";
+import { type ConfigSchema, list, object, optional, required, withDefault } from "./decode.js";
 import {
   argv,
   booleanValue,
@@ -18,8 +19,7 @@ import {
   serverOptions,
   singleLine,
   urlPath,
-} from "./config-kinds.js";
-import { type ConfigSchema, list, object, optional, required, withDefault } from "./decode.js";
+} from "./decoders.js";
 
 // Defines every config key with its range, default and description. The reference in handlers/lb is
 // generated from these tables.

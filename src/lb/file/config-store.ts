@@ -1,9 +1,9 @@
 import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-texts.js";
-import { decodeLossless, type Encoding, encodeFileText } from "../../files/file-text.js";
+import { errnoCode } from "../../base/system-errors.js";
 import { planInPlaceWrites, requiresInPlaceWrite } from "../../files/in-place.js";
+import { decodeLossless, type Encoding, encodeFileText } from "../../files/text-encoding.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   changeStamp,

@@ -2,8 +2,8 @@ import type { Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode, formatSystemError } from "../../base/system-texts.js";
-import { decodeLossless } from "../../files/file-text.js";
+import { errnoCode, formatSystemError } from "../../base/system-errors.js";
+import { decodeLossless } from "../../files/text-encoding.js";
 
 /**
  * The file system operations in use, injectable so that tests can make each one fail. All are

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import { isNonNegativeInteger, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
-import { formatSystemError } from "../../base/system-texts.js";
+import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessStartId } from "../../system/processes.js";
 import type { StateStore } from "../proxy.js";
 import { isPidRunning } from "../report/read-status.js";

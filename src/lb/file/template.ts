@@ -5,9 +5,9 @@ import type { LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
 import { errorMessage, InvariantError, OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/phrases.js";
-import { decodeLossless } from "../../files/file-text.js";
+import { decodeLossless } from "../../files/text-encoding.js";
 import type { DesiredState, Pool, Server } from "../model.js";
 import {
   filterTemplateTags,

@@ -1,7 +1,7 @@
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import { tryListen } from "../../system/listeners.js";
-import type { Directive } from "./config-text.js";
+import { tryListen } from "../../system/listening-sockets.js";
+import type { Directive } from "./parsed-config.js";
 
 /** A list of `bind` directives in file order. */
 export type Binds = readonly Directive[];

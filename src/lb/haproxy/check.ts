@@ -3,11 +3,11 @@ import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
 import { oneLine } from "../values.js";
-import { getInfoField } from "./answers.js";
 import { listConfigServers } from "./config-servers.js";
-import type { ParsedConfig } from "./config-text.js";
+import type { HaproxyLaunchWatcher } from "./launch.js";
+import type { ParsedConfig } from "./parsed-config.js";
 import { configCheckErrorCode } from "./replies.js";
-import type { HaproxyLaunchWatcher } from "./start.js";
+import { getInfoField } from "./responses.js";
 
 /**
  * Maximum number of validator lines to include in an error. Later lines are usually repetitions.

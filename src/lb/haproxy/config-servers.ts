@@ -1,6 +1,11 @@
 import { canonicalIp } from "../../base/address.js";
-import type { CheckTransport } from "../probe.js";
-import { type Directive, findDirectives, type ParsedConfig, type Section } from "./config-text.js";
+import type { CheckTransport } from "../health-check.js";
+import {
+  type Directive,
+  findDirectives,
+  type ParsedConfig,
+  type Section,
+} from "./parsed-config.js";
 
 /** A server declared in the config file, whether managed or not. */
 export interface ConfigServer {

@@ -1,12 +1,13 @@
 import { lruSet, weakMemoize } from "../../base/collections.js";
 import { asOperatorError, errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
-import { lazyImport } from "../../base/late-module.js";
+import { lazyImport } from "../../base/lazy-import.js";
 import type { Instant } from "../../base/units.js";
-import { listProcessTreeListeners } from "../../system/listeners.js";
+import { listProcessTreeListeners } from "../../system/listening-sockets.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
 import { replaceBlocks } from "../file/marker.js";
+import type { CheckTransport } from "../health-check.js";
 import {
   type DesiredState,
   failedObservation,
@@ -14,13 +15,13 @@ import {
   type ProxyPlan,
   type RuntimeStep,
 } from "../model.js";
-import type { CheckTransport } from "../probe.js";
 import type { ProxyDeps, ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { effectiveBinds, formatBind, parseBind, rejectBindChanges, testNewBinds } from "./binds.js";
 import { validateHaproxyConfig } from "./check.js";
 import { listConfigServers, parseCheckTransport } from "./config-servers.js";
-import { ParsedConfig, type PoolLocation } from "./config-text.js";
+import { HaproxyLaunchWatcher } from "./launch.js";
+import { ParsedConfig, type PoolLocation } from "./parsed-config.js";
 import {
   buildPoolLines,
   computeConfigShape,
@@ -37,7 +38,6 @@ import { type DrainStartTimes, planSlots } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import { renderServerLine } from "./server-lines.js";
 import { findNodesWithoutSlot } from "./slots.js";
-import { HaproxyLaunchWatcher } from "./start.js";
 import {
   buildStateTargets,
   filterServerStates,

@@ -6,6 +6,7 @@ import {
   type LiveServer,
   type ProxyObservation,
 } from "../model.js";
+import { classifyReply } from "./replies.js";
 import {
   drainBits,
   maintenanceBits,
@@ -13,8 +14,7 @@ import {
   parseServerAddresses,
   parseServerStateRows,
   parseStatRows,
-} from "./answers.js";
-import { classifyReply } from "./replies.js";
+} from "./responses.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";
 

@@ -8,7 +8,7 @@ import {
   findSetting,
   formatSectionHeader,
   type PoolLocation,
-} from "./config-text.js";
+} from "./parsed-config.js";
 import {
   buildNamedLines,
   computeSlotShape,

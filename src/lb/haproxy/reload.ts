@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { isListening } from "../../system/listeners.js";
+import { isListening } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
 import type { LiveServer, ProxyObservation, ProxyPlan } from "../model.js";

@@ -2,13 +2,13 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { failedObservation, type ProxyObservation } from "../model.js";
-import { getInfoField } from "./answers.js";
 import { checkDescriptors, estimateFileDescriptors, getFileDescriptorLimit } from "./check.js";
-import { findDirectives, type ParsedConfig, type PoolLocation } from "./config-text.js";
+import type { HaproxyLaunchWatcher } from "./launch.js";
 import { addOldWorkerSessions, observeHaproxy, type RuntimePool } from "./observe.js";
+import { findDirectives, type ParsedConfig, type PoolLocation } from "./parsed-config.js";
 import { findProcessTree, readMasterPid, requireMaster } from "./process-table.js";
+import { getInfoField } from "./responses.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
-import type { HaproxyLaunchWatcher } from "./start.js";
 
 /**
  * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps

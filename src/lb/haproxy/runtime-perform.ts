@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { RuntimeStep } from "../model.js";
-import { getInfoField, parseProcessId, parseServerAddresses } from "./answers.js";
 import { classifyReply, isNotFoundReply } from "./replies.js";
+import { getInfoField, parseProcessId, parseServerAddresses } from "./responses.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "send" | "path">;

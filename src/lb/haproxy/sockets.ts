@@ -1,7 +1,7 @@
 import { createConnection } from "node:net";
 import { deferred } from "../../base/deferred.js";
 import { assert, OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
 

@@ -2,9 +2,9 @@ import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
 import { readBytes, realDisk, toDiskError, writePrivateFile } from "../file/disk.js";
 import { type AdminState, serverKey } from "../model.js";
-import { drainBits, maintenanceBits } from "./answers.js";
 import { type ConfigServer, listConfigServers } from "./config-servers.js";
-import type { ParsedConfig } from "./config-text.js";
+import type { ParsedConfig } from "./parsed-config.js";
+import { drainBits, maintenanceBits } from "./responses.js";
 import type { PlannedPool } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */

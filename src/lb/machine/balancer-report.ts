@@ -1,6 +1,6 @@
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
-import { type BalancerReconciled, maxListedNodes } from "../../observe/deed.js";
+import { type BalancerReconciled, maxListedNodes } from "../../observe/agent-event.js";
 import type { MemberRejection, ProxyObservation } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit.js";
@@ -16,8 +16,8 @@ import {
   findWaitingMembers,
   formatUnservedMember,
 } from "../report/unserved.js";
-import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./round.js";
-import type { Reconciler } from "./sync.js";
+import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { Reconciler } from "./reconciler.js";
 
 /**
  * Maximum length of a cause or error in the event history. The log and the status have the full

@@ -6,11 +6,11 @@ import type { ClusterView, DesiredState } from "../model.js";
 import { Policy } from "../policy/policy.js";
 import type { SettleConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
-import { never, Scheduler } from "./agenda.js";
-import { ReloadThrottle } from "./governor.js";
-import { HealthChecker } from "./prober.js";
-import { type BalancerContext, ReconcileLoop, type SharedDeps } from "./rounds.js";
-import { startCoroutine } from "./work.js";
+import { startCoroutine } from "./coroutine.js";
+import { HealthChecker } from "./health-checker.js";
+import { type BalancerContext, ReconcileLoop, type SharedDeps } from "./reconcile-loop.js";
+import { ReloadThrottle } from "./reload-throttle.js";
+import { never, Scheduler } from "./scheduler.js";
 
 /**
  * Minimum interval between policy decisions. View updates within it are coalesced, and the delay is

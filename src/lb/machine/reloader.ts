@@ -3,11 +3,11 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../values.js";
-import type { ManagedFile } from "./file-change.js";
-import type { ReloadDelay } from "./governor.js";
-import type { ReconcileRun, ReconcilerContext } from "./round.js";
-import type { RuntimeUpdate, RuntimeUpdater } from "./steering.js";
-import { type Coroutine, runTask } from "./work.js";
+import { type Coroutine, runTask } from "./coroutine.js";
+import type { ManagedFile } from "./managed-file.js";
+import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { ReloadDelay } from "./reload-throttle.js";
+import type { RuntimeUpdate, RuntimeUpdater } from "./runtime-updater.js";
 
 /** Delay before retrying when another reload is in progress. */
 const busyRetryDelay: Millis = seconds(1);

@@ -1,7 +1,7 @@
 import { formatHostPort } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
+import { type CheckTransport, plainTransport } from "../health-check.js";
 import { type LiveServer, type Pool, receivesTraffic, type Server } from "../model.js";
-import { type CheckTransport, plainTransport } from "../probe.js";
 import { shortHash } from "../text-hash.js";
 import { parseServerValues, validateNodeName } from "../values.js";
 

@@ -7,6 +7,7 @@ import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
 import { copyBlocks, findBlocks, formatMarkers, replaceBlocks } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
+import type { CheckTransport } from "../health-check.js";
 import {
   compareByPoolAndName,
   type DesiredState,
@@ -16,9 +17,8 @@ import {
   type ProxyObservation,
   type ProxyPlan,
 } from "../model.js";
-import type { CheckTransport } from "../probe.js";
+import { ProcessLocator } from "../process-locator.js";
 import type { ProxyDeps, ProxyDriver } from "../proxy.js";
-import { ProcessLocator } from "../sought-process.js";
 import { shortHash } from "../text-hash.js";
 import { validateNginxConfig } from "./check.js";
 import {
@@ -37,8 +37,8 @@ import {
   parseUpstreamServers,
   renderUpstreamLines,
 } from "./lines.js";
-import { type LoadedConfig, WorkerConfigTracker } from "./loaded.js";
 import { confirmGeneration, reloadNginx } from "./reload.js";
+import { type LoadedConfig, WorkerConfigTracker } from "./worker-configs.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";

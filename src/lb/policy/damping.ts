@@ -1,10 +1,10 @@
 import { lruSet } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-strings.js";
 import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
-import { parseObjectList } from "./memory.js";
+import { parseObjectList } from "./saved-state.js";
 
 interface Penalty {
   readonly value: number;

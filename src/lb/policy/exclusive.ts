@@ -2,7 +2,7 @@ import { lruSet } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
-import type { Candidate, Endpoint } from "./backends.js";
+import type { Candidate, Endpoint } from "./candidates.js";
 import {
   addHold,
   addServer,
@@ -13,8 +13,8 @@ import {
   type PoolContext,
   type PoolPolicy,
   removalDelay,
-} from "./look.js";
-import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./memory.js";
+} from "./pool-context.js";
+import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
 
 /** Maximum number of former primaries to track. Failovers are rare enough for this bound. */
 const maxRetired = 8;

@@ -3,7 +3,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model.js";
 import { oneLine, validateNodeName } from "../values.js";
 import type { PolicyCommand } from "./decision.js";
-import { parseObjectList, parseSavedDuration } from "./memory.js";
+import { parseObjectList, parseSavedDuration } from "./saved-state.js";
 
 interface Override {
   readonly admission: AdminState;

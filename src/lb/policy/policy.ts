@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
@@ -13,7 +13,8 @@ import {
 } from "../model.js";
 import { hashText } from "../text-hash.js";
 import { oneLine } from "../values.js";
-import { addressKey, buildRoster, PoolCandidates } from "./backends.js";
+import { AddressOwners } from "./address-owners.js";
+import { addressKey, buildRoster, PoolCandidates } from "./candidates.js";
 import { FlapDamping } from "./damping.js";
 import type {
   HealthCheckResults,
@@ -22,11 +23,10 @@ import type {
   PolicyDecision,
 } from "./decision.js";
 import { ExclusivePool } from "./exclusive.js";
-import { addHold, type PoolContext, type PoolPolicy } from "./look.js";
 import { AdminOverrides } from "./overrides.js";
+import { addHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";
-import { AddressOwners } from "./tenancy.js";
 import { type SettleConfig, WarmUp } from "./warm-up.js";
 
 /** Format version of {@link Policy.serialize}. State with any other version is ignored. */

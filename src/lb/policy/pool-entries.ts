@@ -1,16 +1,16 @@
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
-import type { Candidate, Endpoint } from "./backends.js";
-import { PanicThreshold } from "./floor.js";
-import { effectiveState, type PoolContext, removalDelay } from "./look.js";
+import type { Candidate, Endpoint } from "./candidates.js";
+import { PanicThreshold } from "./panic-threshold.js";
+import { effectiveState, type PoolContext, removalDelay } from "./pool-context.js";
 import {
   parseObjectList,
   parseSavedDuration,
   parseSavedEndpoint,
   serializeEndpoint,
-} from "./memory.js";
+} from "./saved-state.js";
 
 const downReasons = ["failed", "vanished", "refused", "left"] as const;
 

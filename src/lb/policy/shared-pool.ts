@@ -1,8 +1,7 @@
-import { compareStrings } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant } from "../../base/units.js";
-import { assignAdminStates, type PoolSnapshot } from "./admissions.js";
-import { isFailedButHealthy, mayBeFalsePositive, passesHealthChecks } from "./death.js";
-import { addHold, type PoolContext, type PoolPolicy } from "./look.js";
+import { assignAdminStates, type PoolSnapshot } from "./admin-states.js";
+import { addHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import {
   compareByKey,
   type DownServer,
@@ -14,6 +13,7 @@ import {
   type PoolEntry,
   releaseServer,
 } from "./pool-entries.js";
+import { isFailedButHealthy, mayBeFalsePositive, passesHealthChecks } from "./server-failure.js";
 
 /**
  * The policy for a pool with any number of ready servers.

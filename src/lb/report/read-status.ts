@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { parseJson } from "../../base/json-object.js";
-import { errnoCode, formatSystemError } from "../../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../../base/system-errors.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */

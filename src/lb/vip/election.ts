@@ -11,7 +11,7 @@ import {
   type VirtualIpClaim,
   vipClaimTag,
 } from "../vip-claim.js";
-import { isSuspectOrDown, Quorum } from "./electorate.js";
+import { isSuspectOrDown, Quorum } from "./quorum.js";
 
 /**
  * Number of consecutive failed checks before the address counts as down. A single failure may be

@@ -1,9 +1,9 @@
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
+import { runHealthCheck } from "../health-check.js";
 import type { LbHost } from "../host.js";
 import type { ClusterView } from "../model.js";
-import { runHealthCheck } from "../probe.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import { type ClaimState, formatVipClaim, holdsVirtualIp } from "../vip-claim.js";
 import {

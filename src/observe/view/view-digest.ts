@@ -1,5 +1,5 @@
 import { weakMemoize } from "../../base/collections.js";
-import { compareByName, sortedByKey } from "../../base/compare-texts.js";
+import { compareByName, sortedByKey } from "../../base/compare-strings.js";
 import { fmix32 } from "../../base/random.js";
 
 /** The fields of a member on which all agents should agree. */

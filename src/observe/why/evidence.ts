@@ -1,15 +1,15 @@
 import type { Millis } from "../../base/units.js";
 import type { ProbeReport } from "../../swim/observation.js";
-import type { WallTime } from "../chronicle.js";
-import type { AgentEvent } from "../deed.js";
+import type { AgentEvent } from "../agent-event.js";
+import type { WallTime } from "../event-history.js";
+import { getStartTime, type Incident } from "./incident.js";
 import {
   getReporters,
   getSourcedFacts,
   type MemberReport,
   type PeerLoss,
   type SourcedFact,
-} from "./account.js";
-import { getStartTime, type Incident } from "./episode.js";
+} from "./member-report.js";
 
 /** Another member's failure within this time of an incident may have the same cause. */
 const correlationWindow: Millis = 15_000;

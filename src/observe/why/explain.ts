@@ -1,4 +1,3 @@
-import type { MemberReport } from "./account.js";
 import {
   diagnoseAddressChange,
   diagnoseJoin,
@@ -6,7 +5,7 @@ import {
   diagnoseNameConflict,
   diagnoseRelocation,
   diagnoseRestart,
-} from "./causes/coming-and-going.js";
+} from "./causes/lifecycle.js";
 import {
   diagnoseHostDown,
   diagnoseInboundLoss,
@@ -27,10 +26,11 @@ import {
   diagnoseSlowAcks,
   diagnoseStall,
 } from "./causes/process.js";
-import { findIncidents, type Incident } from "./episode.js";
+import type { Diagnosis, DiagnosisRule, PhraseFormatter, RuleResult } from "./diagnosis.js";
 import { Evidence } from "./evidence.js";
+import { findIncidents, type Incident } from "./incident.js";
+import type { MemberReport } from "./member-report.js";
 import { buildTimeline, type TimelineRow } from "./timeline.js";
-import type { Diagnosis, DiagnosisRule, PhraseFormatter, RuleResult } from "./verdict.js";
 
 /**
  * Rules that explain why a member went away; the first match wins. Rules based on direct evidence

@@ -1,9 +1,14 @@
-import { compareStrings } from "../../base/compare-texts.js";
-import type { WallTime } from "../chronicle.js";
-import type { AgentEvent } from "../deed.js";
-import { getReporters, getSourcedFacts, type MemberReport, type SourcedFact } from "./account.js";
-import { getEventDescriptor } from "./deed-rows.js";
-import type { PhraseFormatter } from "./verdict.js";
+import { compareStrings } from "../../base/compare-strings.js";
+import type { AgentEvent } from "../agent-event.js";
+import type { WallTime } from "../event-history.js";
+import type { PhraseFormatter } from "./diagnosis.js";
+import { getEventDescriptor } from "./event-descriptors.js";
+import {
+  getReporters,
+  getSourcedFacts,
+  type MemberReport,
+  type SourcedFact,
+} from "./member-report.js";
 
 /** One event in the timeline, reported by one or more members. */
 export interface TimelineRow {

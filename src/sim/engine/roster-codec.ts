@@ -18,8 +18,8 @@ import {
 import { encode, type FieldLayout, Struct } from "../../wire/struct.js";
 import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
 import { checkCount } from "../../wire/values.js";
+import type { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
-import type { CopyOnWriteMap } from "./overlay.js";
 
 /*
  * Push/pull codecs for nodes that share a roster.

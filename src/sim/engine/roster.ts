@@ -10,8 +10,8 @@ import {
 import { encodeLocalTags } from "../../serf/tags.js";
 import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
 import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
+import { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { EncodedList } from "./encoded-list.js";
-import { CopyOnWriteMap } from "./overlay.js";
 import {
   createRosterPushPullCodec,
   createRosterStateCodec,

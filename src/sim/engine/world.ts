@@ -12,7 +12,7 @@ import { addressToInt, HostTable, type WorldNode } from "./hosts.js";
 import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
 import { type ProcessOptions, SimProcess } from "./process.js";
 import { SharedSerfState } from "./roster.js";
-import { SimulatedTcp } from "./streams.js";
+import { SimulatedTcp } from "./tcp.js";
 
 export type { WorldNode };
 

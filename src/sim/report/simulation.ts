@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-errors.js";
 import type { JobProgress, SimulationJob, SizeResult, WorkerMessage } from "./job.js";
 import { formatMemory } from "./units.js";
 

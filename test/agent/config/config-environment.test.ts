@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Config, loadConfig } from "../../../src/agent/config/config.js";
+import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { readEnvironmentLayer } from "../../../src/agent/config/environment-layer.js";
-import { throwConfigError } from "../../../src/agent/config/faults.js";
 import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
 import { secretVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";

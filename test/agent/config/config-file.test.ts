@@ -1,8 +1,8 @@
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { decodeValues, readConfigPaths } from "../../../src/agent/config/config-file.js";
-import { throwConfigError } from "../../../src/agent/config/faults.js";
 import { mergeLayers } from "../../../src/agent/config/merge.js";
 import { options } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";

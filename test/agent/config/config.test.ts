@@ -8,7 +8,7 @@ import {
   type ParsedFlag,
   readFlagLayer,
 } from "../../../src/agent/config/config.js";
-import { throwConfigError } from "../../../src/agent/config/faults.js";
+import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import {
   type ConfigLayer,
   type ConfigSource,

@@ -12,9 +12,9 @@ import {
   SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../../src/serf/snapshot.js";
-import { peerAddress } from "../../support/lone-serf.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";
+import { peerAddress } from "../../support/serf-harness.js";
 import { MemoryDisk, SimulatedCrash } from "../memory-disk.js";
 import { tempDir } from "../temp-dir.js";
 

@@ -5,8 +5,8 @@ import {
   createBalancerCounters,
   type LbStatus,
 } from "../../../src/lb/report/status.js";
-import { EventHistory } from "../../../src/observe/chronicle.js";
-import type { AgentEvent } from "../../../src/observe/deed.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.js";
+import { EventHistory } from "../../../src/observe/event-history.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
 import type { TrafficCounter } from "../../../src/swim/counters.js";

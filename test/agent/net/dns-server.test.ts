@@ -3,10 +3,10 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
-import { NameIndex } from "../../../src/dns/directory.js";
+import { NameIndex } from "../../../src/dns/name-index.js";
 import { eventually } from "../../../src/kit/waiting.js";
-import { db1, encodeQuery, web1, web2 } from "../../dns/asking.js";
 import { queryTcp, queryUdp, splitAddress } from "../../dns/client.js";
+import { db1, encodeQuery, web1, web2 } from "../../dns/query-helpers.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 const domain = "gossipd";

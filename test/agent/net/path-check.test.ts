@@ -8,8 +8,8 @@ import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { Log, LogFields } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
-import { EventHistory } from "../../../src/observe/chronicle.js";
-import type { PingOutcome } from "../../../src/observe/reach.js";
+import { EventHistory } from "../../../src/observe/event-history.js";
+import type { PingOutcome } from "../../../src/observe/reachability.js";
 import type { ProbeReport } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { createMemberInfoProvider } from "../../../src/agent/status/member-infos.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { EventHistory } from "../../../src/observe/chronicle.js";
+import { EventHistory } from "../../../src/observe/event-history.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
 
 /** The wall clock time at virtual time 0. */

@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { timeUntil } from "../../../src/kit/waiting.js";
 import type { LoadGenerator } from "../../traffic/support/load-client.js";
-import { formatLoadReport } from "../../traffic/support/load-record.js";
-import { printMeasurement } from "../../traffic/support/tell.js";
+import { formatLoadReport } from "../../traffic/support/load-recorder.js";
+import { printMeasurement } from "../../traffic/support/print-measurement.js";
 import { docker } from "../support/engine.js";
-import { recordFaultResult } from "../support/figures.js";
 import { expectRecovered } from "../support/losses.js";
+import { recordFaultResult } from "../support/results.js";
 import type { Lab } from "./lab.js";
 
 /**

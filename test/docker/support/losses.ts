@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import type { LoadGenerator } from "../../traffic/support/load-client.js";
-import type { LoadReport } from "../../traffic/support/load-record.js";
+import type { LoadReport } from "../../traffic/support/load-recorder.js";
 
 /**
  * Call this after the stack has recovered from a fault. Lets `load` send 100 more requests, stops

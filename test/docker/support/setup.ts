@@ -3,8 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { baseImages, docker, findCompose, gossipdImage, run } from "./engine.js";
-import { renderResultTable } from "./figures.js";
-import { TemporaryEngine } from "./own-engine.js";
+import { renderResultTable } from "./results.js";
+import { TemporaryEngine } from "./temporary-engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));

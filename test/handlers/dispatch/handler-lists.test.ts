@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/base/random.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 import { profiles } from "../../../src/swim/config.js";
-import { SerfHarness } from "../../support/lone-serf.js";
 import { serverListFilters } from "../../support/model-script.js";
+import { SerfHarness } from "../../support/serf-harness.js";
 import { SlowScript } from "../../support/slow-script.js";
 import "../../support/seed.js";
 

@@ -6,8 +6,8 @@ import {
   parseStateSpec,
   type StateHandlerSpec,
 } from "../../../src/handlers/dispatch/handler-spec.js";
-import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/lane-context.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
+import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/worker-context.js";
 import { eventually } from "../../../src/kit/waiting.js";
 import { createRecordingLog, member } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";

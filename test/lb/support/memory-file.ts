@@ -1,5 +1,5 @@
 import { OperatorError } from "../../../src/base/errors.js";
-import type { FileStore } from "../../../src/lb/hands.js";
+import type { FileStore } from "../../../src/lb/executor.js";
 
 /** An in-memory config file with fault injection. */
 export class MemoryFile implements FileStore {

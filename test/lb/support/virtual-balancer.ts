@@ -1,12 +1,12 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
-import { createExecutor, ReloadQueue } from "../../../src/lb/hands.js";
+import { createExecutor, ReloadQueue } from "../../../src/lb/executor.js";
 import { Balancer } from "../../../src/lb/machine/balancer.js";
 import type { LbMember } from "../../../src/lb/model.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import type { AuditEntry } from "../../../src/lb/report/audit.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
-import type { BalancerReconciled } from "../../../src/observe/deed.js";
+import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
 import { FakeProxy } from "./fake-proxy.js";
 import { MemoryFile } from "./memory-file.js";
 import { sampleBalancer } from "./samples.js";

@@ -1,7 +1,7 @@
 import { OperatorError } from "#base/errors.js";
 import type { Random } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
-import type { KeyChange } from "#serf/key-answers.js";
+import type { KeyChange } from "#serf/key-query-handler.js";
 import { defaultQueryParams } from "#serf/queries.js";
 import type { SimProcess } from "#sim/process.js";
 import type { World, WorldNode } from "#sim/world.js";

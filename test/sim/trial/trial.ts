@@ -4,13 +4,13 @@ import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
 import { type StartOptions, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
+import { Violation } from "./checkers.js";
 import {
   findComponents,
   findDisagreement,
   findUndeliveredEvent,
   findUndrainedQueue,
-} from "./agreement.js";
-import { Violation } from "./checkers.js";
+} from "./convergence.js";
 import {
   describeStep,
   getAffectedNodes,
@@ -18,11 +18,11 @@ import {
   type RestartMode,
   type TrialStep,
 } from "./faults.js";
-import { Trace } from "./history.js";
-import { KeyRotator } from "./key-custody.js";
+import { InvariantMonitor } from "./invariant-monitor.js";
+import { KeyRotator } from "./key-rotation.js";
 import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
-import { InvariantMonitor } from "./watch.js";
+import { Trace } from "./trace.js";
 
 /** The result of one simulation run. */
 export interface TrialOutcome {

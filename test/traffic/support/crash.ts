@@ -1,7 +1,7 @@
 import { timeUntil } from "#kit/waiting.js";
 import { LoadGenerator } from "./load-client.js";
-import type { LoadReport, LostRequest } from "./load-record.js";
-import { Testbed, type TestbedOptions, type WebNode } from "./stage.js";
+import type { LoadReport, LostRequest } from "./load-recorder.js";
+import { Testbed, type TestbedOptions, type WebNode } from "./testbed.js";
 
 export interface CrashResult {
   readonly report: LoadReport;

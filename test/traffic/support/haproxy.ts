@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/program.js";
+import { ManagedProcess } from "#kit/managed-process.js";
 import { defaultWaitTimeout, timeUntil } from "#kit/waiting.js";
 
 /** The address and file paths of a test HAProxy. */

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/program.js";
+import { ManagedProcess } from "#kit/managed-process.js";
 
 /** The address and file paths of a test nginx. */
 export interface NginxLayout {

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { packageRoot } from "#kit/agent-program.js";
+import { packageRoot } from "#kit/agent-process.js";
 import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/program.js";
+import { ManagedProcess } from "#kit/managed-process.js";
 import type { RequestCounts } from "./web-server.js";
 
 export interface WebOptions {

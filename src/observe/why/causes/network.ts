@@ -1,8 +1,8 @@
 import { countOccurrences } from "../../../base/collections.js";
-import { compareStrings } from "../../../base/compare-texts.js";
-import { countFacts, getReporters, type MemberReport } from "../account.js";
+import { compareStrings } from "../../../base/compare-strings.js";
+import type { DiagnosisRule } from "../diagnosis.js";
 import type { Evidence } from "../evidence.js";
-import type { DiagnosisRule } from "../verdict.js";
+import { countFacts, getReporters, type MemberReport } from "../member-report.js";
 import { describeLastAck } from "./process.js";
 
 /**

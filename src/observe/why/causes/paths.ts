@@ -1,6 +1,6 @@
-import { countFacts, getReporters, type SourcedFact } from "../account.js";
+import type { DiagnosisRule, PhraseFormatter, RuleResult } from "../diagnosis.js";
 import type { Evidence } from "../evidence.js";
-import type { DiagnosisRule, PhraseFormatter, RuleResult } from "../verdict.js";
+import { countFacts, getReporters, type SourcedFact } from "../member-report.js";
 
 /**
  * Matches a false positive caused by the only member that suspected the subject, because that

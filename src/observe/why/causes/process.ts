@@ -1,6 +1,6 @@
-import { countFacts, getReporters, type SourcedFact } from "../account.js";
+import type { DiagnosisRule, PhraseFormatter } from "../diagnosis.js";
 import type { Evidence } from "../evidence.js";
-import type { DiagnosisRule, PhraseFormatter } from "../verdict.js";
+import { countFacts, getReporters, type SourcedFact } from "../member-report.js";
 
 /** Matches a dead process on a live host, which refuses connections to the gossip port. */
 export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {

@@ -8,8 +8,8 @@ import { encodeText } from "../../../wire/text.js";
 import type { NetworkConditions } from "../network.js";
 import type { SimProcess } from "../process.js";
 import { World, type WorldNode } from "../world.js";
-import { ScenarioMetrics } from "./onlooker.js";
-import { combineDisseminations, type DisseminationTracker } from "./spread.js";
+import { combineDisseminations, type DisseminationTracker } from "./dissemination.js";
+import { ScenarioMetrics } from "./metrics.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
 
 /**

@@ -1,3 +1,4 @@
+import type { CombinedDisseminationReport, DisseminationReport } from "./dissemination.js";
 import {
   computeDistribution,
   computeMedianRange,
@@ -6,7 +7,6 @@ import {
   sumBy,
 } from "./quantiles.js";
 import type { ScenarioReport } from "./run.js";
-import type { CombinedDisseminationReport, DisseminationReport } from "./spread.js";
 import { mapTrafficMetrics } from "./traffic.js";
 
 export type SizeSummary = ReturnType<typeof summariseRuns>;

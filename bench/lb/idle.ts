@@ -1,0 +1,76 @@
+import { createServer } from "node:http";
+import { freshNet } from "#kit/loopback.js";
+import { eventually, pause } from "#kit/waiting.js";
+import { recommendedConfig } from "#traffic/haproxy.js";
+import { Testbed, webPort } from "#traffic/testbed.js";
+import { FakeMembers } from "../peers/fake-members.js";
+import { readCpuMillis } from "../peers/proc.js";
+import { median } from "../peers/statistics.js";
+
+const cases = [
+  { servers: 3, megabytes: 0 },
+  { servers: 1_000, megabytes: 0 },
+  { servers: 3, megabytes: 1 },
+  { servers: 3, megabytes: 10 },
+];
+
+/** Time by which the members' alive messages are no longer being retransmitted. */
+const settleMillis = 90_000;
+const sampleMillis = 20_000;
+
+/** Measures the idle CPU usage of a balancer's agent. All cases run concurrently. */
+export async function benchLbIdle(): Promise<void> {
+  const rows = await Promise.all(
+    cases.map(async ({ megabytes, servers }) => {
+      const percent = await measure(servers, megabytes);
+      return `| ${servers} | ${megabytes} | ${percent.toFixed(2)} |\n`;
+    }),
+  );
+  const head = "| servers | MB of other lines | % of a core |\n| ---: | ---: | ---: |\n";
+  process.stdout.write(head + rows.join(""));
+}
+
+async function measure(servers: number, megabytes: number): Promise<number> {
+  const testbed = await Testbed.start({
+    integration: "built-in",
+    renderConfig: (layout) =>
+      recommendedConfig(layout).replace("inter 1s", "inter 30s") + renderFillerBackend(megabytes),
+  });
+  const ips = allocateAddresses(servers);
+  const fakeMembers = new FakeMembers(ips, servers);
+  const services = ips.map((ip) =>
+    createServer((_, response) => response.end()).listen(webPort, ip),
+  );
+  try {
+    await fakeMembers.open();
+    await fakeMembers.pushTo(testbed.balancer.ip);
+    const isServed = async (): Promise<boolean> => (await testbed.liveServers()).length === servers;
+    await eventually(`${servers} are served`, isServed, { timeout: 180_000, interval: 500 });
+    await pause(settleMillis);
+    const { pid } = testbed.balancer;
+    const cpuPercents: number[] = [];
+    while (cpuPercents.length < 5) {
+      const before = readCpuMillis(pid);
+      await pause(sampleMillis);
+      cpuPercents.push((100 * (readCpuMillis(pid) - before)) / sampleMillis);
+    }
+    return median(cpuPercents);
+  } finally {
+    await testbed.stop();
+    for (const closable of [fakeMembers, ...services]) closable.close();
+  }
+}
+
+function allocateAddresses(count: number): string[] {
+  const nets = Array.from({ length: Math.ceil(count / 250) }, freshNet);
+  return nets
+    .flatMap((net) => Array.from({ length: 250 }, (_, host) => net(host + 1)))
+    .slice(0, count);
+}
+
+/** Returns an unmanaged backend of the given size, made of 100-byte lines. */
+function renderFillerBackend(megabytes: number): string {
+  const rule = (index: number): string => `    http-request set-header x-${index} `.padEnd(99, "a");
+  const lines = Array.from({ length: megabytes * 10_000 }, (_, index) => rule(index));
+  return `\nbackend others\n${lines.join("\n")}\n`;
+}

@@ -1,0 +1,115 @@
+import type { AgentKind } from "#kit/agent-process.js";
+import { gossipPort } from "#kit/agent-process.js";
+import { freshNet } from "#kit/loopback.js";
+import { pause, pollUntil } from "#kit/waiting.js";
+import { BenchAgent } from "./bench-agent.js";
+import { MemberWatcher } from "./member-watcher.js";
+
+/** Number of agents to start concurrently. More would only compete for CPU. */
+const batchSize = 5;
+
+/** Time for an agent's log backlog to arrive after subscribing. */
+const backlogMillis = 300;
+
+/** A cluster of agents of one implementation, each on its own address. */
+export class BenchCluster {
+  readonly kind: AgentKind;
+  /** Initial number of agents. */
+  readonly size: number;
+  readonly watch = new MemberWatcher();
+  /** Time at which the first agent was started. */
+  readonly startedAt = performance.now();
+  /** Every agent that was started, for cleanup. */
+  readonly #started: BenchAgent[] = [];
+  /** The agents that have not been removed. */
+  readonly #agents: BenchAgent[] = [];
+
+  /** Starts `size` agents without joining them. */
+  static async start(kind: AgentKind, size: number): Promise<BenchCluster> {
+    const cluster = new BenchCluster(kind, size);
+    const ip = freshNet();
+    try {
+      for (let begin = 0; begin < size; begin += batchSize) {
+        const hosts = Array.from(
+          { length: Math.min(batchSize, size - begin) },
+          (_, index) => begin + index,
+        );
+        const started = hosts.map((host) =>
+          BenchAgent.start({ kind, name: `n${host + 1}`, ip: ip(host + 1) }),
+        );
+        // Record every agent that started before rethrowing a failure, so that all of them are
+        // cleaned up.
+        const settled = await Promise.allSettled(started);
+        for (const result of settled)
+          if (result.status === "fulfilled") cluster.#started.push(result.value);
+        await Promise.all(started);
+      }
+      cluster.#agents.push(...cluster.#started);
+      await Promise.all(cluster.#agents.map((agent) => cluster.watch.attach(agent)));
+      await pause(backlogMillis);
+      return cluster;
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+  }
+
+  private constructor(kind: AgentKind, size: number) {
+    this.kind = kind;
+    this.size = size;
+  }
+
+  get agents(): readonly BenchAgent[] {
+    return this.#agents;
+  }
+
+  get names(): readonly string[] {
+    return this.#agents.map(({ name }) => name);
+  }
+
+  /** The agent that the others join through. */
+  get seed(): BenchAgent {
+    return this.#agents[0] as BenchAgent;
+  }
+
+  /** Joins all agents to the seed concurrently and resolves when every join has returned. */
+  async joinAll(): Promise<void> {
+    const target = `${this.seed.ip}:${gossipPort}`;
+    await Promise.all(this.#agents.slice(1).map(({ client }) => client.join([target], false)));
+  }
+
+  /**
+   * Waits until every agent sees every other as alive. If that takes longer than `gracePeriod` ms,
+   * repeats the joins and waits up to `limit` ms more.
+   */
+  async waitForConvergence(gracePeriod: number, limit: number): Promise<void> {
+    if (await pollUntil(() => this.#isConverged(), gracePeriod, 250)) return;
+    await this.joinAll();
+    if (await pollUntil(() => this.#isConverged(), limit, 500)) return;
+    throw new Error(`the ${this.#agents.length} agents of ${this.kind} do not find together`);
+  }
+
+  /** Removes the last agent from the list and returns it, still running. */
+  removeLast(): BenchAgent {
+    const agent = this.#agents.pop();
+    if (agent === undefined || this.#agents.length === 0) throw new Error("nobody is left");
+    return agent;
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#started.map((agent) => agent.end()));
+  }
+
+  async #isConverged(): Promise<boolean> {
+    const exited = this.#agents.find((agent) => !agent.isRunning);
+    if (exited !== undefined)
+      throw new Error(`${this.kind} ${exited.name} has ended: ${exited.stderr}`);
+    const expected = new Set(this.names);
+    for (const { client } of this.#agents) {
+      const members = await client.members();
+      const alive = members.filter(({ name, status }) => status === "alive" && expected.has(name));
+      if (alive.length < expected.size) return false;
+    }
+    return true;
+  }
+}

@@ -1,0 +1,97 @@
+import { createSocket, type Socket } from "node:dgram";
+import { once } from "node:events";
+import { connect, createServer, type Server } from "node:net";
+import { gossipPort } from "#kit/agent-process.js";
+import { openPacket } from "#wire/envelope.js";
+import { decodePacket, encodePacketMessage } from "#wire/packet.js";
+import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
+import { StreamReader, type StreamSealOptions, sealStream } from "#wire/stream.js";
+import type { PushNodeState } from "#wire/swim-messages.js";
+
+/** The memberlist and Serf protocol versions that both implementations advertise. */
+const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
+
+const sealing: StreamSealOptions = {
+  compression: true,
+  keyring: undefined,
+  label: "",
+  isInitiator: true,
+  nonce: () => new Uint8Array(12),
+};
+
+/**
+ * A set of fake members spread over a few addresses. Every ping to those addresses is acked, so an
+ * agent keeps the members alive.
+ */
+export class FakeMembers {
+  readonly #ips: readonly string[];
+  readonly #size: number;
+  readonly #sockets: (Socket | Server)[] = [];
+
+  constructor(ips: readonly string[], size: number) {
+    this.#ips = ips;
+    this.#size = size;
+  }
+
+  async open(): Promise<void> {
+    for (const ip of this.#ips) {
+      const udp = createSocket("udp4", (packet, { address, port }) => {
+        const frame = openPacket(packet, { keyring: undefined, label: "" });
+        for (const message of decodePacket(frame).messages) {
+          if (message.kind !== "ping") continue;
+          const ack = encodePacketMessage({ kind: "ack", seq: message.seq, payload: undefined });
+          udp.send(ack, port, address);
+        }
+      });
+      const tcp = createServer((socket) => socket.on("error", () => {}).destroy());
+      this.#sockets.push(udp.bind(gossipPort, ip), tcp.listen(gossipPort, ip));
+      await Promise.all([once(udp, "listening"), once(tcp, "listening")]);
+    }
+  }
+
+  /** Announces all fake members to the agent at `ip` in one push/pull. */
+  async pushTo(ip: string): Promise<void> {
+    const userState = encodeSerfMessage({
+      kind: "push-pull",
+      ltime: 1,
+      eventLtime: 1,
+      queryLtime: 1,
+      statusLtimes: new Map(),
+      leftMembers: [],
+      events: [],
+    });
+    const members = Array.from({ length: this.#size }, (_, index) => this.#createMember(index));
+    const message = { kind: "push-pull", join: false, members, userState } as const;
+    const socket = connect(gossipPort, ip);
+    const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
+    socket.write(sealStream(message, sealing));
+    try {
+      // The reply shows that the agent has received our state.
+      for await (const chunk of socket) if (reader.feed(chunk as Buffer) !== undefined) return;
+      throw new Error(`${ip} closed the exchange`);
+    } finally {
+      socket.destroy();
+    }
+  }
+
+  close(): void {
+    for (const socket of this.#sockets) socket.close();
+  }
+
+  #createMember(index: number): PushNodeState {
+    const tags = new Map([
+      ["role", "web"],
+      ["port", "8080"],
+      ["zone", `zone-${index % 5}`],
+    ]);
+    return {
+      node: `made-up-${index}`,
+      incarnation: 1,
+      ip: Uint8Array.from((this.#ips[index % this.#ips.length] as string).split("."), Number),
+      port: gossipPort,
+      meta: encodeTags(tags, 5),
+      state: "alive",
+      versions,
+    };
+  }
+}

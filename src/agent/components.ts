@@ -1,0 +1,91 @@
+import { OperatorError } from "../base/errors.js";
+import { stateTag } from "../base/member.js";
+import { whyQuery } from "../observe/why/member-report.js";
+import type { RpcApi } from "../rpc/api.js";
+import { RpcServer } from "../rpc/server.js";
+import { registerHandlerTopics } from "./api/handler-topics.js";
+import { createHttpService } from "./api/http-service.js";
+import { createRpcListener } from "./api/rpc-listener.js";
+import type { Component } from "./component.js";
+import type { AgentContext } from "./context.js";
+import { MetricsPoller } from "./metrics/metrics-poller.js";
+import { createPathCheck } from "./net/path-check.js";
+import { registerDoctorQueries } from "./queries/doctor-queries.js";
+import { registerViewQueries } from "./queries/view-answers.js";
+import { handleWhyQuery } from "./queries/why-query.js";
+import { createHealthFile } from "./services/health-file.js";
+import { SelfStatus } from "./status/self-status.js";
+
+/** Creates the agent's components in start order. They are stopped in reverse order. */
+export function createComponents(
+  context: AgentContext,
+  api: RpcApi,
+  isLeaving: () => boolean,
+): readonly Component[] {
+  const { addressMonitor, lbComponent, driver, hub, metrics, plan, onRpcListening, serf } = context;
+  const rpc = new RpcServer(api, {
+    authKey: plan.config.settings.rpcAuth,
+    log: context.logs.forComponent("agent.ipc"),
+    limits: { connections: plan.connections.rpc },
+    onLeft: () => context.exit("left", "left the cluster as an RPC client asked"),
+  });
+  const selfStatus = new SelfStatus(context);
+  const handlerStates = registerHandlerTopics(context.topics, context);
+  registerTopics(context, selfStatus);
+  const health = createHealthFile(process.env, context.listeners, () => {
+    const { name, tags } = serf.local;
+    return { name, state: tags.get(stateTag) ?? "", self: selfStatus.info() };
+  });
+  return [
+    { stop: () => metrics.close() },
+    new MetricsPoller({ serf, rpc: rpc.counters, metrics }),
+    { stop: () => context.snapshot?.file?.close() },
+    // Open the load balancer before gossip starts, so that an invalid configuration fails before
+    // peers learn of this member.
+    { start: () => lbComponent.open(plan.lb) },
+    { start: () => driver.start(), stop: () => driver.stop() },
+    selfStatus,
+    createPathCheck(context),
+    context.joinState,
+    ...(onRpcListening === undefined
+      ? []
+      : [createRpcListener(context, rpc), { listen: onRpcListening }]),
+    createHttpService({ ...context, api, rpc, selfStatus, handlerStates, isLeaving }),
+    context.dns,
+    ...[health, context.idleGc].filter((component) => component !== undefined),
+    // Listed after the listeners, so that running handlers can still query the agent during
+    // shutdown.
+    { onMembersChanged: () => hub.onMembersChanged(), stop: () => hub.stop() },
+    {
+      start: () => lbComponent.start(),
+      onMembersChanged: () => lbComponent.onMembersChanged(),
+      onLeave: () => void lbComponent.stop(),
+      stop: () => lbComponent.stop(),
+    },
+    { start: () => addressMonitor.start(), onLeave: () => addressMonitor.stop() },
+    context.mdns,
+  ];
+}
+
+/** Registers the topics and peer queries that gossipd offers in addition to Serf's API. */
+function registerTopics(context: AgentContext, selfStatus: SelfStatus): void {
+  const { history, app, files, liveSettings, dns, peerQueries, serf, topics } = context;
+  const { nodeName: self, queryResponseSizeLimit: responseLimit } = liveSettings.settings;
+  topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
+  topics.on("self", () => selfStatus.info());
+  topics.on("resolve", ({ name }) => {
+    if (typeof name !== "string") throw new OperatorError("name is no name");
+    return dns.resolve(name, liveSettings.settings);
+  });
+  registerViewQueries(context, serf, responseLimit);
+  registerDoctorQueries(context, {
+    members: () => serf.members(),
+    keyring: files.keyring,
+    setup: () => selfStatus.setup(),
+    application: () => app?.state,
+    self,
+    responseLimit,
+  });
+  const whyDeps = { history, wallClock: Date.now, self, responseLimit };
+  peerQueries.set(whyQuery, (payload, from) => handleWhyQuery(whyDeps, payload, from));
+}

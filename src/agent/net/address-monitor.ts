@@ -1,0 +1,192 @@
+import { type Address, formatAddress, formatIp, sameIp, toMappedIp } from "../../base/address.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
+import type { Member } from "../../base/member.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { EventHistory } from "../../observe/event-history.js";
+import type { Serf } from "../../serf/serf.js";
+import { schedule } from "../../system/timers.js";
+import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
+import { findSourceAddress, type RouteFinder, systemRoutes } from "./route.js";
+
+/**
+ * Interval for polling the host's addresses. It is short enough to notice a change before peers
+ * declare this member dead.
+ */
+const pollInterval: Millis = seconds(1);
+
+/**
+ * While no peer is alive, the advertise address is re-evaluated after this many polls even if the
+ * host still has it.
+ */
+const pollsBetweenReselects = 10;
+
+/** Timeout for resolving seed names. */
+const lookupTimeout: Millis = seconds(1);
+
+/** Determines whether the agent follows a change of the host's address. */
+interface AddressPolicy {
+  /** The interface whose address the agent binds to, or undefined if the bind address is fixed. */
+  readonly boundTo: string | undefined;
+  /** True if the agent selected its advertise address, false if the operator configured it. */
+  readonly choosesAddress: boolean;
+}
+
+export interface AddressMonitorDeps {
+  readonly log: Log;
+  readonly plan: AddressPolicy;
+  /** The initial bind address. */
+  readonly bound: Address;
+  readonly serf: Pick<Serf, "local" | "members">;
+  readonly history: Pick<EventHistory, "record">;
+  readonly seeds: readonly string[];
+  /** Advertises a new address to the cluster. */
+  readonly move: (address: Address) => void;
+  /** Rebinds the gossip sockets to `address`. Rejects with {@link OperatorError} on failure. */
+  readonly listen: (address: Address) => Promise<void>;
+  readonly routes?: RouteFinder;
+  readonly schedule?: typeof schedule;
+}
+
+/**
+ * Tracks the agent's bind and advertise addresses when the host's address changes, for example
+ * through DHCP or a container network change. An automatically chosen address follows the host. An
+ * explicitly configured address is kept, and its loss is logged.
+ */
+export class AddressMonitor {
+  readonly #deps: Required<AddressMonitorDeps>;
+  #bound: Address;
+  #pollCount = 0;
+  /** Whether the host had the advertised address at the last poll. Behind NAT it never does. */
+  #hadAddress = false;
+  #successor: Address | undefined;
+  /** Cancels the next poll. Undefined while the monitor is stopped. */
+  #cancelPoll: (() => void) | undefined;
+
+  constructor(deps: AddressMonitorDeps) {
+    this.#deps = { routes: systemRoutes, schedule, ...deps };
+    this.#bound = deps.bound;
+  }
+
+  /** The current bind address. */
+  get bound(): Address {
+    return this.#bound;
+  }
+
+  /** The address currently advertised to peers. */
+  get advertised(): Address {
+    return this.#deps.serf.local.address;
+  }
+
+  /**
+   * The host's new address after it lost an explicitly configured one. Undefined while the host has
+   * the configured address.
+   */
+  get successor(): Address | undefined {
+    return this.#successor;
+  }
+
+  /** Starts polling the host's addresses. */
+  start(): void {
+    this.#hadAddress = this.#hostHasIp(this.advertised.ip);
+    this.#schedulePoll();
+  }
+
+  stop(): void {
+    this.#cancelPoll?.();
+    this.#cancelPoll = undefined;
+  }
+
+  #schedulePoll(): void {
+    this.#cancelPoll = this.#deps.schedule(pollInterval, () => void this.#poll());
+  }
+
+  async #poll(): Promise<void> {
+    const { log, plan } = this.#deps;
+    this.#pollCount += 1;
+    try {
+      if (plan.boundTo !== undefined) await this.#followInterface(plan.boundTo);
+      else if (plan.choosesAddress) await this.#followHost();
+      else await this.#reportLostAddress();
+    } catch (error) {
+      // This is expected between losing the old address and getting a new one.
+      log.debug({ reason: asOperatorError(error).message }, "this host has no other address yet");
+    }
+    if (this.#cancelPoll !== undefined) this.#schedulePoll();
+  }
+
+  async #followInterface(name: string): Promise<void> {
+    const { listen, log, plan } = this.#deps;
+    if (this.#hostHasIp(this.#bound.ip)) return;
+    const bound = { ip: findBindAddress(name), port: this.#bound.port };
+    await listen(bound);
+    this.#bound = bound;
+    log.info({}, `Using interface '${name}' address '${formatIp(bound.ip)}'`);
+    if (plan.choosesAddress) this.#advertise(bound.ip);
+  }
+
+  async #followHost(): Promise<void> {
+    const { ip } = this.advertised;
+    const hasNoAlivePeers = (): boolean => this.#peers().every(({ status }) => status !== "alive");
+    const isDue = this.#pollCount % pollsBetweenReselects === 0 && hasNoAlivePeers();
+    if (this.#hostHasIp(ip) && !isDue) return;
+    const chosen = await this.#chooseAddress();
+    // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
+    if (chosen !== undefined && !sameIp(chosen, ip)) this.#advertise(toMappedIp(chosen));
+  }
+
+  async #reportLostAddress(): Promise<void> {
+    const { history, log, serf } = this.#deps;
+    const { ip, port } = this.advertised;
+    const hasAddress = this.#hostHasIp(ip);
+    const isLost = this.#hadAddress && !hasAddress;
+    if (hasAddress) this.#successor = undefined;
+    const replacement = isLost ? await this.#chooseAddress() : undefined;
+    // An address on a link that is down is not listed, but the route to the peers may still use it.
+    if (isLost && (replacement === undefined || sameIp(replacement, ip))) return;
+    this.#hadAddress = hasAddress;
+    if (replacement === undefined) return;
+    this.#successor = { ip: replacement, port };
+    const [held, seen] = [formatAddress(this.advertised), formatAddress(this.#successor)];
+    log.warn(
+      { advertised: held, address: seen },
+      "this host has another address than the one that -bind or -advertise says: others do not reach this agent; start it with the new one, or without, and it follows",
+    );
+    history.record({ kind: "strayed", node: serf.local.name, held, seen });
+  }
+
+  /**
+   * Chooses the source address of the route to the peers or seeds. If there are neither, chooses
+   * any routable address.
+   */
+  async #chooseAddress(): Promise<Bytes | undefined> {
+    const { routes, seeds } = this.#deps;
+    const peerAddresses = this.#peers().map(({ address }) => address);
+    if (peerAddresses.length === 0 && seeds.length === 0)
+      return chooseAdvertiseIp(routes.hostAddresses());
+    const targets =
+      peerAddresses.length > 0 ? peerAddresses : await routes.resolveSeeds(seeds, lookupTimeout);
+    return await findSourceAddress(targets, routes);
+  }
+
+  #advertise(ip: Bytes): void {
+    // The monitor was stopped while the poll was in progress.
+    if (this.#cancelPoll === undefined) return;
+    const { log, move } = this.#deps;
+    const address = { ip, port: this.advertised.port };
+    const [from, to] = [this.advertised, address].map(formatAddress);
+    log.info({}, `This host's address has changed: the others are told ${to}, not ${from}`);
+    move(address);
+  }
+
+  #hostHasIp(ip: Bytes): boolean {
+    return this.#deps.routes.hostAddresses().some((hostIp) => sameIp(hostIp, ip));
+  }
+
+  #peers(): readonly Member[] {
+    const { serf } = this.#deps;
+    return serf
+      .members()
+      .filter((member) => member.name !== serf.local.name && member.status !== "left");
+  }
+}

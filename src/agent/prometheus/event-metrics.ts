@@ -1,0 +1,102 @@
+import Counter from "prom-client/lib/counter.js";
+import Histogram from "prom-client/lib/histogram.js";
+import type Registry from "prom-client/lib/registry.js";
+import type { AgentEvent } from "../../observe/agent-event.js";
+import { maxScriptLabels, toScriptLabel } from "./agent-families.js";
+import { type MetricSource, parseMetricKey } from "./family.js";
+
+const roundTripBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1];
+const handlerBuckets = [0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
+
+/** A counter that is derived from agent events. */
+interface EventCounter {
+  readonly help: string;
+  /**
+   * The values of the counter's label, if it has one. Each is initialized to 0, so that the first
+   * event shows as an increase.
+   */
+  readonly values?: readonly string[];
+  /**
+   * Returns false to ignore the event, true to count it, or the label value to count it under.
+   * `self` is the local member's name.
+   */
+  readonly read: (event: AgentEvent, self: string) => string | boolean;
+}
+
+const eventCounters: Readonly<Record<string, EventCounter>> = {
+  "gossipd_probe_troubles_total{outcome}": {
+    help: "Probes that the direct ping alone did not answer in time, by what became of them",
+    values: ["late", "helped", "tcp", "lost"],
+    read: (event) => event.kind === "probe" && event.outcome,
+  },
+  "gossipd_suspicions_total{by}": {
+    help: "Suspicions that began here, by whose verdict they were",
+    values: ["self", "others"],
+    read: (event, self) => event.kind === "suspected" && (event.by === self ? "self" : "others"),
+  },
+  gossipd_suspicion_confirmations_total: {
+    help: "Other members that suspected a suspect as well",
+    read: (event) => event.kind === "confirmed",
+  },
+  "gossipd_suspicions_cleared_total{why}": {
+    help: "Suspicions that were over with the member still there",
+    values: ["refuted", "we were cut off"],
+    read: (event) => event.kind === "cleared" && event.why,
+  },
+  "gossipd_members_failed_total{why}": {
+    help: "Members that counted as failed from then on, by what decided it",
+    values: ["timeout", "refused", "told"],
+    read: (event) => event.kind === "gone" && event.state === "failed" && event.why,
+  },
+  "gossipd_stalls_total{how}": {
+    help: "Times that our own process did not run for a while",
+    values: ["paused", "busy", "clock"],
+    read: (event) => event.kind === "stalled" && event.how,
+  },
+};
+
+/**
+ * Registers the event-based metrics. Counters include the events already in the history, but
+ * round-trip times are only recorded from now on.
+ */
+export function registerEventMetrics({ history, serf }: MetricSource, registry: Registry): void {
+  const registers = [registry];
+  const roundTrips = new Histogram({
+    name: "gossipd_probe_round_trip_seconds",
+    help: "How long the acks of direct pings took that came in time",
+    buckets: roundTripBuckets,
+    registers,
+  });
+  const counters = Object.entries(eventCounters).map(([key, { help, read, values = [] }]) => {
+    const { labels, name } = parseMetricKey(key);
+    const counter = new Counter({ name, help, labelNames: labels, registers });
+    for (const value of values) counter.labels(value).inc(0);
+    return { counter, read };
+  });
+  const handlerSeconds = new Histogram({
+    name: "gossipd_handler_run_seconds",
+    help: "How long runs of event handlers took",
+    labelNames: ["script"],
+    buckets: handlerBuckets,
+    registers,
+  });
+  /**
+   * The script labels in use. Capped at {@link maxScriptLabels}, because reloads can add scripts.
+   */
+  const scripts = new Set<string>();
+
+  const count = (event: AgentEvent): void => {
+    for (const { counter, read } of counters) {
+      const value = read(event, serf.local.name);
+      if (value === true) counter.inc();
+      else if (value !== false) counter.labels(value).inc();
+    }
+    if (event.kind !== "handler") return;
+    const label = toScriptLabel(event.script);
+    if (scripts.size < maxScriptLabels) scripts.add(label);
+    handlerSeconds.observe({ script: scripts.has(label) ? label : "others" }, event.took / 1_000);
+  };
+  for (const { deed: event } of history.since(Number.NEGATIVE_INFINITY)) count(event);
+  history.subscribe(({ deed: event }) => count(event));
+  history.subscribeToRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
+}

@@ -1,0 +1,98 @@
+import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
+import { stateTag } from "../../base/member.js";
+import type { Bytes } from "../../base/units.js";
+import type { QueryEvent } from "../../serf/events.js";
+import { encodeText } from "../../wire/text.js";
+import type { LocalTags } from "../member/local-tags.js";
+import type { LbComponent } from "../services/lb-component.js";
+import type { PeerQueryHandler } from "./introspection.js";
+
+const validStates = ["ready", "draining", "maint", "starting"];
+
+export interface BuiltinQueryDeps {
+  /** Logger for the `agent` component. */
+  readonly log: Log;
+  /** The local member's name. */
+  readonly self: string;
+  readonly tags: Pick<LocalTags, "update">;
+  /**
+   * Responds to a query. Throws `OperatorError` if the response cannot be sent, for example after
+   * the deadline.
+   */
+  readonly respond: (id: number, payload: Bytes) => void;
+  readonly peerQueries: ReadonlyMap<string, PeerQueryHandler>;
+  readonly lbComponent: Pick<LbComponent, "handleQuery">;
+}
+
+/**
+ * Creates the handler for the queries that the agent answers itself. The handler returns true if it
+ * consumed the query. Consumed queries are hidden from event handlers and streams, because a member
+ * can respond only once.
+ */
+export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent) => boolean {
+  const { lbComponent, log, peerQueries, self, tags } = deps;
+  return (query) => {
+    const handler = peerQueries.get(query.name);
+    if (handler !== undefined) {
+      void handlePeerQuery(query, handler);
+      return true;
+    }
+    if (!query.name.startsWith("lb-")) return false;
+    if (query.name === "lb-state") return handleStateQuery(query);
+    const response = lbComponent.handleQuery(query.name, query.payload);
+    if (response === undefined) return false;
+    log.debug({ query: query.name, from: query.from }, "answered a query about load balancing");
+    respond(query, response);
+    return true;
+  };
+
+  async function handlePeerQuery(query: QueryEvent, handler: PeerQueryHandler): Promise<void> {
+    const fields = { query: query.name, from: query.from };
+    try {
+      const payload = await handler(query.payload, query.from);
+      if (payload === undefined) return;
+      log.debug(fields, "answered another agent");
+      respond(query, payload);
+    } catch (error) {
+      if (error instanceof OperatorError) respond(query, `error: ${error.message}\n`);
+      // Any cluster member can send a query, so an error must not crash the agent.
+      else log.error({ ...fields, reason: errorMessage(error) }, "query could not be answered");
+    }
+  }
+
+  /**
+   * Handles `lb-state`, which takes a member out of rotation or puts it back. The payload is `NODE
+   * STATE`, where NODE may contain spaces.
+   */
+  function handleStateQuery(query: QueryEvent): boolean {
+    const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
+    if (node !== self || state === undefined) return false;
+    void setState(query, state);
+    return true;
+  }
+
+  async function setState(query: QueryEvent, state: string): Promise<void> {
+    try {
+      if (!validStates.includes(state)) {
+        const quoted = JSON.stringify(state.slice(0, 100));
+        throw new OperatorError(`there is no state ${quoted}, but ${validStates.join(", ")}`);
+      }
+      log.info({ state, from: query.from }, "state set by another member");
+      // A member without a state tag counts as ready.
+      if (state === "ready") await tags.update(new Map(), [stateTag]);
+      else await tags.update(new Map([[stateTag, state]]), []);
+      respond(query, `${state}\n`);
+    } catch (error) {
+      respond(query, `error: ${asOperatorError(error).message}\n`);
+    }
+  }
+
+  function respond({ id, name }: QueryEvent, response: Bytes | string): void {
+    try {
+      deps.respond(id, typeof response === "string" ? encodeText(response) : response);
+    } catch (error) {
+      log.debug({ query: name, reason: asOperatorError(error).message }, "query was not answered");
+    }
+  }
+}

@@ -1,0 +1,128 @@
+import { OperatorError } from "../../base/errors.js";
+import { asNumberInRange, parseObject } from "../../base/json-object.js";
+import { lazyImport } from "../../base/lazy-import.js";
+import type { Member } from "../../base/member.js";
+import type { Bytes } from "../../base/units.js";
+import type { FindingList } from "../../doctor/finding.js";
+import {
+  type PortState,
+  type Reachability,
+  type ReachResponse,
+  reachQuery,
+} from "../../observe/reachability.js";
+import type { AgentSetup, ApplicationState } from "../../observe/setup.js";
+import type { Keyring } from "../../wire/keyring.js";
+import { decodeText, encodeText } from "../../wire/text.js";
+import { probePathLazily } from "../net/path-check.js";
+import { type Introspection, maxResponsePayloadBytes, type Responder } from "./introspection.js";
+
+/** Dependencies for answering the doctor's reachability and application queries. */
+export interface DoctorQueryDeps extends Responder {
+  readonly members: () => readonly Member[];
+  readonly keyring: Keyring | undefined;
+  readonly setup: () => AgentSetup;
+  /** Returns the state of the supervised application, if there is one. */
+  readonly application: () => ApplicationState | undefined;
+}
+
+/** Maximum number of queries handled concurrently. Any cluster member can send them. */
+const maxConcurrentQueries = 4;
+
+/** Maximum number of findings in a report. A single response only fits a few. */
+const maxFindings = 64;
+
+/** How long a report is cached, so that a requester paging through it sees consistent results. */
+const reportTtl = 2_000;
+
+/** Valid requests are small. Larger payloads are ignored. */
+const maxRequestBytes = 1_024;
+
+/**
+ * Registers the topics and the peer query behind `gossipd doctor`, which ping members and check
+ * local ports. The probing code is loaded on first use.
+ */
+export function registerDoctorQueries(
+  { peerQueries, topics }: Introspection,
+  deps: DoctorQueryDeps,
+): void {
+  const { application, keyring, members, self, setup } = deps;
+  let inFlight = 0;
+  let cachedReport: { readonly at: number; readonly found: Promise<FindingList> } | undefined;
+
+  topics.on("setup", setup);
+  topics.on("application", () => ({ application: application() ?? null }));
+  topics.on("reach", async ({ node }) => {
+    if (typeof node !== "string") throw new OperatorError("node is no name");
+    return { reach: await probeMember(node) };
+  });
+  peerQueries.set(reachQuery, async (payload, from) => {
+    const request = parseReachRequest(payload);
+    if (request === undefined || inFlight >= maxConcurrentQueries) return undefined;
+    inFlight += 1;
+    try {
+      const { node, port, skip } = request;
+      const [reach, state] = await Promise.all([
+        node === undefined ? null : probeMember(node),
+        port === undefined ? null : checkPort(port),
+      ]);
+      const alive = members().filter(({ status }) => status === "alive").length;
+      const response: ReachResponse = { now: Date.now(), alive, reach, port: state };
+      if (skip === undefined) return encodeText(JSON.stringify(response));
+      return await encodeWithApplication(response, skip, maxResponsePayloadBytes(from, deps));
+    } finally {
+      inFlight -= 1;
+    }
+  });
+
+  async function probeMember(node: string): Promise<Reachability | null> {
+    const member = members().find(({ name }) => name === node);
+    return member === undefined ? null : (await probePathLazily(member.address, keyring)).reach;
+  }
+
+  async function encodeWithApplication(
+    response: ReachResponse,
+    skip: number,
+    maxBytes: number,
+  ): Promise<Bytes> {
+    const state = application();
+    if (state === undefined) return encodeText(JSON.stringify({ ...response, application: null }));
+    const { diagnoseApplication, encodeApplicationReport } = await lazyImport(
+      () => import("./application-report.js"),
+    );
+    if (cachedReport === undefined || performance.now() - cachedReport.at > reportTtl) {
+      const localMember = members().find(({ name }) => name === self);
+      cachedReport = {
+        at: performance.now(),
+        found: diagnoseApplication(state, localMember?.tags.get("port")),
+      };
+    }
+    const findings = (await cachedReport.found).slice(0, maxFindings);
+    return encodeApplicationReport(response, findings, skip, maxBytes);
+  }
+}
+
+async function checkPort(port: number): Promise<PortState> {
+  const { getPortState, readListeningSockets } = await lazyImport(
+    () => import("../../system/listening-sockets.js"),
+  );
+  return getPortState(await readListeningSockets(), port);
+}
+
+/**
+ * Parses a `ReachQuestion`, or returns undefined if the payload is invalid. `skip` is the number of
+ * application findings that the requester already has.
+ */
+function parseReachRequest(payload: Bytes) {
+  if (payload.length > maxRequestBytes) return undefined;
+  const value = parseObject(decodeText(payload));
+  if (value === undefined) return undefined;
+  const { application: skip, node, port } = value;
+  if (node !== undefined && typeof node !== "string") return undefined;
+  if (port !== undefined && !isIntegerIn(port, 1, 65_535)) return undefined;
+  if (skip !== undefined && !isIntegerIn(skip, 0, maxFindings)) return undefined;
+  return { node, port, skip };
+}
+
+function isIntegerIn(value: unknown, min: number, max: number): value is number {
+  return Number.isInteger(asNumberInRange(value, min, max));
+}

@@ -1,0 +1,90 @@
+import { OperatorError } from "../../base/errors.js";
+import type { Bytes } from "../../base/units.js";
+import { EventHistory, filterEntriesByNode } from "../../observe/event-history.js";
+import type { TopicName, Topics } from "../../observe/topics.js";
+import { unsupportedTopicError } from "../../rpc/errors.js";
+import { encodeText } from "../../wire/text.js";
+
+/**
+ * The agent's event history and the request handlers that expose its state to the CLI, HTTP clients
+ * and other agents.
+ */
+export interface Introspection {
+  readonly history: EventHistory;
+  readonly topics: TopicRouter;
+  /**
+   * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
+   * passes such queries to its event handlers.
+   */
+  readonly peerQueries: Map<string, PeerQueryHandler>;
+}
+
+/**
+ * Handles a query from another agent and returns the response, or undefined to send none. The
+ * payload is untrusted.
+ */
+export type PeerQueryHandler = (
+  payload: Bytes,
+  from: string,
+) => Bytes | undefined | Promise<Bytes | undefined>;
+
+type TopicHandler<Name extends TopicName> = (
+  params: Partial<Topics[Name]["ask"]>,
+) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
+
+/** Routes CLI and HTTP requests to the handler registered for their topic. */
+export class TopicRouter {
+  readonly #handlers = new Map<string, (params: object) => unknown>();
+
+  /**
+   * Registers the handler for a topic. Its parameters come from a client, so it must validate them
+   * and throw {@link OperatorError} if they are invalid.
+   */
+  on<Name extends TopicName>(topic: Name, handler: TopicHandler<Name>): void {
+    this.#handlers.set(topic, handler);
+  }
+
+  /**
+   * Dispatches a request. Rejects with {@link OperatorError} if the topic is unknown or the
+   * parameters are invalid.
+   */
+  async dispatch(topic: string, params: object): Promise<unknown> {
+    const handler = this.#handlers.get(topic);
+    if (handler === undefined) throw unsupportedTopicError(topic);
+    return await handler(params);
+  }
+}
+
+export function createIntrospection(): Introspection {
+  const history = new EventHistory(() => Date.now());
+  const topics = new TopicRouter();
+  topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
+    if (node !== undefined && typeof node !== "string") throw new OperatorError("node is no name");
+    if (typeof within !== "number") throw new OperatorError("within is no number of milliseconds");
+    const entries = history.since(Date.now() - within);
+    return { entries: node === undefined ? entries : filterEntriesByNode(entries, node) };
+  });
+  return { history, topics, peerQueries: new Map() };
+}
+
+/** The properties of the responding agent that determine how large a query response can be. */
+export interface Responder {
+  /** The local member's name. */
+  readonly self: string;
+  /** Maximum size of an encoded response in bytes (`query_response_size_limit`). */
+  readonly responseLimit: number;
+}
+
+/**
+ * Size of a response excluding its payload and the two node names: the other fields plus the relay
+ * envelope.
+ */
+const overheadBytes = 160;
+
+/** Returns the maximum payload size of a response to `requester`. */
+export function maxResponsePayloadBytes(
+  requester: string,
+  { responseLimit, self }: Responder,
+): number {
+  return responseLimit - overheadBytes - encodeText(self).length - encodeText(requester).length;
+}

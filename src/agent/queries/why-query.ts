@@ -1,0 +1,63 @@
+import { binarySearch } from "../../base/collections.js";
+import { parseJson } from "../../base/json-object.js";
+import type { Bytes } from "../../base/units.js";
+import type { EventHistory, WallTime } from "../../observe/event-history.js";
+import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe/why/response.js";
+import { type ReportItem, selectFacts } from "../../observe/why/select-facts.js";
+import { compressJson } from "../../rpc/compressed-json.js";
+import { decodeText, encodeText } from "../../wire/text.js";
+import { maxResponsePayloadBytes, type Responder } from "./introspection.js";
+
+export interface WhyQueryDeps extends Responder {
+  readonly history: EventHistory;
+  readonly wallClock: () => WallTime;
+}
+
+const dictionary = encodeText(whyDictionary);
+
+/**
+ * Maximum number of items considered for one page. This is more than fit into a 1,024-byte
+ * response.
+ */
+const maxItems = 128;
+
+/**
+ * Answers the `gossipd-why` query with this agent's observations of a member. Returns undefined if
+ * the request is invalid or not even an empty response fits.
+ */
+export function handleWhyQuery(
+  deps: WhyQueryDeps,
+  payload: Bytes,
+  from: string,
+): Bytes | undefined {
+  const request = parseWhyRequest(parseJson(decodeText(payload)));
+  if (request === undefined) return undefined;
+  const { history, self, wallClock } = deps;
+  const { node, page, within } = request;
+  const now = wallClock();
+  const maxBytes = maxResponsePayloadBytes(from, deps);
+  const reach = Math.min(within, now - (history.since(0)[0]?.at ?? now));
+  const pack = (items: readonly ReportItem[], more: boolean): Bytes =>
+    compressJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
+  const fits = (subset: readonly ReportItem[]): boolean => pack(subset, true).length <= maxBytes;
+  if (!fits([])) return undefined;
+  let remaining = selectFacts(node, self, history, now - within);
+  for (let skipped = 0; skipped < page; skipped += 1)
+    remaining = remaining.slice(countPageItems(remaining, fits));
+  const count = countPageItems(remaining, fits);
+  const pageItems = remaining.slice(0, count).filter((item) => fits([item]));
+  return pack(pageItems, count < remaining.length);
+}
+
+/**
+ * Returns the number of items that belong on the next page. This is at least one, so that an
+ * oversized item is skipped instead of blocking later pages.
+ */
+function countPageItems(
+  items: readonly ReportItem[],
+  fits: (subset: readonly ReportItem[]) => boolean,
+): number {
+  const maxCount = Math.min(items.length, maxItems);
+  const omitted = binarySearch(0, maxCount, (count) => fits(items.slice(0, maxCount - count)));
+  return Math.max(maxCount - omitted, Math.min(1, items.length));
+}

@@ -1,0 +1,143 @@
+import { parseIp } from "../../base/address.js";
+import { asOperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/lazy-import.js";
+import type { Log } from "../../base/log.js";
+import type { Bytes, Instant } from "../../base/units.js";
+import type { DnsView, NameIndex } from "../../dns/name-index.js";
+import type { Zone } from "../../dns/responder.js";
+import type { LbMember } from "../../lb/model.js";
+import type { Resolution } from "../../observe/resolution.js";
+import type { Serf } from "../../serf/serf.js";
+import type { Schedule } from "../../system/timers.js";
+import type { Component } from "../component.js";
+import { type DnsPlan, parseDnsNaming, parseDnsPlan } from "../config/dns-plan.js";
+import type { Settings } from "../config/settings.js";
+import { getLbMembers } from "../member/member-list.js";
+import type { DnsServer, DnsStats } from "../net/dns-server.js";
+import { isInRanges, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../net/ip-ranges.js";
+
+export interface DnsComponentDeps {
+  /** Logger for the `agent.dns` component. */
+  readonly log: Log;
+  readonly now: () => Instant;
+  readonly schedule: Schedule;
+  readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
+  /** Returns false while the member list may be incomplete. */
+  readonly isJoined: () => boolean;
+  /** The DNS configuration, or undefined if DNS is disabled. */
+  readonly plan: DnsPlan | undefined;
+}
+
+/**
+ * Serves member names over DNS. The modules in src/dns are loaded only if a DNS address is
+ * configured or a client calls `resolve`.
+ */
+export class DnsComponent implements Component {
+  /** The addresses that the DNS server listens on, as `host:port`. */
+  readonly addresses: string[] = [];
+  readonly #deps: DnsComponentDeps;
+  /** The running server and its configuration. Undefined if DNS is disabled. */
+  #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
+  /**
+   * Cached DNS directory. It is built on the first query and invalidated when membership changes.
+   */
+  #directory: NameIndex | undefined;
+  /** The members that were alive when the directory was last built, by name. */
+  #lastAlive: ReadonlyMap<string, LbMember> = new Map();
+  /** Whether the directory was built while the local node was isolated. */
+  #wasIsolated = false;
+
+  constructor(deps: DnsComponentDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts the DNS server if one is configured. Rejects with {@link OperatorError}. */
+  async listen(): Promise<void> {
+    const { log, now, plan, schedule } = this.#deps;
+    if (plan === undefined) return;
+    const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
+    const { NameIndex } = await lazyImport(() => import("../../dns/name-index.js"));
+    const zone = (): Zone => this.#buildZone(listener.plan, NameIndex);
+    const allows = (ip: Bytes): boolean => isClientAllowed(listener.plan, ip);
+    const listener = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
+    this.#listener = listener;
+    for (const address of plan.addresses) {
+      const ip = parseIp(address.host);
+      this.addresses.push(await listener.server.listen(address));
+      if (ip !== undefined && isPublic(ip) && !isUnspecified(ip)) {
+        log.warn({ address: address.host }, "dns is answered at a public address, see dns_allow");
+      }
+    }
+    log.info({ addresses: this.addresses.join(" "), domain: plan.domain }, "answering dns");
+  }
+
+  /** The DNS server's counters, or undefined if DNS is disabled. */
+  get figures(): DnsStats | undefined {
+    return this.#listener?.server.stats;
+  }
+
+  onMembersChanged(): void {
+    this.#directory = undefined;
+    this.#listener?.server.onMembersChanged();
+  }
+
+  /**
+   * Applies all DNS settings except the listen addresses. Invalid settings are logged and the
+   * previous ones are kept.
+   */
+  async reload(settings: Settings): Promise<void> {
+    if (this.#listener === undefined) return;
+    try {
+      const plan = await parseDnsPlan({ ...settings, dnsAddr: ["0"] });
+      if (plan !== undefined) this.#listener.plan = plan;
+      this.onMembersChanged();
+    } catch (error) {
+      const reason = asOperatorError(error).message;
+      this.#deps.log.error({ reason }, "dns configuration refused, the old one stays");
+    }
+  }
+
+  /**
+   * Returns the DNS answer for `name`, even if the DNS server is disabled. Rejects with {@link
+   * OperatorError}.
+   */
+  async resolve(name: string, settings: Settings): Promise<Resolution> {
+    const { explainResolution } = await lazyImport(() => import("../../dns/explain.js"));
+    const naming = this.#listener?.plan ?? (await parseDnsNaming(settings));
+    return { ...explainResolution(naming, this.#buildView(), name), servers: this.addresses };
+  }
+
+  async stop(): Promise<void> {
+    await this.#listener?.server.close();
+  }
+
+  #buildZone({ domain, ttl, ...naming }: DnsPlan, DirectoryClass: typeof NameIndex): Zone {
+    const { isJoined, now, serf } = this.#deps;
+    const isStale = this.#wasIsolated && !serf.health(now()).isolated;
+    if (isStale || !isJoined()) this.#directory = undefined;
+    if (isJoined())
+      this.#directory ??= new DirectoryClass({ domain, ...naming }, this.#buildView());
+    return { domain, ttl, directory: this.#directory, random: { next: Math.random } };
+  }
+
+  /**
+   * Returns the members to serve. While the local node is isolated, the failures it detects may be
+   * caused by its own partition, so those members keep their last alive state.
+   */
+  #buildView(): DnsView {
+    const { now, serf } = this.#deps;
+    const isIsolated = serf.health(now()).isolated;
+    const members = getLbMembers(serf).map((member) => {
+      const lastAlive = member.status === "failed" ? this.#lastAlive.get(member.name) : undefined;
+      return isIsolated && lastAlive !== undefined ? lastAlive : member;
+    });
+    const alive = members.filter(({ status }) => status === "alive");
+    this.#lastAlive = new Map(alive.map((member) => [member.name, member]));
+    this.#wasIsolated = isIsolated;
+    return { self: serf.local.name, members };
+  }
+}
+
+function isClientAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
+  return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isInRanges(allow, ip);
+}

@@ -1,0 +1,146 @@
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
+import type { Schedule } from "../../system/timers.js";
+import type { Component } from "../component.js";
+
+/** Time without membership changes after which startup or a mass join is considered finished. */
+const quietPeriod: Millis = seconds(3);
+
+/**
+ * Interval between heap checks. An idle agent allocates so little that V8 may not collect for an
+ * hour.
+ */
+const checkInterval: Millis = minutes(5);
+
+/** Minimum heap growth that justifies a collection. */
+const minGrowthBytes = 0.75 * 2 ** 20;
+
+/**
+ * Maximum time to wait for a probe ack before collecting. No probe is in flight right after an ack,
+ * but a lone member never receives one.
+ */
+const ackTimeout: Millis = seconds(3);
+
+export interface IdleGcDeps {
+  readonly now: () => Instant;
+  readonly schedule: Schedule;
+  /** Returns the amount of memory currently committed for the heap. */
+  readonly heldBytes: () => number;
+  /** Runs a garbage collection and returns free pages to the OS. */
+  readonly collect: () => void;
+}
+
+/**
+ * Forces a garbage collection when the agent is idle, to return memory to the OS.
+ *
+ * V8 only collects under allocation pressure, so a mostly idle agent would keep its startup garbage
+ * indefinitely. A collection pauses the process for about 40 ms.
+ */
+export class IdleGc implements Component {
+  readonly #deps: IdleGcDeps;
+  #baselineBytes = 0;
+  #changedAt: Instant = 0;
+  /** Time at which the pending timer (the next heap check or the ack timeout) fires. */
+  #dueAt: Instant = 0;
+  #isAwaitingAck = false;
+  #cancelTimer: () => void = () => {};
+
+  constructor(deps: IdleGcDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#scheduleCheck(quietPeriod);
+  }
+
+  onMembersChanged(): void {
+    this.#changedAt = this.#deps.now();
+    if (this.#isAwaitingAck || this.#dueAt > this.#changedAt + quietPeriod)
+      this.#scheduleCheck(quietPeriod);
+    this.#isAwaitingAck = false;
+  }
+
+  /**
+   * Called when a probe is acked. This is the safest time to pause, because the next probe is not
+   * due yet.
+   */
+  onAck(): void {
+    // Finish processing the packet that carried the ack first.
+    if (this.#isAwaitingAck) this.#setTimer(0, () => this.#collect());
+  }
+
+  stop(): void {
+    this.#isAwaitingAck = false;
+    this.#cancelTimer();
+  }
+
+  #scheduleCheck(delay: Millis): void {
+    this.#setTimer(delay, () => this.#check());
+  }
+
+  #setTimer(delay: Millis, callback: () => void): void {
+    this.#cancelTimer();
+    this.#dueAt = this.#deps.now() + delay;
+    this.#cancelTimer = this.#deps.schedule(delay, callback);
+  }
+
+  #check(): void {
+    const { heldBytes, now } = this.#deps;
+    const remaining = this.#changedAt + quietPeriod - now();
+    if (remaining > 0) this.#scheduleCheck(remaining);
+    else if (heldBytes() - this.#baselineBytes < minGrowthBytes) this.#scheduleCheck(checkInterval);
+    else {
+      this.#isAwaitingAck = true;
+      this.#setTimer(ackTimeout, () => this.#collect());
+    }
+  }
+
+  #collect(): void {
+    this.#isAwaitingAck = false;
+    this.#deps.collect();
+    this.#baselineBytes = this.#deps.heldBytes();
+    this.#scheduleCheck(checkInterval);
+  }
+}
+
+const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
+
+/**
+ * The Node.js versions with which the tuning flags in `collect` were measured. Together they save
+ * 2.1 MB per agent in a cluster. Other versions of V8 may print an error for a flag they do not know.
+ */
+const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
+let isTuned = false;
+
+/** Heap measurement and garbage collection for the current process. */
+export const processMemory: Pick<IdleGcDeps, "collect" | "heldBytes"> = {
+  heldBytes: () => {
+    const { malloced_memory, total_physical_size } = getHeapStatistics();
+    return total_physical_size + malloced_memory;
+  },
+  collect: () => {
+    const shouldTune = !isTuned && tunableVersions.has(nodeMajorVersion);
+    isTuned = true;
+    // Start-up code never runs again, so flush its bytecode now instead of after six collections.
+    if (shouldTune) setFlagsFromString("--bytecode-old-age=1");
+    collectAll();
+    // Collect the young generation when it is 10 % full, before garbage has dirtied all of its pages.
+    // On the command line, this flag would make V8 reject the code cache.
+    if (shouldTune) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
+  },
+};
+
+/**
+ * Runs a full collection. With the tuning flags, this saves 2.5 to 3 MB per agent. V8 exposes `gc` only
+ * in contexts that are created while --expose-gc is set.
+ */
+function collectAll(): void {
+  setFlagsFromString("--expose-gc");
+  const collect: (options?: object) => void = runInNewContext("gc");
+  // Restore the flag, because the code cache is only valid for the flags it was created with.
+  setFlagsFromString("--no-expose-gc");
+  // Only a last-resort collection returns free pages to the system, and Node.js 20 does not have it.
+  if (nodeMajorVersion === 20) collect();
+  else collect({ type: "major", execution: "sync", flavor: "last-resort" });
+}

@@ -1,0 +1,285 @@
+import { join } from "node:path";
+import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/lazy-import.js";
+import { balancerTag } from "../../base/member.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { LbConfig } from "../../lb/config/config.js";
+import type { LbHost } from "../../lb/host.js";
+import type { LoadBalancer } from "../../lb/load-balancer.js";
+import type { LbStatus } from "../../lb/report/status.js";
+import type { Serf } from "../../serf/serf.js";
+import { resolvesWithin, type schedule } from "../../system/timers.js";
+import type { LocalTags } from "../member/local-tags.js";
+import { getLbMembers } from "../member/member-list.js";
+
+/** Interval for polling local health, which changes without notification. */
+const healthInterval: Millis = seconds(1);
+
+/**
+ * How long to wait at startup for another process, such as one finishing a reconciliation, to
+ * release the state directory.
+ */
+const openTimeout: Millis = seconds(3);
+
+/**
+ * How long shutdown waits for a running reconciliation. An interrupted one is repaired at the next
+ * start.
+ */
+const stopTimeout: Millis = seconds(5);
+
+export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
+  readonly schedule: typeof schedule;
+  readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
+  /** Returns false while the member list may be incomplete. */
+  readonly isJoined: () => boolean;
+  readonly tags: Pick<LocalTags, "setTransient">;
+}
+
+/**
+ * The load balancer and its lazily loaded modules. Exists only while load balancing is configured.
+ */
+interface LbInstance {
+  readonly config: LbConfig;
+  readonly loadBalancer: LoadBalancer;
+  readonly questions: typeof import("../../lb/queries.js");
+}
+
+/**
+ * Runs the load balancer inside the agent. It passes every membership change, including suspicions,
+ * to the load balancer and answers load balancing queries from other members.
+ *
+ * The modules in src/lb are loaded only if load balancing is configured.
+ */
+export class LbComponent {
+  readonly #deps: LbComponentDeps;
+  #instance: LbInstance | undefined;
+  /** Promise chain that serializes configuration reloads. */
+  #reloadQueue: Promise<void> = Promise.resolve();
+  #isDirty = false;
+  #isRunning = false;
+  #stopped: Promise<void> | undefined;
+  #cancelTick: () => void = () => {};
+  #lastHealth = "";
+
+  constructor(deps: LbComponentDeps) {
+    this.#deps = deps;
+  }
+
+  /** Opens the load balancer if `config` is defined. Rejects with {@link OperatorError}. */
+  async open(config: LbConfig | undefined): Promise<void> {
+    this.#instance = config && (await this.#createInstance(config));
+  }
+
+  /**
+   * Starts passing membership updates to the load balancer. Called once the local node has started.
+   */
+  start(): void {
+    this.#isRunning = true;
+    this.#setBalancerTag();
+    this.#tick();
+  }
+
+  /** Schedules an asynchronous update after a membership change. */
+  onMembersChanged(): void {
+    if (this.#instance === undefined || this.#isDirty) return;
+    this.#isDirty = true;
+    setImmediate(() => this.#pushMembers());
+  }
+
+  /**
+   * Applies the configuration that `read` returns. If reading or applying it fails with an {@link
+   * OperatorError}, logs the error and keeps the previous configuration.
+   */
+  reload(read: () => Promise<LbConfig | undefined>): Promise<void> {
+    const { log } = this.#deps;
+    this.#reloadQueue = this.#reloadQueue.then(async () => {
+      try {
+        await this.#replace(await read());
+      } catch (error) {
+        if (!(error instanceof OperatorError)) throw error;
+        const message =
+          this.#instance === undefined
+            ? "load balancer configuration refused"
+            : "load balancer configuration refused, the old one stays";
+        for (const reason of error.message.split("\n")) log.error({ reason }, message);
+      }
+    });
+    return this.#reloadQueue;
+  }
+
+  /**
+   * Returns the response to a load balancing query, or undefined if this agent does not handle the
+   * query.
+   */
+  handleQuery(name: string, payload: Bytes): string | undefined {
+    const instance = this.#getFreshInstance();
+    return instance?.questions.handleLbQuery(
+      instance.loadBalancer,
+      name,
+      payload,
+      this.#deps.now(),
+    );
+  }
+
+  /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
+  runCommand(json: string): string {
+    const instance = this.#getFreshInstance();
+    if (instance === undefined) throw new OperatorError("no load balancer is kept here");
+    return instance.loadBalancer.execute(instance.questions.parseLbCommand(json, this.#deps.now()));
+  }
+
+  /** Whether one of this agent's balancers routes requests to the local member. */
+  get routesToSelf(): boolean {
+    if (this.#instance === undefined || this.#stopped !== undefined) return false;
+    const { loadBalancer } = this.#instance;
+    if (!loadBalancer.includesSelf) return false;
+    return loadBalancer
+      .drainStatus(this.#deps.serf.local.name)
+      .some(({ state }) => state !== "out");
+  }
+
+  /** Names of the managed balancers, excluding those in dry-run mode. */
+  get names(): readonly string[] {
+    return this.#instance?.loadBalancer.names ?? [];
+  }
+
+  /** The load balancer's status, or undefined if load balancing is not configured. */
+  get status(): LbStatus | undefined {
+    return this.#instance?.loadBalancer.status();
+  }
+
+  /**
+   * Path of the status file that `info` reports, or undefined if load balancing is not configured.
+   */
+  get statusFile(): string | undefined {
+    return this.#instance && join(this.#instance.config.stateDir, "status.json");
+  }
+
+  /**
+   * Stops reconciling and leaves the proxies unchanged. Must be called before the leave, because
+   * the member list is no longer reliable afterwards. Idempotent.
+   */
+  stop(): Promise<void> {
+    this.#stopped ??= this.#close();
+    return this.#stopped;
+  }
+
+  /**
+   * Flushes pending membership changes and returns the instance, if one is running. A querying
+   * member has often just changed its own state.
+   */
+  #getFreshInstance(): LbInstance | undefined {
+    if (this.#instance === undefined || this.#stopped !== undefined) return undefined;
+    if (this.#isDirty) this.#pushMembers();
+    return this.#instance;
+  }
+
+  async #close(): Promise<void> {
+    this.#cancelTick();
+    // Wait for a pending reload, which may open a new load balancer.
+    const stopped = this.#reloadQueue.then(() => this.#instance?.loadBalancer.stop());
+    if (!(await resolvesWithin(stopTimeout, stopped))) {
+      this.#deps.log.warn({}, "load balancer is cut off in the middle of a round");
+    }
+  }
+
+  async #createInstance(config: LbConfig): Promise<LbInstance> {
+    const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
+    const questions = await lazyImport(() => import("../../lb/queries.js"));
+    const host: LbHost = {
+      ...this.#deps,
+      wallClock: () => new Date().toISOString(),
+      after: this.#deps.schedule,
+      publishClaim: (text) => this.#setVipTag(text),
+    };
+    const loadBalancer = await LoadBalancer.open(config, host, "keep", openTimeout);
+    return { config, loadBalancer, questions };
+  }
+
+  async #replace(config: LbConfig | undefined): Promise<void> {
+    const previous = this.#instance;
+    if (this.#stopped !== undefined) return;
+    // Comparing JSON is enough, because selectors and other non-JSON values are derived from
+    // strings in the config.
+    if (JSON.stringify(config) === JSON.stringify(previous?.config)) return;
+    const { log } = this.#deps;
+    // Stop the old instance first, because both use the same state directory and possibly the same
+    // files.
+    this.#instance = undefined;
+    await previous?.loadBalancer.stop();
+    if (this.#stopped !== undefined) return;
+    try {
+      this.#instance = config && (await this.#createInstance(config));
+      log.info({ balancers: this.names.join(",") }, "load balancer configuration taken over");
+    } catch (error) {
+      this.#instance = previous && (await this.#reopen(previous.config));
+      throw error;
+    } finally {
+      // Withdraw from the virtual IP election, or the other balancers would keep counting on this
+      // member.
+      if (previous?.config.virtualIp && !this.#instance?.config.virtualIp) this.#setVipTag("");
+      this.#setBalancerTag();
+      this.onMembersChanged();
+    }
+  }
+
+  /**
+   * Reopens the previous configuration after a failed reload. Returns undefined on failure, so that
+   * the next reload is applied even if the configuration is unchanged.
+   */
+  async #reopen(config: LbConfig): Promise<LbInstance | undefined> {
+    try {
+      return await this.#createInstance(config);
+    } catch (error) {
+      const fields = { reason: asOperatorError(error).message };
+      this.#deps.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
+      return undefined;
+    }
+  }
+
+  #setBalancerTag(): void {
+    const { log, tags } = this.#deps;
+    if (!this.#isRunning || this.#stopped !== undefined) return;
+    // Dry-run balancers are not advertised, so that draining members do not wait for them.
+    tags.setTransient(new Map([[balancerTag, this.names.join(",")]])).catch((error: unknown) => {
+      const reason = errorMessage(error);
+      log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
+    });
+  }
+
+  #setVipTag(value: string): void {
+    const { log, tags } = this.#deps;
+    tags.setTransient(new Map([["vip", value]])).catch((error: unknown) => {
+      log.error(
+        { reason: errorMessage(error) },
+        "tag vip cannot be set, others may take the address",
+      );
+    });
+  }
+
+  #tick(): void {
+    this.#cancelTick = this.#deps.schedule(healthInterval, () => {
+      if (this.#instance !== undefined && this.#serializeHealth() !== this.#lastHealth)
+        this.onMembersChanged();
+      this.#tick();
+    });
+  }
+
+  #serializeHealth(): string {
+    const { now, serf } = this.#deps;
+    return JSON.stringify(serf.health(now()));
+  }
+
+  #pushMembers(): void {
+    this.#isDirty = false;
+    if (this.#instance === undefined || !this.#isRunning || this.#stopped !== undefined) return;
+    this.#lastHealth = this.#serializeHealth();
+    const { loadBalancer } = this.#instance;
+    const { isJoined, now, serf } = this.#deps;
+    const members = getLbMembers(serf);
+    // A lone member may be joined to a cluster later, so keep the existing servers until then. The
+    // exception is a member that balances to itself.
+    const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();
+    loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
+  }
+}

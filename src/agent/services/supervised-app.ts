@@ -1,0 +1,103 @@
+import { deferred } from "../../base/deferred.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { ProcessApplication } from "../../supervise/application.js";
+import { parseChecks } from "../../supervise/checks.js";
+import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
+import { runChecks } from "../../supervise/run-checks.js";
+import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
+import { Watchdog } from "../../supervise/watchdog.js";
+import { resolvesWithin, schedule } from "../../system/timers.js";
+import type { SupervisedApp } from "../component.js";
+import type { Settings } from "../config/settings.js";
+import { now } from "../net/driver.js";
+
+/** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
+export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
+
+/**
+ * Time budget for draining and stopping the application. Docker sends SIGKILL after 10 s. The drain
+ * takes at most 6 s by default, and the final leave usually takes 2 s.
+ */
+const shutdownBudget: Millis = seconds(7);
+
+/** Minimum time that the application gets to stop, regardless of how long the drain took. */
+const minStopTimeout: Millis = seconds(1);
+
+/** Returns a factory that runs `program` with `args` for the lifetime of the agent. */
+export function createAppFactory(program: string, args: readonly string[]): SupervisedAppFactory {
+  return (settings) => createSupervisedApp(settings, program, args);
+}
+
+function createSupervisedApp(
+  settings: Settings,
+  program: string,
+  args: readonly string[],
+): SupervisedApp {
+  const checks = parseChecks(settings);
+  const restart = parseRestartPolicy(settings.restart);
+  const stopSignal = parseStopSignal(settings.stopSignal);
+  const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
+  const config = { restart, hasChecks: checks.length > 0, interval, rise, fall };
+  let supervisor: Supervisor | undefined;
+  const exited = deferred();
+  const kill = (): void => supervisor?.kill();
+  return {
+    stopSignal,
+    kill,
+    signal: (signal) => supervisor?.signal(signal),
+
+    get status() {
+      return supervisor?.status;
+    },
+
+    get state() {
+      return {
+        command: [program, ...args],
+        folder: process.cwd(),
+        restart: restart.kind,
+        checks: checks.map(({ kind, target }) => ({ kind, target })),
+        ...(supervisor?.state ?? initialSupervisorState),
+      };
+    },
+
+    start({ onExit, environment, log, setState }) {
+      const watchdog = new Watchdog();
+      // Kill the application however the agent exits, including on an uncaught exception.
+      process.once("exit", kill);
+      supervisor = new Supervisor(config, {
+        log,
+        now,
+        after: schedule,
+        start: () => new ProcessApplication({ program, args, environment }, watchdog),
+        check: () => runChecks(checks, settings.checkTimeout, environment),
+        onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
+        onExit: () => {
+          process.off("exit", kill);
+          watchdog.close();
+          exited.resolve();
+          onExit();
+        },
+      });
+      supervisor.start();
+    },
+
+    async stop(elapsed) {
+      if (supervisor === undefined) return;
+      const delay = elapsed === undefined ? 0 : Math.max(0, settings.stopDelay - elapsed);
+      if (delay > 0) await resolvesWithin(delay, exited.promise);
+      supervisor.stop(stopSignal, computeStopTimeout(settings, (elapsed ?? 0) + delay));
+      await exited.promise;
+    },
+  };
+}
+
+/**
+ * Returns the application's grace period before SIGKILL, given the time elapsed since shutdown
+ * began.
+ */
+export function computeStopTimeout(
+  { stopTimeout }: Pick<Settings, "stopTimeout">,
+  elapsed: Millis,
+): Millis {
+  return stopTimeout > 0 ? stopTimeout : Math.max(minStopTimeout, shutdownBudget - elapsed);
+}

@@ -1,0 +1,124 @@
+import { resolve } from "node:path";
+import { formatAddress } from "../../base/address.js";
+import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";
+import type { SelfInfo } from "../../observe/member-info.js";
+import { type AgentSetup, reportedEnvVars } from "../../observe/setup.js";
+import type { Serf } from "../../serf/serf.js";
+import type { Component } from "../component.js";
+import type { LiveSettings } from "../config/live-settings.js";
+import { isRpcExposed } from "../config/rpc-exposure.js";
+import type { AgentFiles } from "../disk/agent-files.js";
+import type { JoinState } from "../member/join-state.js";
+import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
+import type { AddressMonitor } from "../net/address-monitor.js";
+import type { ListenAddresses } from "../net/addresses.js";
+import { now } from "../net/driver.js";
+import type { AgentPlan } from "../preflight/plan.js";
+import type { DnsComponent } from "../services/dns-component.js";
+import type { LbComponent } from "../services/lb-component.js";
+import { createMemberInfoProvider } from "./member-infos.js";
+import { packageVersion } from "./package-version.js";
+
+export interface SelfStatusDeps {
+  readonly serf: Serf;
+  readonly history: Pick<EventHistory, "lastRoundTrip" | "record" | "since">;
+  /** Whether network coordinates are enabled. */
+  readonly coordinates: boolean;
+  readonly plan: Pick<AgentPlan, "config">;
+  readonly liveSettings: Pick<LiveSettings, "settings">;
+  readonly files: Pick<AgentFiles, "keyring">;
+  readonly addressMonitor: Pick<AddressMonitor, "advertised" | "bound" | "successor">;
+  readonly listeners: Readonly<Pick<ListenAddresses, "rpc">>;
+  readonly joinState: Pick<JoinState, "hasJoined" | "isSettled">;
+  readonly hub: Pick<EventHub, "scripts">;
+  readonly dns: Pick<DnsComponent, "addresses">;
+  readonly lbComponent: Pick<LbComponent, "names">;
+}
+
+/**
+ * Reports the status and configuration of the local member and its process, and details of the
+ * other members.
+ */
+export class SelfStatus implements Component {
+  readonly memberInfo: ReturnType<typeof createMemberInfoProvider>;
+  readonly loop: EventLoopMonitor;
+  readonly #context: SelfStatusDeps;
+  readonly #startedAt = Date.now();
+
+  constructor(context: SelfStatusDeps) {
+    this.memberInfo = createMemberInfoProvider({ ...context, now, wallClock: Date.now });
+    this.loop = new EventLoopMonitor((stall) => {
+      context.history.record({ kind: "stalled", node: context.serf.local.name, ...stall });
+    });
+    this.#context = context;
+  }
+
+  start(): void {
+    const { history, serf } = this.#context;
+    const { address, name: node } = serf.local;
+    history.record({ kind: "started", node, address: formatAddress(address) });
+    this.loop.start();
+  }
+
+  info(): SelfInfo {
+    const { joinState, lbComponent, files, hub, liveSettings, dns, serf, listeners } =
+      this.#context;
+    const { awareness: health, isolated } = serf.health(now());
+    return {
+      name: serf.local.name,
+      address: formatAddress(serf.local.address),
+      version: packageVersion,
+      startedAt: formatIsoTime(this.#startedAt),
+      joined: joinState.hasJoined,
+      settled: joinState.isSettled,
+      encrypted: files.keyring !== undefined,
+      health,
+      isolated,
+      loopDelayMillis: this.loop.delays(),
+      rssBytes: process.memoryUsage.rss(),
+      members: this.memberInfo.counts(),
+      balancers: lbComponent.names,
+      handlers: hub.scripts().length,
+      profile: liveSettings.settings.profile,
+      rpc: listeners.rpc,
+      dns: dns.addresses,
+      rpcAuth: liveSettings.settings.rpcAuth !== "",
+    };
+  }
+
+  setup(): AgentSetup {
+    const { addressMonitor, files, liveSettings, plan, listeners } = this.#context;
+    const { settings } = liveSettings;
+    const { loadBalancer: source } = plan.config.origins;
+    const section =
+      settings.loadBalancer !== undefined && source.kind === "file" ? source.name : undefined;
+    const lbFile = settings.lbFile === "" ? section : settings.lbFile;
+    const environment = reportedEnvVars.flatMap((name) => {
+      const value = process.env[name];
+      return value === undefined ? [] : [[name, value] as const];
+    });
+    return {
+      name: settings.nodeName,
+      pid: process.pid,
+      bound: formatAddress(addressMonitor.bound),
+      advertised: formatAddress(addressMonitor.advertised),
+      ...(addressMonitor.successor !== undefined && {
+        successor: formatAddress(addressMonitor.successor),
+      }),
+      rpc: listeners.rpc,
+      isRpcOpen: isRpcExposed(settings),
+      encrypted: files.keyring !== undefined,
+      handlers: settings.eventHandlers,
+      handlerTimeoutMillis: settings.handlerTimeout,
+      seeds: [...settings.startJoin, ...settings.retryJoin],
+      lbFile: lbFile === undefined ? null : resolve(lbFile),
+      folder: process.cwd(),
+      environment: Object.fromEntries(environment),
+    };
+  }
+
+  stop(): void {
+    this.loop.stop();
+  }
+}

@@ -1,0 +1,21 @@
+import { OperatorError } from "./errors.js";
+import { errnoCode } from "./system-errors.js";
+
+/** Error codes that `import` and `require` use for a missing module. */
+const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
+
+/**
+ * Loads a module on demand. If an upgrade has replaced the program's files since startup, the
+ * module may be missing. In that case this rejects with an {@link OperatorError} that asks for a
+ * restart, and modules that are already loaded keep working.
+ */
+export async function lazyImport<Module>(load: () => Promise<Module>): Promise<Module> {
+  try {
+    return await load();
+  } catch (error) {
+    if (!missingCodes.includes(errnoCode(error) ?? "")) throw error;
+    throw new OperatorError("the program's files were replaced: restart the agent", {
+      cause: error,
+    });
+  }
+}

@@ -1,0 +1,120 @@
+import { isUtf8 } from "node:buffer";
+import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
+import { join } from "node:path";
+import { OperatorError } from "../../base/errors.js";
+import { errnoCode } from "../../base/system-errors.js";
+import { trySyscall } from "../../system/paths.js";
+
+/** Maximum number of files in a watched directory. */
+export const maxWatchedFiles = 5_000;
+
+/** Larger files are compared by size and mtime only. */
+export const maxFileBytes = 1_048_576;
+
+/** Directories that are not watched because they hold no configuration. */
+export const skippedDirectories: ReadonlySet<string> = new Set([".git", "node_modules"]);
+
+interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
+  /** Undefined if the file is too large or unreadable. */
+  readonly content: Buffer | undefined;
+}
+
+/** The state of the files in a set of directories, keyed by path. */
+export type DirectorySnapshot = ReadonlyMap<string, FileState>;
+
+/** The difference in one file between two snapshots. */
+export interface ChangedFile {
+  readonly path: string;
+  readonly change: "created" | "changed" | "removed" | "mode changed";
+  /** Content of the file, or undefined if it is binary or too large. */
+  readonly before: string | undefined;
+  readonly after: string | undefined;
+}
+
+/** Throws {@link OperatorError} if a directory cannot be read or has too many files to be watched. */
+export function checkWatchable(directories: readonly string[]): void {
+  for (const directory of directories) {
+    let count = 0;
+    for (const _path of walkFiles(directory, true)) {
+      count += 1;
+      if (count <= maxWatchedFiles) continue;
+      throw new OperatorError(
+        `${directory}: has more than ${maxWatchedFiles} files, too many to see which the script changes; run it in another folder`,
+      );
+    }
+  }
+}
+
+/**
+ * Takes a snapshot of the files in `directories`, except for those in the directory `excluded`. Throws
+ * {@link OperatorError} if one of `directories` cannot be read.
+ */
+export function snapshotDirectories(
+  directories: readonly string[],
+  excluded?: string,
+): DirectorySnapshot {
+  const files = new Map<string, FileState>();
+  for (const directory of directories) {
+    let count = 0;
+    for (const path of walkFiles(directory, true, excluded)) {
+      count += 1;
+      // Other programs can add files during the test. That must neither fail it nor exhaust memory.
+      const state = readFileState(path, count <= maxWatchedFiles);
+      if (state !== undefined) files.set(path, state);
+    }
+  }
+  return files;
+}
+
+/** Returns the files that differ between two snapshots, sorted by path. */
+export function diffSnapshots(
+  before: DirectorySnapshot,
+  after: DirectorySnapshot,
+): readonly ChangedFile[] {
+  const paths = [...new Set([...before.keys(), ...after.keys()])].sort();
+  return paths.flatMap((path) => diffFile(path, before.get(path), after.get(path)) ?? []);
+}
+
+function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Generator<string> {
+  try {
+    for (const entry of readdirSync(directory, { withFileTypes: true })) {
+      const path = join(directory, entry.name);
+      if (path === excluded) continue;
+      if (entry.isDirectory() && !skippedDirectories.has(entry.name))
+        yield* walkFiles(path, false, excluded);
+      if (entry.isFile()) yield path;
+    }
+  } catch (cause) {
+    // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
+    // readable.
+    if (!isRoot) return;
+    throw new OperatorError(`${directory}: cannot be read (${errnoCode(cause) ?? ""})`, { cause });
+  }
+}
+
+/** Returns undefined if the file has been removed since it was listed. */
+function readFileState(path: string, withContent: boolean): FileState | undefined {
+  const stats = trySyscall(() => lstatSync(path));
+  if (stats === undefined) return undefined;
+  const { mode, mtimeMs, size } = stats;
+  const shouldRead = withContent && size <= maxFileBytes;
+  const content = shouldRead ? trySyscall(() => readFileSync(path)) : undefined;
+  return { mode, mtimeMs, size, content };
+}
+
+function diffFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
+  const contents = { before: decodeContent(before), after: decodeContent(after) };
+  if (before === undefined) return { path, change: "created", ...contents };
+  if (after === undefined) return { path, change: "removed", ...contents };
+  const isSame =
+    before.content !== undefined && after.content !== undefined
+      ? before.content.equals(after.content)
+      : before.size === after.size && before.mtimeMs === after.mtimeMs;
+  if (!isSame) return { path, change: "changed", ...contents };
+  return before.mode === after.mode ? undefined : { path, change: "mode changed", ...contents };
+}
+
+/** Returns undefined if the content is missing or is not valid UTF-8. */
+function decodeContent(file: FileState | undefined): string | undefined {
+  return file?.content && isUtf8(file.content) ? new TextDecoder().decode(file.content) : undefined;
+}

@@ -1,0 +1,154 @@
+import { sortedByKey } from "../../base/compare-strings.js";
+import { formatDuration } from "../../base/duration.js";
+import type { Bytes, Millis } from "../../base/units.js";
+import { slowScriptThreshold } from "../../handlers/script/handler-runner.js";
+import type { Environment } from "../../system/process-group.js";
+import { escapeControls } from "../output.js";
+import type { ChangedFile } from "./directory-snapshot.js";
+import { formatScriptOutput } from "./format.js";
+import type { ScriptTrial } from "./script-trial.js";
+import type { HandlerTestReport, HostileChanges } from "./test-runner.js";
+
+/** A problem that `handlers test` found in a script. */
+export interface HandlerWarning {
+  readonly id: keyof ReturnType<typeof buildWarningMessages>;
+  readonly text: string;
+}
+
+/**
+ * If output stays open this long after the script exits, a background process must be holding it.
+ */
+const heldOutputThreshold: Millis = 250;
+
+/** Returns the warnings for a tested script, most severe first. */
+export function collectHandlerTestWarnings(report: HandlerTestReport): readonly HandlerWarning[] {
+  return Object.entries(buildWarningMessages(report)).flatMap(([id, result]) => {
+    const messages = result === false ? [] : [result].flat();
+    return messages.map((text) => ({ id: id as HandlerWarning["id"], text }));
+  });
+}
+
+/**
+ * Maps each warning ID to its message, to one message per occurrence, or to false if it does not
+ * apply.
+ */
+function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
+  const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
+  const succeeded = trial.failure === null;
+  // The script exited with 0, but the run timed out because its output stayed open.
+  const timedOutAfterExit = trial.isTimedOut && trial.exitStatus === 0;
+  const failed = !succeeded && !timedOutAfterExit;
+  const hasUnreadInput = succeeded && (trial.unreadBytes ?? 0) > 0;
+  const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
+  const duration = trial.tookMillis - trial.heldMillis;
+  const isSlow = succeeded && duration > slowScriptThreshold;
+  return {
+    "value-executed":
+      executed &&
+      "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
+    "value-globbed":
+      globbed &&
+      'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
+    "value-split":
+      split &&
+      `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
+    failed: failed && `fails: ${trial.failure}${explainFailure(trial)}`,
+    "output-held":
+      (timedOutAfterExit || trial.heldMillis >= heldOutputThreshold) &&
+      `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
+    "child-left": trial.leftBehind.map(
+      ({ name, pid }) =>
+        `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
+    ),
+    "stdin-unread":
+      hasUnreadInput &&
+      `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
+    "hostile-failed":
+      failedHostile &&
+      `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
+    slow: isSlow && `takes ${formatDuration(duration)}: events wait and are merged meanwhile.`,
+    "wrote-outside":
+      outside.length > 0 &&
+      `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
+  };
+}
+
+/** Renders the human-readable report of `handlers test`. */
+export async function formatHandlerTestReport(
+  report: HandlerTestReport,
+  warnings: readonly HandlerWarning[],
+): Promise<string> {
+  const { files, hostile, outsideUnattributed, trial } = report;
+  const status = trial.exitStatus ?? "none";
+  const lines = [`Exit status: ${status} in ${formatDuration(trial.tookMillis)}\n`];
+  lines.push(
+    trial.output === "" ? "Output: none\n" : `Output:\n${formatScriptOutput(trial.output)}`,
+  );
+  lines.push(
+    files.length === 0
+      ? "Files: none changed\n"
+      : "Files changed by the script or by another program:\n",
+  );
+  for (const file of files) lines.push(await formatFileChange(file));
+  if (hostile !== undefined) {
+    lines.push(`With hostile tags: exit status ${hostile.trial.exitStatus ?? "none"}\n`);
+    lines.push(formatHostileChanges(hostile.putBack));
+  }
+  if (outsideUnattributed.length > 0) {
+    lines.push("Other files that the script names, changed by it or by another program:\n");
+    for (const path of outsideUnattributed) lines.push(`  ${escapeControls(path)}\n`);
+  }
+  lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
+  for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
+  // Leftover test data is not the script's fault, so it is not a warning and does not affect the
+  // exit code.
+  for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
+    if (!hasTestData) continue;
+    const fix = backup === null ? "Remove it." : `Remove it, or restore the file from ${backup}.`;
+    lines.push(`${escapeControls(`Action needed: ${path} contains hostile test data. ${fix}`)}\n`);
+  }
+  return lines.join("");
+}
+
+function formatHostileChanges({ done, left }: HostileChanges): string {
+  const lines = done.map((path) => `changed in a private copy only: ${path}`);
+  for (const { backup, path, reason } of left) {
+    lines.push(`not reverted: ${path} (${reason})`);
+    if (backup !== null) lines.push(`  previous content: ${backup}`);
+  }
+  return lines.map((line) => `  ${escapeControls(line)}\n`).join("");
+}
+
+/** Renders the environment variables and stdin that a script receives. */
+export function formatHandlerInput(environment: Environment, stdin: Bytes): string {
+  const variables = sortedByKey(Object.entries(environment)).map(
+    ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
+  );
+  const text = Buffer.from(stdin).toString("utf8");
+  const input =
+    text === "" ? "Standard input: empty\n" : `Standard input:\n${formatScriptOutput(text)}`;
+  return `Environment, beside what the agent itself was given:\n${variables.join("")}${input}`;
+}
+
+function explainFailure({ exitStatus, isTimedOut }: ScriptTrial): string {
+  if (isTimedOut) return ", as it took longer than -timeout";
+  if (exitStatus === 126) return ", which says that it is not executable (chmod +x)";
+  if (exitStatus === 127) return ", which says that a command was not found";
+  return "";
+}
+
+async function formatFileChange({ after, before, change, path }: ChangedFile): Promise<string> {
+  const head = `  ${change}: ${escapeControls(path)}\n`;
+  const isKnown =
+    (before !== undefined || change === "created") && (after !== undefined || change === "removed");
+  if (!isKnown || change === "mode changed") return head;
+  // Imported lazily because nothing else in the report needs it.
+  const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
+  const from = change === "created" ? "/dev/null" : path;
+  const to = change === "removed" ? "/dev/null" : path;
+  const patch = createTwoFilesPatch(from, to, before ?? "", after ?? "", undefined, undefined, {
+    headerOptions: FILE_HEADERS_ONLY,
+  });
+  const lines = patch.replace(/\n$/, "").split("\n");
+  return `${head}${lines.map((line) => `    ${escapeControls(line)}\n`).join("")}`;
+}

@@ -1,0 +1,227 @@
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { delimiter, join, relative, resolve } from "node:path";
+import type { Member } from "../../base/member.js";
+import { shellQuote } from "../../base/shell-words.js";
+import type { Millis } from "../../base/units.js";
+import {
+  buildHandlerEnvironment,
+  buildHandlerInput,
+  type HandlerEvent,
+  inheritedEnvironment,
+} from "../../handlers/script/handler-input.js";
+import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
+import type { Environment } from "../../system/process-group.js";
+import { copyDirectory } from "./directory-copy.js";
+import {
+  type ChangedFile,
+  checkWatchable,
+  diffSnapshots,
+  snapshotDirectories,
+} from "./directory-snapshot.js";
+import { HostileMembers, type Mishandling } from "./hostile-members.js";
+import { findOutsideChanges } from "./outside-changes.js";
+import { runScriptTrial, type ScriptTrial } from "./script-trial.js";
+import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
+
+/** Inputs of a `handlers test` run. */
+export interface HandlerTestOptions {
+  readonly script: string;
+  readonly event: HandlerEvent;
+  readonly self: Member;
+  /** Environment that the script inherits. */
+  readonly environment: Environment;
+  /** The absolute path of the working directory. */
+  readonly cwd: string;
+  /** The absolute paths of the watched directories, including the working directory. */
+  readonly watchedDirectories: readonly string[];
+  readonly timeout: Millis;
+  /** Whether to run the script a second time with hostile tag values. */
+  readonly hostile: boolean;
+}
+
+/** Result of `handlers test`. The field names are part of the JSON output. */
+export interface HandlerTestReport {
+  readonly trial: ScriptTrial;
+  /** The watched files that changed during the first run, whichever program changed them. */
+  readonly files: readonly ChangedFile[];
+  /** Files outside the watched directories that the script wrote. */
+  readonly outside: readonly string[];
+  /** Files outside the watched directories that the script names, and that any program may have changed. */
+  readonly outsideUnattributed: readonly string[];
+  /** Undefined if the hostile run was skipped. */
+  readonly hostile: HostileRun | undefined;
+}
+
+interface HostileRun {
+  readonly trial: ScriptTrial;
+  /** The random string that identifies the test data of this run. */
+  readonly marker: string;
+  readonly mishandling: Mishandling;
+  readonly putBack: HostileChanges;
+  /** The commands that the script called, each as an argv array. */
+  readonly commands: readonly (readonly string[])[];
+}
+
+/** The files that changed during the hostile run. The field names are part of the JSON output. */
+export interface HostileChanges {
+  /** Files that the script changed only in its private copy of the working directory, by their real paths. */
+  readonly done: readonly string[];
+  readonly left: readonly SharedChange[];
+  /** Always null, because no file is overwritten. Programs that read the JSON output expect the field. */
+  readonly keptIn: string | null;
+}
+
+/** Larger scripts are not searched for commands and paths. */
+const maxScriptBytes = 262_144;
+
+/** Maximum number of distinct commands that get a recording shim. */
+const maxCommands = 64;
+
+/** Maximum number of bytes to read from the shims' call log. */
+const maxCallLogBytes = 4 * 1_048_576;
+
+/** Returns exactly the environment and stdin that the agent would pass to the script. */
+export function buildScriptInput({ environment, self, event }: HandlerTestOptions) {
+  const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
+  return {
+    environment: buildHandlerEnvironment(event, self, inherited),
+    stdin: buildHandlerInput(event),
+  };
+}
+
+/**
+ * Returns only the variables that the agent adds. Inherited variables are omitted because they may
+ * contain secrets.
+ */
+export function getAgentVariables(options: HandlerTestOptions): Environment {
+  const { SERF_RPC_ADDR } = buildScriptInput(options).environment;
+  return { ...buildHandlerEnvironment(options.event, options.self, {}), SERF_RPC_ADDR };
+}
+
+/** Runs the script once as the agent would, and optionally once more with hostile members. */
+export async function runHandlerTest(options: HandlerTestOptions): Promise<HandlerTestReport> {
+  const { cwd, watchedDirectories, script, timeout } = options;
+  checkWatchable(watchedDirectories);
+  const before = snapshotDirectories(watchedDirectories);
+  const startedAt = Date.now();
+  const trial = await runScriptTrial({ script, cwd, timeout, ...buildScriptInput(options) });
+  const files = diffSnapshots(before, snapshotDirectories(watchedDirectories));
+  const sources = readScriptSources(script, cwd);
+  const hostile = options.hostile ? await runHostile(options, sources) : undefined;
+  const { unattributed, written } = findOutsideChanges({
+    sources,
+    commandArguments: hostile?.commands.flat() ?? [],
+    watched: watchedDirectories,
+    startedAt,
+    marker: hostile?.marker,
+  });
+  return { trial, files, outside: written, outsideUnattributed: unattributed, hostile };
+}
+
+/**
+ * Runs the script with hostile members in a private copy of the working directory, which is then deleted.
+ * Changes to the real directories are only reported, because any program could have made them.
+ */
+async function runHostile(
+  options: HandlerTestOptions,
+  sources: string[],
+): Promise<HostileRun | undefined> {
+  const { cwd, watchedDirectories, script, timeout, event } = options;
+  if (!("members" in event)) return undefined;
+  const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
+  try {
+    const hostile = new HostileMembers(join(scratch, "bait"));
+    const members = hostile.addTo(event.members);
+    const { environment, stdin } = buildScriptInput({ ...options, event: { ...event, members } });
+    const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
+    const shimDirectory = join(scratch, "commands");
+    createShims(shimDirectory, sources, path);
+    const shimmedEnvironment = { ...environment, PATH: `${shimDirectory}${delimiter}${path}` };
+    const copy = copyDirectory(cwd, join(scratch, "copy"), scratch);
+
+    const [copyBefore, sharedBefore] = [
+      snapshotDirectories([copy]),
+      snapshotDirectories(watchedDirectories, scratch),
+    ];
+    const trial = await runScriptTrial({
+      script,
+      cwd: copy,
+      timeout,
+      stdin,
+      environment: shimmedEnvironment,
+    });
+    const copyChanges = diffSnapshots(copyBefore, snapshotDirectories([copy]));
+    const sharedChanges = diffSnapshots(
+      sharedBefore,
+      snapshotDirectories(watchedDirectories, scratch),
+    );
+
+    const commands = readRecordedCalls(shimDirectory);
+    const written = [...copyChanges, ...sharedChanges].flatMap((file) => [
+      file.path,
+      file.after ?? "",
+    ]);
+    const mishandling = hostile.findMishandling([trial.output, ...written, ...commands.flat()]);
+    const { marker } = hostile;
+    const done = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
+    const left = describeSharedChanges(sharedChanges, sharedBefore, marker);
+    return { trial, marker, mishandling, putBack: { done, left, keptIn: null }, commands };
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+/** Returns the command line and the contents of the files that it names. */
+function readScriptSources(script: string, cwd: string): string[] {
+  const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
+    if (!word.includes("/")) return [];
+    try {
+      const path = resolve(cwd, word);
+      return statSync(path).size <= maxScriptBytes ? [readFileSync(path, "utf8")] : [];
+    } catch {
+      return [];
+    }
+  });
+  return [script, ...files];
+}
+
+/**
+ * Creates a directory to prepend to PATH, with a shim for each word in `sources` that is a program
+ * on `path`. A shim logs its arguments and then execs the real program. Calls by absolute path
+ * bypass the shims.
+ */
+function createShims(directory: string, sources: readonly string[], path: string): void {
+  mkdirSync(directory);
+  const words = new Set(sources.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
+  const programs = [...words].flatMap((word) => {
+    const real = listExecutableCandidates(word, path).find(
+      (file) => file.startsWith("/") && isExecutable(file),
+    );
+    return real === undefined ? [] : [{ word, real }];
+  });
+  for (const { real, word } of programs.slice(0, maxCommands)) {
+    const logCall = `printf '%s\\0' ${shellQuote(word)} "$@" '' >>${shellQuote(`${directory}.record`)}`;
+    const script = `#!/bin/sh\n${logCall}\nexec ${shellQuote(real)} "$@"\n`;
+    writeFileSync(join(directory, word), script, { mode: 0o755 });
+  }
+}
+
+/**
+ * Reads the calls that the shims in `directory` logged. Each call is terminated by an empty
+ * argument.
+ */
+function readRecordedCalls(directory: string): HostileRun["commands"] {
+  if (getPathKind(`${directory}.record`) === "missing") return [];
+  const text = readFileSync(`${directory}.record`).toString("utf8", 0, maxCallLogBytes);
+  const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
+  return calls.filter((call) => call.length > 0);
+}

@@ -1,0 +1,57 @@
+import { compareStrings, sortedByKey } from "../../base/compare-strings.js";
+import { OperatorError, withPrefixAsync } from "../../base/errors.js";
+import { balancerTag } from "../../base/member.js";
+import type { Bytes } from "../../base/units.js";
+import type { lbQueryNames } from "../../lb/queries.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { collectResponses } from "../../rpc/query-members.js";
+import { defineFlags, type ParsedArgs } from "../command.js";
+import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+
+export const balancerQueryOptions = defineFlags({
+  "-node NAME...": { value: "member", help: "Ask only the balancers of this member." },
+  "-timeout DURATION":
+    "How long answers are taken, if not all come at once. By default as long as a cluster of that size needs.",
+});
+
+/** The result of querying the cluster's balancers. */
+export interface BalancerResponses {
+  /** Responses, sorted by member name. */
+  readonly responses: readonly [from: string, payload: Bytes][];
+  /** Queried members with a `balancer` tag that did not respond. */
+  readonly unresponsive: readonly string[];
+}
+
+/**
+ * Queries the cluster's balancers. Returns as soon as every member with a `balancer` tag has
+ * responded.
+ */
+export async function queryBalancers(
+  agent: RpcClient,
+  args: ParsedArgs,
+  name: (typeof lbQueryNames)[number],
+  payload: string,
+): Promise<BalancerResponses> {
+  const nodes = args.strings("node");
+  const balancers = (await fetchMembers(agent)).filter(({ tags }) => tags.has(balancerTag));
+  const expected = getAliveNames(balancers).filter(
+    (node) => nodes.length === 0 || nodes.includes(node),
+  );
+  const responses = await withPrefixAsync("Error sending query", () =>
+    collectResponses(agent, {
+      name,
+      payload,
+      filterNodes: nodes,
+      timeout: args.duration("timeout"),
+      // If no balancer is known, there is no way to tell when all have responded, so wait for the
+      // full timeout.
+      awaited: expected.length === 0 ? undefined : expected,
+    }),
+  );
+  const unresponsive = expected.filter((node) => !responses.has(node)).sort(compareStrings);
+  return { responses: sortedByKey(responses), unresponsive };
+}
+
+export const noResponseError = new OperatorError(
+  "No balancer answered. Members that run one have the tag balancer.",
+);

@@ -1,0 +1,41 @@
+import { withPrefixAsync } from "../base/errors.js";
+import type { Member } from "../base/member.js";
+import { type Bytes, seconds } from "../base/units.js";
+import type { MemberFilter } from "../rpc/api.js";
+import type { RpcClient } from "../rpc/client.js";
+import { collectResponses, type QueryRequest, queryMembers } from "../rpc/query-members.js";
+
+/** Returns the agent's node name. */
+export async function fetchNodeName(
+  agent: RpcClient,
+  errorPrefix = "Error querying agent",
+): Promise<string> {
+  const stats = await withPrefixAsync(errorPrefix, () => agent.stats());
+  return stats.get("agent")?.get("name") ?? "";
+}
+
+/** Returns the members known to the agent, optionally filtered. */
+export function fetchMembers(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
+  return withPrefixAsync("Error retrieving members", () => agent.members(filter));
+}
+
+export function getAliveNames(members: readonly Member[]): string[] {
+  return members.filter(({ status }) => status === "alive").map(({ name }) => name);
+}
+
+/** Calls {@link queryMembers} and adds Serf's error prefix on failure. */
+export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<void> {
+  return withPrefixAsync("Error sending query", () => queryMembers(...args));
+}
+
+/**
+ * Queries gossipd members through a gossipd or Serf agent. Resolves with the responses, keyed by
+ * node name.
+ */
+export function queryPeers(
+  agent: RpcClient,
+  request: QueryRequest,
+): Promise<ReadonlyMap<string, Bytes>> {
+  const limited = { ...request, timeout: seconds(3), afterAck: 500 };
+  return withPrefixAsync("Error sending query", () => collectResponses(agent, limited));
+}

@@ -1,0 +1,212 @@
+import type { Millis } from "../../base/units.js";
+import { formatStatusAge } from "../../lb/report/read-status.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
+import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
+import { didLastRunSucceed } from "../handlers/format.js";
+import {
+  compareStatusSeverity,
+  createStatusCell,
+  formatStatusSummary,
+  type ScreenFrame,
+} from "../live/live-view.js";
+import {
+  type Cell,
+  type Colorize,
+  type Column,
+  renderTable,
+  truncateToWidth,
+} from "../live/table.js";
+import { escapeControls, escapeField, sortUnhealthyFirst } from "../output.js";
+import type { TopMember, TopSnapshot } from "./snapshot.js";
+
+/** Sort orders of the member table. Ties are broken by name. */
+export const sortOrders = ["trouble", "name", "rtt"] as const;
+export type SortOrder = (typeof sortOrders)[number];
+
+const mebibyte = 1024 * 1024;
+
+/**
+ * Renders one frame of `top`: the agent, member counts, up to `maxComponents` balancers and
+ * handlers, and the member table.
+ */
+export function renderTopFrame(
+  snapshot: TopSnapshot,
+  order: SortOrder,
+  width: number,
+  colorize: Colorize,
+  maxComponents: number,
+): ScreenFrame {
+  const now = new Date();
+  const { balancers, handlers } = snapshot;
+  const components = [
+    ...sortUnhealthyFirst(balancers ?? [], ({ ok }) => ok).map((balancer) =>
+      toBalancerCells(balancer),
+    ),
+    ...sortUnhealthyFirst(handlers ?? [], didLastRunSucceed).map((handler) =>
+      toHandlerCells(handler, now),
+    ),
+  ];
+  const rows = renderTable(
+    componentColumns,
+    components.slice(0, maxComponents),
+    width,
+    colorize,
+  ).slice(1);
+  const omitted = components.length - maxComponents;
+  const [titles = "", ...body] = renderMemberTable(snapshot.members, order, now, width, colorize);
+  const header = [
+    colorize(truncateToWidth(formatAgentLine(snapshot, now), width), "bold"),
+    truncateToWidth(formatHealthLine(snapshot), width),
+    ...rows,
+    ...(omitted > 0 ? [colorize(`and ${omitted} more`, "dim")] : []),
+    "",
+    titles,
+  ];
+  return { header, body, footer: `q quits, s sorts (by ${order}), arrows scroll` };
+}
+
+const componentColumns = ["", "", "", ""].map((title) => ({ title }));
+
+/** Renders the member table, including its header. */
+export function renderMemberTable(
+  members: readonly TopMember[],
+  order: SortOrder,
+  now: Date,
+  width: number,
+  colorize: Colorize,
+): string[] {
+  const hasSuspects = members.some(({ suspectedBy }) => suspectedBy.length > 0);
+  const rows = members.toSorted(comparators[order]).map((member): Cell[] => {
+    const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
+    return [
+      { text: escapeField(member.name) },
+      { text: member.address },
+      createStatusCell(getDisplayStatus(member)),
+      { text: formatMillis(member.rttMillis) },
+      { text: formatMillis(member.lastRttMillis) },
+      { text: String(member.lostProbes ?? "-"), styles: member.lostProbes ? ["yellow"] : [] },
+      ...(hasSuspects ? [createSuspicionCell(member, now)] : []),
+      { text: escapeControls(tags.join(",")), styles: ["dim"] },
+    ];
+  });
+  const visibleColumns = hasSuspects
+    ? columns
+    : columns.filter((column) => column !== suspicionColumn);
+  return renderTable(visibleColumns, rows, width, colorize);
+}
+
+/** Shown only while at least one member is suspect. */
+const suspicionColumn: Column = { title: "SUSPECTED BY" };
+
+const columns: readonly Column[] = [
+  { title: "NAME", shrinkable: true },
+  { title: "ADDRESS" },
+  { title: "STATUS" },
+  { title: "RTT", alignRight: true },
+  { title: "PING", alignRight: true },
+  { title: "LOST", alignRight: true },
+  suspicionColumn,
+  { title: "TAGS" },
+];
+
+function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Date): Cell {
+  if (suspectedBy.length === 0) return { text: "" };
+  const [first = "", ...rest] = suspectedBy.map(escapeField);
+  const more = rest.length === 0 ? "" : ` +${rest.length}`;
+  const age = suspectedSince === null ? "" : ` ${formatStatusAge(suspectedSince, now)}`;
+  return { text: `${first}${more}${age}`, styles: ["yellow"] };
+}
+
+function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): string {
+  const encryption = encrypted ? "encrypted" : "not encrypted";
+  if (self === null)
+    return [escapeField(node), encryption, "an agent of Serf tells no more"].join("  ");
+  const state = self.joined ? (self.settled ? "settled" : "not settled") : "not joined";
+  return [
+    escapeField(node),
+    self.address,
+    `gossipd ${escapeControls(self.version)}`,
+    `up ${formatStatusAge(self.startedAt, now)}`,
+    escapeControls(self.profile),
+    encryption,
+    self.isolated ? "hears nobody" : state,
+    ...(self.dns ?? []).map((address) => `dns ${address}`),
+  ].join("  ");
+}
+
+function formatHealthLine({ health, members, self }: TopSnapshot): string {
+  const line = [formatStatusSummary(members.map(getDisplayStatus))];
+  if (health !== null) line.push(`health ${health}${health === 0 ? " (well)" : ""}`);
+  if (self !== null) {
+    const { p50, p99 } = self.loopDelayMillis;
+    line.push(`loop delay ${formatMillis(p50)} (p99 ${formatMillis(p99)})`);
+    line.push(`${Math.round(self.rssBytes / mebibyte)} MiB`);
+  }
+  return line.join("  ");
+}
+
+function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus): Cell[] {
+  const desiredServers = pools
+    .flatMap((pool) => pool.servers)
+    .filter(({ desired }) => desired?.admission === "ready");
+  // A proxy without a runtime socket confirms the config as a whole and reports no per-server
+  // state.
+  const lacksServerState =
+    condition === "in step" && desiredServers.every(({ served }) => served === null);
+  const up = desiredServers.filter(({ served }) => served?.state === "ready" && served.up).length;
+  return [
+    { text: `balancer ${escapeField(name)}` },
+    { text: condition, styles: ok ? ["green"] : ["red"] },
+    {
+      text: lacksServerState
+        ? `${desiredServers.length} served`
+        : `${up} of ${desiredServers.length} up`,
+    },
+    { text: escapeControls(reason ?? ""), styles: ["red"] },
+  ];
+}
+
+function toHandlerCells(state: HandlerState, now: Date): Cell[] {
+  const { counts, lastRun, resting, running, script, waiting } = state;
+  const idleState = resting === null ? "idle" : `retry ${resting.attempt}`;
+  const activity =
+    running === null ? idleState : `runs for ${formatStatusAge(running.startedAt, now)}`;
+  const queue = waiting === 0 ? "" : `, ${waiting} waiting`;
+  const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
+  return [
+    { text: `handler ${escapeControls(script)}` },
+    { text: `${activity}${queue}`, styles: resting === null ? [] : ["yellow"] },
+    { text: `${counts.runs} runs${failed}` },
+    createLastRunCell(lastRun, now),
+  ];
+}
+
+function createLastRunCell(run: HandlerRun | null, now: Date): Cell {
+  if (run === null) return { text: "" };
+  const summary = `last ${run.result} ${formatStatusAge(run.startedAt, now)} ago`;
+  if (run.failure === null) return { text: summary };
+  return { text: `${summary}: ${escapeControls(run.failure)}`, styles: ["red"] };
+}
+
+function formatMillis(time: Millis | null): string {
+  if (time === null) return "-";
+  return `${time < 100 ? time.toFixed(time < 10 ? 2 : 1) : Math.round(time)}ms`;
+}
+
+/** Returns the status to display, which is `suspected` for an alive member under suspicion. */
+function getDisplayStatus({ status, suspectedBy }: TopMember): string {
+  return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
+}
+
+/** Members arrive sorted by name and the sort is stable, so `name` needs no comparison. */
+const comparators: Record<SortOrder, (a: TopMember, b: TopMember) => number> = {
+  trouble: (a, b) =>
+    compareStatusSeverity(getDisplayStatus(a), getDisplayStatus(b)) ||
+    (b.lostProbes ?? 0) - (a.lostProbes ?? 0),
+  name: () => 0,
+  rtt: (a, b) => (b.rttMillis ?? -1) - (a.rttMillis ?? -1),
+};
+
+export function getNextSortOrder(order: SortOrder): SortOrder {
+  return sortOrders[(sortOrders.indexOf(order) + 1) % sortOrders.length] ?? "trouble";
+}

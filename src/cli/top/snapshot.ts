@@ -1,0 +1,127 @@
+import { formatAddress } from "../../base/address.js";
+import { compareByName } from "../../base/compare-strings.js";
+import { distanceNanos } from "../../base/coordinate-distance.js";
+import { ignoreOperatorError, tryOrUndefined, withPrefixAsync } from "../../base/errors.js";
+import type { Member } from "../../base/member.js";
+import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
+import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/report/read-status.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
+import type { HandlerState } from "../../observe/handler-run.js";
+import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
+import type { MemberFilter, Stats } from "../../rpc/api.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { toSortedObject } from "../output.js";
+import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+
+/**
+ * The state that `top` displays at one point in time. Fields that a Serf agent cannot provide are
+ * null.
+ */
+export interface TopSnapshot {
+  /** Time of the snapshot, as an ISO 8601 timestamp. */
+  readonly at: string;
+  readonly node: string;
+  readonly self: SelfInfo | null;
+  /** Lifeguard awareness score, or null if the agent does not report it. */
+  readonly health: number | null;
+  readonly encrypted: boolean;
+  /** Sorted by name. */
+  readonly members: readonly (TopMember | MemberInfo)[];
+  readonly handlers: readonly HandlerState[] | null;
+  /** Null if the agent has no balancers or their status cannot be read from this machine. */
+  readonly balancers: readonly BalancerStatus[] | null;
+}
+
+type ProbeFields = "rttMillis" | "lastRttMillis" | "suspectedBy" | "suspectedSince";
+
+export interface TopMember extends Pick<MemberInfo, "name" | "address" | "tags" | ProbeFields> {
+  readonly status: string;
+  readonly lostProbes: number | null;
+}
+
+/**
+ * Largest cluster for which RTTs are estimated through a Serf agent, which takes one request per
+ * member.
+ */
+const maxCoordinates = 200;
+
+/** How long RTT estimates are cached. Coordinates change slowly. */
+const coordinateCacheTtl: Millis = seconds(10);
+
+/** Returns a function that fetches a new snapshot on each call. */
+export function createTopReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopSnapshot> {
+  let rtts = new Map<string, Millis>();
+  let estimatedAt = Number.NEGATIVE_INFINITY;
+  return async (agent) => {
+    const stats = await withPrefixAsync("Error querying agent", () => agent.stats());
+    const node = stats.get("agent")?.get("name") ?? "";
+    const self = await agent.askIfSupported("self", {});
+    const health = Number(stats.get("serf")?.get("health_score"));
+    return {
+      at: new Date().toISOString(),
+      node,
+      self: self ?? null,
+      health: Number.isNaN(health) ? null : health,
+      encrypted: stats.get("serf")?.get("encrypted") === "true",
+      members: await (self === undefined
+        ? fetchSerfMembers(agent, node)
+        : fetchGossipdMembers(agent, filter)),
+      handlers: (self && (await agent.askIfSupported("handlers", {})))?.handlers ?? null,
+      balancers: readBalancerStatuses(stats),
+    };
+  };
+
+  /** A Serf agent does not report RTTs, so estimate them from coordinates and cache the result. */
+  async function fetchSerfMembers(agent: RpcClient, node: string): Promise<TopMember[]> {
+    const members = await fetchMembers(agent, filter);
+    if (performance.now() - estimatedAt >= coordinateCacheTtl) {
+      estimatedAt = performance.now();
+      rtts = await estimateRtts(agent, node, members);
+    }
+    return members.toSorted(compareByName).map(({ name, address, status, tags }) => ({
+      name,
+      address: formatAddress(address),
+      status,
+      tags: toSortedObject(tags),
+      rttMillis: rtts.get(name) ?? null,
+      lastRttMillis: null,
+      lostProbes: null,
+      suspectedBy: [],
+      suspectedSince: null,
+    }));
+  }
+}
+
+async function fetchGossipdMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
+  const request = {
+    ...(name === "" ? {} : { name }),
+    ...(status === "" ? {} : { status }),
+    tags: Object.fromEntries(tags),
+  };
+  return (await withPrefixAsync("Error retrieving members", () => agent.ask("members", request)))
+    .members;
+}
+
+/**
+ * Estimates the RTT to each alive member from its coordinate. The result is empty if coordinates
+ * are disabled.
+ */
+async function estimateRtts(agent: RpcClient, node: string, members: readonly Member[]) {
+  const rtts = new Map<string, Millis>();
+  if (members.length > maxCoordinates) return rtts;
+  const local = await agent.coordinate(node).catch(ignoreOperatorError);
+  if (local === undefined) return rtts;
+  for (const name of getAliveNames(members).filter((candidate) => candidate !== node)) {
+    const remote = await agent.coordinate(name).catch(ignoreOperatorError);
+    if (remote === undefined || remote.vec.length !== local.vec.length) continue;
+    rtts.set(name, distanceNanos(local, remote) / nanosPerMilli);
+  }
+  return rtts;
+}
+
+function readBalancerStatuses(stats: Stats): readonly BalancerStatus[] | null {
+  const status = tryOrUndefined(() => readAgentLbStatus(stats));
+  const isFresh =
+    status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;
+  return isFresh ? status.balancers : null;
+}

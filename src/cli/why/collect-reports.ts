@@ -1,0 +1,139 @@
+import { sortedByKey } from "../../base/compare-strings.js";
+import type { Millis } from "../../base/units.js";
+import type { WallTime } from "../../observe/event-history.js";
+import { type MemberReport, maxWhyPages, whyQuery } from "../../observe/why/member-report.js";
+import { buildMemberReport, parseWhyResponse, whyDictionary } from "../../observe/why/response.js";
+import type { ReportItem } from "../../observe/why/select-facts.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { decompressJson } from "../../rpc/compressed-json.js";
+import { queryMembers } from "../../rpc/query-members.js";
+
+/** The reports that members returned, and the members that returned none. */
+export interface CollectedReports {
+  readonly reports: readonly MemberReport[];
+  /** Members that acked the query but keep no event history, such as Serf agents. */
+  readonly recordless: readonly string[];
+  /** Members that are believed alive but did not ack the query. */
+  readonly silent: readonly string[];
+}
+
+/**
+ * Time to wait for a response after a member's ack. It normally follows immediately, unless the
+ * host is busy.
+ */
+const responseGracePeriod: Millis = 700;
+
+/**
+ * Largest cluster in which responses are also relayed through two other members, because the direct
+ * path may be the one under investigation.
+ */
+const maxRelayedClusterSize = 50;
+
+/** Maximum number of members to query for additional pages. More would add no new information. */
+const maxPaginatedMembers = 40;
+
+const dictionary = Buffer.from(whyDictionary);
+
+/** The pages received so far from one member. */
+interface PartialReport {
+  readonly items: ReportItem[];
+  /** Start of the member's event history, according to its first page. */
+  readonly historyStart: WallTime;
+  hasMore: boolean;
+}
+
+/**
+ * Queries all members for their event history of `node`, and waits for responses from those in
+ * `expected`.
+ */
+export async function collectWhyReports(
+  agent: RpcClient,
+  expected: readonly string[],
+  node: string,
+  since: Millis,
+): Promise<CollectedReports> {
+  const startedAt = Date.now();
+  /** Keyed by node name, so it is bounded by the cluster size. */
+  const partials = new Map<string, PartialReport>();
+  const acked = new Set<string>();
+  await requestPage(0, expected);
+  for (let page = 1; page < maxWhyPages; page += 1) {
+    for (const names of batchNames(selectMembersWithMorePages(partials, node)))
+      await requestPage(page, names);
+  }
+  const withoutReport = expected.filter((name) => !partials.has(name));
+  return {
+    reports: sortedByKey(partials).map(([name, { items, hasMore, historyStart }]) =>
+      buildMemberReport(name, items, historyStart, !hasMore),
+    ),
+    recordless: withoutReport.filter((name) => acked.has(name)),
+    silent: withoutReport.filter((name) => !acked.has(name)),
+  };
+
+  /** Requests the first page from all members, or a later page from only those in `awaited`. */
+  async function requestPage(page: number, awaited: readonly string[]): Promise<void> {
+    // Keep the start of the time window fixed across requests, or the page boundaries would shift.
+    const within = since + (Date.now() - startedAt);
+    const request = {
+      name: whyQuery,
+      payload: JSON.stringify({ node, within, page }),
+      filterNodes: page === 0 ? [] : awaited,
+      relayFactor: awaited.length > 2 && awaited.length <= maxRelayedClusterSize ? 2 : 0,
+      awaited,
+      afterAck: responseGracePeriod,
+    };
+    await queryMembers(agent, request, (reply) => {
+      acked.add(reply.from);
+      if (reply.kind === "response") addPage(page, reply.from, reply.payload);
+    });
+  }
+
+  function addPage(page: number, from: string, payload: Uint8Array): void {
+    const now = Date.now();
+    const response = parseWhyResponse(decompressJson(payload, dictionary), node, now);
+    if (response === undefined) return;
+    const { items, more, reach } = response;
+    const partial = partials.get(from);
+    if (partial === undefined) {
+      if (page === 0)
+        partials.set(from, { items: [...items], historyStart: now - reach, hasMore: more });
+    } else if (page > 0) {
+      partial.items.push(...items);
+      partial.hasMore = more && items.length > 0;
+    }
+  }
+}
+
+/**
+ * Returns the members that have more pages. `node` comes first because it knows the most about
+ * itself.
+ */
+function selectMembersWithMorePages(
+  partials: ReadonlyMap<string, PartialReport>,
+  node: string,
+): string[] {
+  return [...partials]
+    .filter(([, { hasMore }]) => hasMore)
+    .map(([name]) => name)
+    .sort((a, b) => Number(b === node) - Number(a === node))
+    .slice(0, maxPaginatedMembers);
+}
+
+/**
+ * Splits names into batches that fit into the node filter of one query, which is limited to 1,024
+ * bytes.
+ */
+function batchNames(names: readonly string[]): string[][] {
+  const batches: string[][] = [];
+  let remainingBytes = 0;
+  for (const name of names) {
+    const bytes = Buffer.byteLength(name) + 2;
+    if (bytes > remainingBytes) {
+      batches.push([]);
+      remainingBytes = 600;
+    }
+    batches.at(-1)?.push(name);
+    remainingBytes -= bytes;
+  }
+  return batches;
+}

@@ -1,0 +1,278 @@
+import { binarySearch } from "../base/collections.js";
+import { type Random, randomIntBelow, shuffle } from "../base/random.js";
+import type { Bytes } from "../base/units.js";
+import type { NameIndex, TargetMatch } from "./name-index.js";
+import {
+  type DnsHeader,
+  type DnsMessage,
+  type DnsQuestion,
+  dnsHeaderBytes,
+  readHeader,
+  readMessage,
+} from "./read-message.js";
+import { classIn, type DnsRecord, type RecordTypeName } from "./records.js";
+import { type DnsTarget, hashToRing, type TargetRecordType, type TargetSet } from "./targets.js";
+import {
+  ednsBytes,
+  emptyQuestionSection,
+  getRecordSize,
+  maxMessageBytes,
+  type OutgoingMessage,
+  writeMessage,
+} from "./write-message.js";
+
+/** The data from which the DNS server responds. */
+export interface Zone {
+  /** The cluster domain, the same as in the naming config of {@link directory}. */
+  readonly domain: string;
+  /** TTL of all records, in seconds. */
+  readonly ttl: number;
+  /** Undefined until the member list is known. */
+  readonly directory: NameIndex | undefined;
+  readonly random: Random;
+}
+
+export interface DnsClient {
+  /** Client address. Determines which targets it receives if not all of them fit. */
+  readonly ip: string;
+  readonly protocol: "udp" | "tcp";
+  /** Whether the client is on this host, where large datagrams are safe. */
+  readonly isLocal: boolean;
+}
+
+const rcodes = {
+  NOERROR: 0,
+  FORMERR: 1,
+  SERVFAIL: 2,
+  NXDOMAIN: 3,
+  NOTIMP: 4,
+  REFUSED: 5,
+  BADVERS: 16,
+} as const;
+
+type Rcode = keyof typeof rcodes;
+
+export interface DnsResponse {
+  readonly bytes: Buffer;
+  readonly rcode: Rcode;
+  readonly isTruncated: boolean;
+  /**
+   * Set if the member list is not known yet. The response is then a fallback to send if waiting
+   * times out.
+   */
+  readonly isProvisional: boolean;
+}
+
+/** The content of a response before it is encoded. */
+interface DnsReply
+  extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
+  readonly rcode: Rcode;
+  /** Undefined for names outside this server's zones. */
+  readonly isAuthoritative?: boolean;
+  readonly isTruncated?: boolean;
+  readonly isProvisional?: boolean;
+}
+
+/**
+ * UDP size limits: without EDNS0 (RFC 1035), the size that avoids fragmentation (DNS Flag Day
+ * 2020), and on loopback.
+ */
+const [classicUdpBytes, safeUdpBytes, loopbackUdpBytes] = [512, 1_232, 8_192] as const;
+
+/** Returns the response to `packet`, or undefined if it is not a query. */
+export function handleDnsQuery(
+  packet: Bytes,
+  client: DnsClient,
+  zone: Zone,
+): DnsResponse | undefined {
+  const header = readHeader(packet);
+  // Never reply to a response, or two servers could loop forever.
+  if (header === undefined || header.isResponse) return undefined;
+  if (header.opcode !== 0)
+    return writeReply(header, undefined, { rcode: "NOTIMP" }, classicUdpBytes);
+  const message = readMessage(packet);
+  const maxBytes = getMaxResponseBytes(message, client);
+  return writeReply(header, message, buildReply(message, client, maxBytes, zone), maxBytes);
+}
+
+function buildReply(
+  message: DnsMessage | undefined,
+  { ip }: DnsClient,
+  maxBytes: number,
+  zone: Zone,
+): DnsReply {
+  const [question, ...extraQuestions] = message?.questions ?? [];
+  if (message === undefined || question === undefined || extraQuestions.length > 0) {
+    return { rcode: "FORMERR" };
+  }
+  const { questionSection, edns } = message;
+  if (edns !== undefined && edns.version > 0) return { rcode: "BADVERS" };
+  if (question.type === "AXFR" || question.type === "IXFR") return { rcode: "NOTIMP" };
+  if (question.class !== classIn) return { rcode: "REFUSED" };
+  const remainingBytes =
+    maxBytes - dnsHeaderBytes - questionSection.bytes.length - (edns === undefined ? 0 : ednsBytes);
+  return lookUp(question, { ip, maxBytes: remainingBytes }, zone);
+}
+
+/** The client address and the number of bytes available for records. */
+interface ResponseBudget {
+  readonly ip: string;
+  readonly maxBytes: number;
+}
+
+function lookUp(
+  { name, type }: DnsQuestion,
+  budget: ResponseBudget,
+  { directory, domain, random, ttl }: Zone,
+): DnsReply {
+  if (directory === undefined) {
+    const isInZone = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
+    return isInZone ? { rcode: "SERVFAIL", isProvisional: true } : { rcode: "REFUSED" };
+  }
+  const lookup = directory.find(name);
+  if (lookup.kind === "foreign") return { rcode: "REFUSED" };
+  const soa: DnsRecord = {
+    name: lookup.kind === "reverse" ? name : domain,
+    ttl,
+    type: "SOA",
+    data: { server: `ns.${domain}`, contact: `hostmaster.${domain}`, minimum: ttl },
+  };
+  // Include the SOA in negative responses. Without it, resolvers choose their own negative caching
+  // TTL.
+  const negative = { isAuthoritative: true, authorities: [soa] };
+  if (lookup.kind === "unknown") return { rcode: "NXDOMAIN", ...negative };
+  if (lookup.kind === "group") {
+    const kind = resolveRecordType(type, lookup.targetSet);
+    if (kind === undefined) return { rcode: "NOERROR", ...negative };
+    const { targets, isTruncated } = selectTargets(lookup, kind, budget, random);
+    if (targets.length === 0) return { rcode: "NOERROR", ...negative };
+    const answers = targets.map((target) => toTargetRecord(kind, target, name, ttl));
+    const additionals = kind === "SRV" ? targets.map((target) => toAddressRecord(target, ttl)) : [];
+    return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers, additionals };
+  }
+  const staticRecords: readonly DnsRecord[] =
+    lookup.kind === "zone"
+      ? [soa, { name, ttl, type: "NS", data: `ns.${domain}` }]
+      : lookup.names.map((data) => ({ name, ttl, type: "PTR", data }));
+  const matching = staticRecords.filter((record) => type === record.type || type === "ANY");
+  if (matching.length === 0) return { rcode: "NOERROR", ...negative };
+  // Agents on the same host share an address, so the PTR records may not all fit.
+  let remainingBytes = budget.maxBytes;
+  const answers = matching.filter((record) => {
+    remainingBytes -= getRecordSize(record);
+    return remainingBytes >= 0;
+  });
+  const isTruncated = answers.length < matching.length;
+  return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers };
+}
+
+/**
+ * Returns as many targets as fit, shuffled, with suspected members last.
+ *
+ * If not all fit, the subset is chosen by consistent hashing, because HAProxy and musl treat a
+ * truncated response as complete and would otherwise change servers on every query. Each client
+ * starts at its own point on the hash ring, so adding or removing a target changes at most one
+ * target per client.
+ */
+function selectTargets(
+  { targetSet, maxTargets = Number.POSITIVE_INFINITY }: TargetMatch,
+  type: TargetRecordType,
+  { ip, maxBytes }: ResponseBudget,
+  random: Random,
+): { readonly targets: readonly DnsTarget[]; readonly isTruncated: boolean } {
+  const { suspected, healthy } = targetSet.forType(type);
+  let remainingBytes = maxBytes;
+  let isTruncated = false;
+  const take = (ring: readonly DnsTarget[], limit: number): DnsTarget[] => {
+    const start =
+      maxTargets < ring.length ? randomIntBelow(random, ring.length) : findRingStart(ring, ip);
+    const selected: DnsTarget[] = [];
+    while (selected.length < Math.min(limit, ring.length) && !isTruncated) {
+      const target = ring[(start + selected.length) % ring.length] as DnsTarget;
+      remainingBytes -= getRecordSize(toTargetRecord(type, target, "", 0));
+      isTruncated = remainingBytes < 0;
+      if (!isTruncated) selected.push(target);
+    }
+    shuffle(random, selected);
+    return selected;
+  };
+  const first = take(healthy, maxTargets);
+  const targets = [...first, ...take(suspected, maxTargets - first.length)];
+  return { targets, isTruncated };
+}
+
+/** Returns the index of the first target at or after the client's position on the hash ring. */
+function findRingStart(ring: readonly DnsTarget[], ip: string): number {
+  const point = hashToRing(ip);
+  return binarySearch(0, ring.length, (index) => (ring[index] as DnsTarget).hash >= point);
+}
+
+/**
+ * Maps a query type to a record type. ANY is answered with addresses only (RFC 8482 section 4.1).
+ */
+function resolveRecordType(
+  type: RecordTypeName | undefined,
+  group: TargetSet,
+): TargetRecordType | undefined {
+  if (type === "A" || type === "AAAA" || type === "SRV") return type;
+  if (type !== "ANY") return undefined;
+  const { suspected, healthy } = group.forType("A");
+  return healthy.length + suspected.length > 0 ? "A" : "AAAA";
+}
+
+function toTargetRecord(
+  type: TargetRecordType,
+  dnsTarget: DnsTarget,
+  name: string,
+  ttl: number,
+): DnsRecord {
+  const { ip, port = 0, target, weight } = dnsTarget;
+  if (type !== "SRV") return { name, ttl, type, data: ip };
+  // HAProxy divides SRV weights by 256 and has a minimum weight of 1.
+  const data = { priority: 1, weight: Math.min(65_535, weight * 256), port, target };
+  return { name, ttl, type, data };
+}
+
+function toAddressRecord({ ip, target }: DnsTarget, ttl: number): DnsRecord {
+  return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
+}
+
+function getMaxResponseBytes(
+  message: DnsMessage | undefined,
+  { isLocal, protocol }: DnsClient,
+): number {
+  if (protocol === "tcp") return maxMessageBytes;
+  if (message?.edns === undefined) return classicUdpBytes;
+  const limit = isLocal ? loopbackUdpBytes : safeUdpBytes;
+  return Math.max(classicUdpBytes, Math.min(message.edns.maxBytes, limit));
+}
+
+function writeReply(
+  { id, opcode, recursionDesired }: DnsHeader,
+  message: DnsMessage | undefined,
+  reply: DnsReply,
+  maxBytes: number,
+): DnsResponse {
+  const { rcode, isAuthoritative = false, isProvisional = false, isTruncated = false } = reply;
+  const code = rcodes[rcode];
+  const flags =
+    0x8000 |
+    (opcode << 11) |
+    (isAuthoritative ? 0x400 : 0) |
+    (isTruncated ? 0x200 : 0) |
+    (recursionDesired ? 0x100 : 0) |
+    (code & 15);
+  const bytes = writeMessage({
+    id,
+    flags,
+    questionSection:
+      rcode === "FORMERR" || message === undefined ? emptyQuestionSection : message.questionSection,
+    name: rcode === "FORMERR" ? "" : (message?.questions[0]?.name ?? ""),
+    answers: reply.answers ?? [],
+    authorities: reply.authorities ?? [],
+    additionals: reply.additionals ?? [],
+    edns: message?.edns && { maxBytes: safeUdpBytes, highRcode: code >> 4 },
+    maxBytes,
+  });
+  return { bytes, rcode, isTruncated, isProvisional };
+}

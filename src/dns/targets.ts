@@ -1,0 +1,132 @@
+import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { hash32 } from "../base/random.js";
+import type { Bytes } from "../base/units.js";
+import type { LbMember } from "../lb/model.js";
+import { getRequestedState } from "../lb/policy/candidates.js";
+import { type Validated, validateIp, validatePort, validateWeight } from "../lb/values.js";
+
+/** An endpoint that a DNS name resolves to. */
+export interface DnsTarget {
+  /** The address, with IPv4 in its 4-byte form. */
+  readonly ip: Bytes;
+  /** Undefined if the target has no SRV record. */
+  readonly port: number | undefined;
+  /** Weight from 0 to 256. */
+  readonly weight: number;
+  /** The DNS name that resolves to {@link ip}. */
+  readonly target: string;
+  /** The member's position on the hash ring, from {@link hashToRing}. */
+  readonly hash: number;
+  /** Whether the member is currently suspected. */
+  readonly suspected: boolean;
+}
+
+/** Whether a member is included in DNS responses, and why. */
+export interface DnsEligibility {
+  /** The member's target, or undefined if it is excluded. */
+  readonly target: DnsTarget | undefined;
+  /** A short reason for the exclusion, or an optional note if the member is included. */
+  readonly reason: string;
+}
+
+/** The same default weight as in balancer pools. */
+export const defaultWeight = 100;
+
+/**
+ * Derives a member's DNS target from its status and tags. `getTargetName` returns the name that
+ * resolves to the member's service address.
+ */
+export function evaluateDnsEligibility(
+  member: LbMember,
+  getTargetName: (member: LbMember, ip: Bytes) => string,
+): DnsEligibility {
+  const errors: string[] = [];
+  const { name, suspected, tags } = member;
+  const read = <T>(tag: string, check: (text: string) => Validated<T>): T | undefined => {
+    const text = tags.get(tag);
+    if (text === undefined) return undefined;
+    const checked = check(text);
+    if (checked.error === undefined) return checked.value;
+    errors.push(`tag ${tag}: ${checked.error}`);
+    return undefined;
+  };
+  const addressOverride = read("lb_addr", validateIp);
+  const port = read("port", validatePort);
+  const weight = read("weight", validateWeight) ?? defaultWeight;
+  const gossipIp = validateIp(member.ip);
+  if (gossipIp.error !== undefined) errors.push(`address ${gossipIp.error}`);
+  const ip = parseIp(addressOverride ?? member.ip);
+  const requestedState = getRequestedState(member, weight);
+  const exclude = (reason: string): DnsEligibility => ({ target: undefined, reason });
+  if (requestedState !== "ready")
+    return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
+  if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
+  const notes = [
+    ...(suspected ? ["suspected, after all others"] : []),
+    ...(port === undefined ? ["no tag port, not in SRV"] : []),
+  ];
+  const target = getTargetName(member, ip);
+  const dnsTarget = {
+    ip: toUnmappedIp(ip),
+    port,
+    weight,
+    target,
+    hash: hashToRing(name),
+    suspected,
+  };
+  return { target: dnsTarget, reason: notes.join("; ") };
+}
+
+/** The record types that are generated from targets. */
+export type TargetRecordType = "A" | "AAAA" | "SRV";
+
+/** The targets for one record type. Both lists are sorted by hash. */
+export interface TargetsByType {
+  readonly healthy: readonly DnsTarget[];
+  readonly suspected: readonly DnsTarget[];
+}
+
+/**
+ * The targets of one name. They are filtered and sorted once per record type and shared by all
+ * clients.
+ */
+export class TargetSet {
+  readonly targets: readonly DnsTarget[];
+  readonly #byType: Partial<Record<TargetRecordType, TargetsByType>> = {};
+
+  constructor(targets: readonly DnsTarget[]) {
+    this.targets = targets;
+  }
+
+  forType(type: TargetRecordType): TargetsByType {
+    this.#byType[type] ??= this.#select(type);
+    return this.#byType[type];
+  }
+
+  /** Removes duplicate records. A duplicate counts as healthy if any of its members is healthy. */
+  #select(type: TargetRecordType): TargetsByType {
+    const seen = new Set<string>();
+    const select = (suspected: boolean): readonly DnsTarget[] =>
+      this.targets
+        .filter((target) => {
+          if (target.suspected !== suspected || !supportsRecordType(type, target)) return false;
+          const key = `${formatIp(target.ip)} ${type === "SRV" ? target.port : ""}`;
+          const isNew = !seen.has(key);
+          seen.add(key);
+          return isNew;
+        })
+        .sort((a, b) => a.hash - b.hash);
+    const healthy = select(false);
+    return { healthy, suspected: select(true) };
+  }
+}
+
+function supportsRecordType(type: TargetRecordType, { ip, port }: DnsTarget): boolean {
+  if (type === "SRV") return port !== undefined;
+  return ip.length === (type === "A" ? 4 : 16);
+}
+
+/** Returns the position of a name or address on the hash ring. */
+export function hashToRing(text: string): number {
+  return hash32(text.split("").map((unit) => unit.charCodeAt(0)));
+}

@@ -1,0 +1,151 @@
+import { formatHostPort } from "../base/address.js";
+import { OperatorError } from "../base/errors.js";
+import type { HandlerState } from "../observe/handler-run.js";
+import type { AgentSetup, ApplicationState } from "../observe/setup.js";
+import type { Stats } from "../rpc/api.js";
+import { RpcClient } from "../rpc/client.js";
+import type { ClusterCheckContext } from "./cluster.js";
+import { FindingCollector, type FindingList } from "./finding.js";
+import type { AgentConfigSummary, DoctorOptions } from "./options.js";
+import { PeerClient } from "./peer-client.js";
+
+/** An open RPC connection to a running agent, together with the state that the agent reported. */
+export interface AgentConnection extends ClusterCheckContext {
+  readonly stats: Stats;
+  /** Undefined for a Serf agent, which does not support the `setup` command. */
+  readonly setup: AgentSetup | undefined;
+  readonly handlerStates: readonly HandlerState[] | undefined;
+  readonly application: ApplicationState | undefined;
+}
+
+/**
+ * Connects to the agent and fetches its state. Throws `OperatorError` if the agent is unreachable.
+ */
+export async function connectToAgent({ plan, target }: DoctorOptions): Promise<AgentConnection> {
+  const connect = () => RpcClient.connect(target);
+  const agent = await connect();
+  try {
+    const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
+    // A Serf agent misparses everything after an unknown command, so test for support on a
+    // throwaway connection.
+    const probeClient = await connect();
+    const setup = await probeClient.askIfSupported("setup", {}).finally(() => probeClient.close());
+    const handlerStates = setup && (await agent.askIfSupported("handlers", {}))?.handlers;
+    const applicationReply = setup && (await agent.askIfSupported("application", {}));
+    const application = applicationReply?.application ?? undefined;
+    const self = stats.get("agent")?.get("name") ?? "";
+    const peers = new PeerClient(agent, self, setup && connect);
+    const encrypted = stats.get("serf")?.get("encrypted") === "true";
+    const seeds = setup?.seeds ?? plan.seeds;
+    return {
+      agent,
+      peers,
+      self,
+      members,
+      encrypted,
+      seeds,
+      stats,
+      setup,
+      handlerStates,
+      application,
+    };
+  } catch (error) {
+    agent.close();
+    throw error;
+  }
+}
+
+/**
+ * Checks that the agent is running and healthy. `connection` is the result of {@link
+ * connectToAgent}, or its error.
+ */
+export function checkAgent(
+  options: DoctorOptions,
+  connection: AgentConnection | OperatorError,
+): FindingList {
+  const { host, port } = options.target;
+  const findings = new FindingCollector("agent", `agent at ${formatHostPort(host, port)}`);
+  if (connection instanceof OperatorError) return reportUnreachable(connection, options, findings);
+  const { self, setup, stats } = connection;
+  const versionNote = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";
+  findings.ok(`it runs, as member ${self}${versionNote}`);
+  // If a configuration was given, the configuration check has already reported this.
+  if (!options.plan.isConfigured && setup?.isRpcOpen === true) {
+    findings.forSubject("commands to the agent").warn("other machines command it without a token", {
+      cause: "rpc_addr is not on loopback, and there is no rpc_auth",
+      remedy: "set rpc_auth, or -rpc-addr=127.0.0.1:7373, and start the agent again",
+    });
+  }
+  const health = findings.forSubject("health of the agent");
+  const score = Number(stats.get("serf")?.get("health_score") ?? 0);
+  if (score === 0) health.ok("it hears from the others in time");
+  else {
+    health.warn(`it trusts itself less (score ${score} of 8): answers to its pings come late`, {
+      cause: "the machine or its network is overloaded, or the process was paused",
+      remedy: "gossipd info, and: top",
+    });
+  }
+  if (setup !== undefined) checkRestartNeeded(options.plan, setup, findings);
+  return findings.all;
+}
+
+function reportUnreachable(
+  { code, message }: OperatorError,
+  options: DoctorOptions,
+  findings: FindingCollector,
+): FindingList {
+  const { plan, proxyConfigs, services, addressError } = options;
+  // A missing agent is only a warning when checking a configuration, or services alone.
+  const isAgentOptional = plan.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
+  if (addressError !== undefined) {
+    const variable = new FindingCollector("agent", "SERF_RPC_ADDR");
+    const details = { remedy: "set it to HOST:PORT, or unset it" };
+    return isAgentOptional ? variable.warn(message, details) : variable.fail(message, details);
+  }
+  if (code === "GOSSIPD_ERR_AUTH_REQUIRED" || code === "GOSSIPD_ERR_AUTH_INVALID") {
+    return findings.fail(`it refuses us: ${message}`, {
+      cause: "it was started with rpc_auth",
+      remedy: "give its token: -rpc-auth TOKEN, or SERF_RPC_AUTH",
+    });
+  }
+  const summary = `it is not running: ${message}`;
+  if (isAgentOptional) {
+    return findings.warn(summary, { remedy: `start it: ${plan.withFlags("gossipd agent")}` });
+  }
+  return findings.fail(summary, {
+    cause: "without an agent nobody hears of joins and failures, and no handler is run",
+    remedy: "gossipd agent -config-file FILE, or say where it takes commands: -rpc-addr HOST:PORT",
+  });
+}
+
+/**
+ * Checks whether the host's address or the configured handlers have changed since the agent
+ * started.
+ */
+function checkRestartNeeded(
+  plan: AgentConfigSummary,
+  setup: AgentSetup,
+  findings: FindingCollector,
+): void {
+  const { advertised, successor } = setup;
+  if (successor !== undefined) {
+    const summary = `others look for it at ${advertised}, which its host does not have any more`;
+    findings.forSubject("address of the agent").fail(summary, {
+      cause: `the host has another address, ${successor}, and the agent was started with the old one`,
+      remedy: [
+        `start it again with ${successor} in -bind or -advertise`,
+        "or without an address: then it follows that of the host",
+      ],
+    });
+  }
+  if (!plan.isConfigured || plan.handlerSpecs.length === 0) return;
+  const handlers = findings.forSubject("handlers of the running agent", "restart");
+  const missing = plan.handlerSpecs.filter((text) => !setup.handlers.includes(text));
+  if (missing.length === 0) handlers.ok("are those of the configuration");
+  else {
+    handlers.fail(`it runs without: ${missing.join("; ")}`, {
+      cause: "the configuration was changed after its start",
+      remedy: `kill -HUP ${setup.pid}`,
+    });
+  }
+}

@@ -1,0 +1,216 @@
+import { ignoreOperatorError } from "../base/errors.js";
+import { isObject, parseObject } from "../base/json-object.js";
+import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
+import {
+  type PortState,
+  type Reachability,
+  type ReachRequest,
+  type ReachResponse,
+  reachQuery,
+} from "../observe/reachability.js";
+import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
+import type { TopicName, Topics } from "../observe/topics.js";
+import type { RpcClient } from "../rpc/client.js";
+import { collectResponses, queryMembers } from "../rpc/query-members.js";
+import { FindingCollector, type FindingList } from "./finding.js";
+
+/** A response, with the local times at which the query was sent and the response was received. */
+interface TimedResponse {
+  readonly response: ReachResponse;
+  readonly sentAt: number;
+  readonly receivedAt: number;
+}
+
+export type ReachResponses = ReadonlyMap<string, TimedResponse>;
+
+/** Time allowed for a member to probe an address and respond. */
+const queryTimeout = 3_000;
+
+/**
+ * Maximum number of queries for one member's application problems. Each response holds only a few.
+ */
+const maxPages = 8;
+
+/** Queries other members, through the local agent, for facts that only they can observe. */
+export class PeerClient {
+  readonly #agent: RpcClient;
+  readonly #self: string;
+  readonly #connect: (() => Promise<RpcClient>) | undefined;
+
+  /**
+   * `connect` opens an additional RPC connection. It is undefined for a Serf agent, which lacks the
+   * commands that need one.
+   */
+  constructor(agent: RpcClient, self: string, connect: (() => Promise<RpcClient>) | undefined) {
+    this.#agent = agent;
+    this.#self = self;
+    this.#connect = connect;
+  }
+
+  /** Has the local agent probe a member over TCP and UDP. Returns undefined if the agent cannot. */
+  async probe(node: string): Promise<Reachability | undefined> {
+    return (await this.#request("reach", { node }))?.reach ?? undefined;
+  }
+
+  /**
+   * Returns the address from which a member was last seen, if it differs from its advertised
+   * address.
+   */
+  async findObservedAddress(node: string): Promise<string | undefined> {
+    const { entries = [] } = (await this.#request("chronicle", { node })) ?? {};
+    // Ignore events from before the member last joined or changed address.
+    const lastJoinIndex = entries.findLastIndex(
+      ({ deed }) => deed.kind === "appeared" || deed.kind === "moved",
+    );
+    const events = entries.slice(lastJoinIndex + 1).map(({ deed }) => deed);
+    return events.findLast((event) => event.kind === "strayed")?.seen;
+  }
+
+  /** Returns the status of the local agent's balancers. The agent must manage at least one. */
+  async queryBalancerStatus(): Promise<readonly StatusResponse[]> {
+    const responses = await collectResponses(this.#agent, createQuery([this.#self], "lb-status"));
+    return [...responses.values()].flatMap(parseStatusResponses);
+  }
+
+  /** Returns the members that do not ack a ping query. */
+  async findUnresponsive(names: readonly string[]): Promise<readonly string[]> {
+    const acked = new Set<string>();
+    const ping = { name: "_serf_ping", timeout: queryTimeout, awaited: names };
+    await queryMembers(this.#agent, ping, ({ from }) => acked.add(from));
+    return names.filter((name) => !acked.has(name));
+  }
+
+  /** Asks the named members to probe the local agent. Serf agents do not respond. */
+  queryInboundReachability(names: readonly string[]): Promise<ReachResponses> {
+    return this.#queryReach({ node: this.#self }, names);
+  }
+
+  /**
+   * Asks a member whether one of its ports has a listener. Returns undefined if it does not
+   * respond.
+   */
+  async queryPortState(node: string, queryPortState: number): Promise<PortState | undefined> {
+    const responses = await this.#queryReach({ port: queryPortState }, [node]);
+    return responses.get(node)?.response.port ?? undefined;
+  }
+
+  /**
+   * Returns the problems with a member's supervised application, or none if it has no application
+   * or does not respond.
+   */
+  async queryApplicationProblems(node: string): Promise<readonly ApplicationProblem[]> {
+    const problems: ApplicationProblem[] = [];
+    for (let page = 0; page < maxPages; page += 1) {
+      const responses = await this.#queryReach({ application: problems.length }, [node]);
+      const report = responses.get(node)?.response.application ?? undefined;
+      if (report === undefined) break;
+      problems.push(...report.faults);
+      if (report.faults.length === 0 || problems.length >= report.count) break;
+    }
+    return problems;
+  }
+
+  /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
+  async #request<Name extends TopicName>(topic: Name, params: Topics[Name]["ask"]) {
+    // Use a separate connection, because the agent handles the requests on one connection serially
+    // and some take seconds.
+    const agent = await this.#connect?.().catch(ignoreOperatorError);
+    const response = agent?.ask(topic, params, queryTimeout).finally(() => agent.close());
+    return response?.catch(ignoreOperatorError);
+  }
+
+  async #queryReach(request: ReachRequest, names: readonly string[]): Promise<ReachResponses> {
+    const responses = new Map<string, TimedResponse>();
+    const query = { ...createQuery(names, reachQuery), payload: JSON.stringify(request) };
+    const sentAt = Date.now();
+    await queryMembers(this.#agent, query, (reply) => {
+      const response = reply.kind === "response" ? parseReachResponse(reply.payload) : undefined;
+      if (response !== undefined)
+        responses.set(reply.from, { response, sentAt, receivedAt: Date.now() });
+    });
+    return responses;
+  }
+}
+
+/** Fetches each member's application problems at most once, and reports them at most once. */
+export class ApplicationProblemCache {
+  readonly #peers: Pick<PeerClient, "queryApplicationProblems"> | undefined;
+  readonly #problems = new Map<string, Promise<readonly ApplicationProblem[]> | undefined>();
+  readonly #reported = new Set<string>();
+
+  constructor(peers: Pick<PeerClient, "queryApplicationProblems"> | undefined) {
+    this.#peers = peers;
+  }
+
+  async getProblems(node: string): Promise<readonly ApplicationProblem[]> {
+    if (!this.#problems.has(node))
+      this.#problems.set(node, this.#peers?.queryApplicationProblems(node));
+    return (await this.#problems.get(node)) ?? [];
+  }
+
+  /**
+   * Returns the member's problems as findings, with remedies to run on that member. Returns none if
+   * they were already reported.
+   */
+  async reportOnce(node: string): Promise<FindingList> {
+    const problems = await this.getProblems(node);
+    if (this.#reported.has(node)) return [];
+    this.#reported.add(node);
+    return problems.flatMap(({ about, cause, found, remedy }) =>
+      new FindingCollector("application", `${node}: ${about}`).fail(found, {
+        cause: cause ?? undefined,
+        remedy: remedy.map((line) => (/^or[ ,]/.test(line) ? line : `on ${node}: ${line}`)),
+      }),
+    );
+  }
+}
+
+function createQuery(nodes: readonly string[], name: string) {
+  return { name, filterNodes: nodes, timeout: queryTimeout, awaited: nodes };
+}
+
+const reachResults = ["answers", "refused", "unreachable", "silent", "mute"] as const;
+const listenStates = ["yes", "loopback", "no", "unknown"] as const;
+
+/** Validates every field, because any query handler on the member could have sent the response. */
+function parseReachResponse(payload: Uint8Array): ReachResponse | undefined {
+  const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
+  if (typeof now !== "number" || typeof alive !== "number") return undefined;
+  const application = parseApplicationReport(rest.application);
+  return {
+    now,
+    alive,
+    reach: parseReach(rest.reach),
+    port: parsePortState(rest.port),
+    application,
+  };
+}
+
+function parseApplicationReport(value: unknown): ApplicationReport | null {
+  if (!isObject(value) || !Array.isArray(value.faults)) return null;
+  const problems = value.faults.slice(0, 64).flatMap((item: unknown) => {
+    if (!isObject(item) || typeof item.about !== "string" || typeof item.found !== "string")
+      return [];
+    const cause = typeof item.cause === "string" ? item.cause : null;
+    const remedy = Array.isArray(item.remedy) ? item.remedy.slice(0, 8) : [];
+    const lines = remedy.filter((line): line is string => typeof line === "string");
+    return [{ about: item.about, found: item.found, cause, remedy: lines }];
+  });
+  return { count: Number(value.count) || 0, faults: problems };
+}
+
+function parseReach(value: unknown): Reachability | null {
+  if (!isObject(value) || typeof value.address !== "string") return null;
+  const [tcp, udp] = [value.tcp, value.udp].map((raw) =>
+    reachResults.find((result) => result === raw),
+  );
+  return tcp && udp ? { address: value.address, tcp, udp } : null;
+}
+
+function parsePortState(value: unknown): PortState | null {
+  if (!isObject(value)) return null;
+  const listens = listenStates.find((state) => state === value.listens);
+  const ports = Array.isArray(value.others) ? value.others.slice(0, 16) : [];
+  const others = ports.filter((port): port is number => Number.isInteger(port));
+  return listens ? { port: Number(value.port), listens, others } : null;
+}

@@ -1,0 +1,175 @@
+import { formatHostPort } from "../base/address.js";
+import { asOperatorError, OperatorError } from "../base/errors.js";
+import { resolvesWithin } from "../system/timers.js";
+import { type AgentConnection, checkAgent, connectToAgent } from "./agent-connection.js";
+import { checkApplication } from "./application.js";
+import { checkCluster } from "./cluster.js";
+import { checkDnsResolution } from "./dns.js";
+import { type Finding, FindingCollector, type FindingList, quotePath } from "./finding.js";
+import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers.js";
+import {
+  type AgentConfigSummary,
+  type CheckTask,
+  type ConfigProblem,
+  type DoctorOptions,
+  type DoctorReport,
+  defaultRpcAddress,
+} from "./options.js";
+import { checkPortsAvailable } from "./ports.js";
+import { systemSearchPath } from "./programs.js";
+import { createProxyTasks } from "./proxies.js";
+import { checkSeeds } from "./seeds.js";
+import { checkService } from "./service.js";
+import { checkKeepalived } from "./virtual-ip.js";
+
+/** Runs all applicable checks concurrently and collects their findings. */
+export async function runChecks(options: DoctorOptions): Promise<DoctorReport> {
+  const connectResult =
+    options.addressError ?? (await connectToAgent(options).catch(asOperatorError));
+  const connection = connectResult instanceof OperatorError ? undefined : connectResult;
+  try {
+    const tasks: CheckTask[] = [
+      ["the configuration", checkAgentConfig(options.plan)],
+      ["the agent", checkAgent(options, connectResult)],
+      ...createCheckTasks(options, connection),
+    ];
+    const { cutOff, findings } = await collectFindings(tasks, options.timeout);
+    return { findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)), cutOff };
+  } finally {
+    connection?.agent.close();
+  }
+}
+
+const clientCommandPattern =
+  /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info)\b/g;
+
+/**
+ * Adds `-rpc-addr` to the commands in a remedy if the agent is not at the default address, so that
+ * they can be pasted as is.
+ */
+function addRpcAddrToRemedy(finding: Finding, { target: { host, port } }: DoctorOptions): Finding {
+  if (host === defaultRpcAddress.host && port === defaultRpcAddress.port) return finding;
+  const flag = `-rpc-addr=${formatHostPort(host, port)}`;
+  const remedy = finding.remedy.map((line) =>
+    line.startsWith("on ") ? line : line.replaceAll(clientCommandPattern, `gossipd $1 ${flag}`),
+  );
+  return { ...finding, remedy };
+}
+
+/** Collects the findings of the tasks that finish within `timeout`. */
+async function collectFindings(
+  tasks: readonly CheckTask[],
+  timeout: number,
+): Promise<DoctorReport> {
+  const findings: Finding[] = [];
+  const pending = new Set(tasks);
+  const completions = tasks.map(async (task) => {
+    const [title, result] = task;
+    // If the agent disappears during the run, fail only this task.
+    const reportError = (error: unknown) =>
+      new FindingCollector("agent", title).fail(
+        `could not be looked at: ${asOperatorError(error).message}`,
+      );
+    findings.push(...(await Promise.resolve(result).catch(reportError)));
+    pending.delete(task);
+  });
+  await resolvesWithin(timeout, Promise.all(completions));
+  return { findings: [...findings], cutOff: [...pending].map(([title]) => title) };
+}
+
+function* createCheckTasks(
+  options: DoctorOptions,
+  connection?: AgentConnection,
+): Generator<CheckTask> {
+  const { env, cwd, keepalived, plan, services, startServices } = options;
+  const { application, members, handlerStates, self, setup } = connection ?? {};
+  const ownPath = env.PATH ?? systemSearchPath;
+  // Prefer the running agent's PATH and working directory, because it runs the handlers and config
+  // validators.
+  const commandEnv = { path: setup?.environment.PATH ?? ownPath, cwd: setup?.folder ?? cwd };
+  const handlers = resolveHandlers(plan, connection);
+  if (application !== undefined) {
+    const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
+    const path = setup?.environment.PATH ?? systemSearchPath;
+    yield ["the application", checkApplication(application, path, portTag)];
+  }
+  for (const command of services) {
+    yield [`service ${command}`, checkService(command, { path: ownPath, cwd }, startServices)];
+  }
+  for (const handler of handlers)
+    yield [`handler ${handler.script}`, checkHandler(handler, commandEnv)];
+  yield [
+    "runs of handlers",
+    handlerStates?.flatMap((state) => checkHandlerRuns(state, Date.now())) ?? [],
+  ];
+  if (connection === undefined && plan.isConfigured) {
+    if (plan.gossip !== undefined)
+      yield ["ports of gossip", checkPortsAvailable("gossip", plan.gossip)];
+    yield ["port of the RPC", checkPortsAvailable("RPC", plan.rpc ?? defaultRpcAddress)];
+  }
+  if (plan.seeds.length > 0) yield ["members to join", checkSeeds(plan.seeds, plan)];
+  if (connection !== undefined) yield* createClusterTasks(connection);
+  const variables = { ...env, ...setup?.environment };
+  yield* createProxyTasks({
+    ...options,
+    ...commandEnv,
+    connection,
+    handlers,
+    handlerEnv: variables,
+  });
+  if (keepalived !== undefined) yield ["keepalived", checkKeepalived(keepalived, commandEnv.path)];
+}
+
+/** Returns the handlers of the running agent, or else the configured handlers. */
+function resolveHandlers(
+  plan: AgentConfigSummary,
+  connection: AgentConnection | undefined,
+): readonly ConfiguredHandler[] {
+  if (connection?.setup)
+    return connection.handlerStates ?? plan.parseHandlers(connection.setup.handlers);
+  const planned = plan.parseHandlers(plan.handlerSpecs);
+  if (planned.length > 0) return planned;
+  const listed = connection?.stats.get("event_handlers") ?? [];
+  return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
+}
+
+function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> {
+  const { agent, self, setup } = connection;
+  // An agent whose host has changed address is unreachable anyway, so do not blame the network.
+  const isRelevant = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
+  yield ["the cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
+  if (setup === undefined) return;
+  const resolution = agent.askIfSupported("resolve", { name: `${self}.node` });
+  yield ["names in DNS", resolution.then(checkDnsResolution)];
+}
+
+function checkAgentConfig({
+  errors,
+  isConfigured,
+  warnings,
+  withFlags,
+}: AgentConfigSummary): FindingList {
+  const findings = new FindingCollector("config", "configuration of the agent");
+  const show = withFlags("gossipd config show");
+  for (const problem of errors) {
+    findings.fail(problem.line, { remedy: suggestConfigRemedy(problem, show) });
+  }
+  for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
+  if (isConfigured || findings.hasProblems) return findings.okIfNoProblems("is valid");
+  return findings.skip("none was given: -config-file or flags of the agent");
+}
+
+/**
+ * Configuration errors already state the expected value, so the remedy only points to the source.
+ */
+function suggestConfigRemedy(
+  { file, isKeyError }: ConfigProblem,
+  showCommand: string,
+): readonly string[] {
+  return [
+    ...(isKeyError ? ["a key that is one: gossipd keygen, the same on all members"] : []),
+    file === undefined
+      ? `correct it; where each value comes from: ${showCommand}`
+      : `correct it in ${file}, then: gossipd config check -config-file ${quotePath(file)}`,
+  ];
+}

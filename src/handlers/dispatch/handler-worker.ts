@@ -1,0 +1,283 @@
+import { groupBy } from "../../base/collections.js";
+import { formatDuration } from "../../base/duration.js";
+import { type Millis, seconds } from "../../base/units.js";
+import type { SerfEvent } from "../../serf/events.js";
+import { raceTimeout } from "../../system/timers.js";
+import type { RunOrigin } from "../journal/run-record.js";
+import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
+import { coversAllMemberEvents, type HandlerSpec, matchesFilter } from "./handler-spec.js";
+import type { CompletedRun } from "./script-runner.js";
+import { type Backoff, backoffDelay, type WorkerContext } from "./worker-context.js";
+
+/** An event that is delivered to a handler again. */
+export interface ReplayedEvent {
+  readonly event: SerfEvent;
+  readonly cause: "rerun" | "recovery";
+  /** The journal ID of the original run. */
+  readonly originalRunId: number;
+}
+
+interface RerunRequest extends ReplayedEvent {
+  readonly handler: HandlerSpec;
+  /** Called with the ID of the new run, or with undefined if the script did not run. */
+  readonly done: (run: number | undefined) => void;
+}
+
+/**
+ * Maximum number of attempts per event for a `retry:` handler. With backoff, they span about four
+ * minutes.
+ */
+const maxAttempts = 10;
+
+/** Maximum number of queued rerun requests. Further requests are rejected. */
+const maxQueuedReruns = 64;
+
+/** Minimum interval between warnings about dropped events. */
+const dropWarningInterval: Millis = seconds(10);
+
+/**
+ * Runs a group of handlers sequentially: events in order, and for each event the handlers in
+ * configuration order.
+ *
+ * To preserve that order, a handler in retry backoff blocks the whole group. Member events that
+ * arrive in the meantime are coalesced.
+ */
+export class HandlerWorker {
+  readonly #context: WorkerContext;
+  readonly #queue = new HandlerQueue();
+  readonly counts: QueueCounts = this.#queue;
+  /**
+   * All scripts that the worker started with, including those removed by {@link retire}, which may
+   * still be running.
+   */
+  readonly #scripts: ReadonlySet<string>;
+  #handlers: readonly HandlerSpec[];
+  /** Queued rerun requests, at most {@link maxQueuedReruns}. */
+  readonly #reruns: RerunRequest[] = [];
+  /** The current retry backoff, if any. Calling `end` finishes it early. */
+  #backoff: (Backoff & { readonly end: () => void }) | undefined;
+  /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
+  readonly #mergedReruns: RerunRequest[] = [];
+  #stopped = false;
+  #processing: Promise<void> | undefined;
+  #lastDropWarning = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
+
+  /**
+   * `previous` holds the workers from before a reload. This worker waits for those that share a
+   * script with it.
+   */
+  constructor(
+    handlers: readonly HandlerSpec[],
+    context: WorkerContext,
+    previous: HandlerWorker[] = [],
+  ) {
+    this.#handlers = handlers;
+    this.#scripts = new Set(handlers.map(({ script }) => script));
+    this.#context = context;
+    const sharing = previous.filter((worker) =>
+      handlers.some((spec) => worker.#scripts.has(spec.script)),
+    );
+    const busy = sharing.flatMap((worker) => worker.#processing ?? []);
+    if (busy.length > 0) this.#processing = this.#processQueue(Promise.all(busy));
+  }
+
+  get busy(): boolean {
+    return this.#processing !== undefined;
+  }
+
+  /** The number of queued member changes, user events, queries and rerun requests. */
+  get waiting(): number {
+    return this.#queue.length + this.#reruns.length;
+  }
+
+  get backoff(): Backoff | undefined {
+    return this.#backoff;
+  }
+
+  findHandlers(script: string): readonly HandlerSpec[] {
+    return this.#handlers.filter((spec) => spec.script === script);
+  }
+
+  enqueue(event: SerfEvent): void {
+    const wanted = this.#handlers.some(({ filter }) => matchesFilter(filter, event));
+    this.#queue.push(event, wanted);
+    this.#warnAboutDrops(false);
+    this.#ensureProcessing();
+  }
+
+  /**
+   * Queues a rerun ahead of pending events and ends any backoff. Returns false if the rerun queue
+   * is full or the worker has stopped.
+   */
+  requestRerun(request: RerunRequest): boolean {
+    if (this.#reruns.length >= maxQueuedReruns || this.#stopped) return false;
+    if (this.#backoff?.run === request.originalRunId) this.#mergedReruns.push(request);
+    else this.#reruns.push(request);
+    this.#backoff?.end();
+    this.#ensureProcessing();
+    return true;
+  }
+
+  /**
+   * Removes all handlers whose script is not in `scripts`. If none remain, queued events are
+   * dropped.
+   */
+  retire(scripts: ReadonlySet<string>): void {
+    this.#handlers = this.#handlers.filter(({ script }) => scripts.has(script));
+    for (const request of this.#reruns.splice(0)) {
+      if (scripts.has(request.handler.script)) this.#reruns.push(request);
+      else request.done(undefined);
+    }
+    if (this.#backoff !== undefined && !scripts.has(this.#backoff.script)) this.#backoff.end();
+    if (this.#handlers.length > 0) return;
+    const waiting = this.#queue.clear();
+    if (waiting > 0) this.#context.log.info({ waiting }, "dropped events of removed handlers");
+  }
+
+  /**
+   * Drops all queued work and returns the number of dropped events. A running script is not
+   * interrupted.
+   */
+  stop(): number {
+    this.#stopped = true;
+    for (const request of this.#reruns.splice(0)) request.done(undefined);
+    this.#backoff?.end();
+    return this.#queue.clear();
+  }
+
+  #ensureProcessing(): void {
+    if (this.#processing === undefined && this.waiting > 0)
+      this.#processing = this.#processQueue(undefined);
+  }
+
+  async #processQueue(predecessors: Promise<unknown> | undefined): Promise<void> {
+    await predecessors;
+    while (this.waiting > 0) {
+      await this.#processReruns();
+      const event = this.#queue.dequeue(this.#context.now());
+      if (event === undefined) continue;
+      for (const handler of this.#handlers) {
+        if (matchesFilter(handler.filter, event))
+          await this.#runWithRetries(handler, event, "event");
+      }
+    }
+    this.#warnAboutDrops(true);
+    this.#processing = undefined;
+  }
+
+  async #processReruns(): Promise<void> {
+    for (let next = this.#reruns.shift(); next; next = this.#reruns.shift()) {
+      const { cause, done, event, handler } = next;
+      if (cause === "rerun") {
+        done((await this.#run(handler.script, event, { attempt: 1, cause, again: false }))?.id);
+      } else {
+        await this.#runWithRetries(handler, event, cause);
+        done(undefined);
+      }
+    }
+  }
+
+  /** Runs the handler's script, and retries with backoff on failure if the handler has `retry:`. */
+  async #runWithRetries(
+    handler: HandlerSpec,
+    initialEvent: SerfEvent,
+    cause: RunOrigin["cause"],
+  ): Promise<void> {
+    const { retry = false, script } = handler;
+    let event: SerfEvent | undefined = initialEvent;
+    for (let attempt = 1; event !== undefined; attempt += 1) {
+      const canRetry = retry && attempt < maxAttempts;
+      const origin = { attempt, cause: attempt === 1 ? cause : "retry", again: canRetry } as const;
+      const result = await this.#run(script, event, origin);
+      for (const request of this.#mergedReruns.splice(0)) request.done(result?.id);
+      if (result === undefined || result.isOk || !retry || !this.#isActive(handler)) return;
+      if (!canRetry || !(await this.#waitForRetry(result.id, script, event, attempt))) {
+        this.#context.runner.giveUp(script, event);
+        return;
+      }
+      event = this.#isActive(handler) ? this.#queue.pruneForRetry(event) : undefined;
+    }
+    for (const request of this.#mergedReruns.splice(0)) request.done(undefined);
+  }
+
+  /**
+   * Waits out the retry backoff. Returns false without waiting if the event is a query whose
+   * deadline would pass first.
+   */
+  async #waitForRetry(
+    run: number,
+    script: string,
+    event: SerfEvent,
+    attempts: number,
+  ): Promise<boolean> {
+    const { log, now, schedule } = this.#context;
+    const delay = backoffDelay(attempts);
+    const until = now() + delay;
+    if (event.kind === "query" && event.deadline <= until) return false;
+    log.warn({ script, rest: formatDuration(delay) }, "handler failed, runs again");
+    const interrupted = new Promise<void>((end) => {
+      this.#backoff = { script, run, attempt: attempts + 1, until, end };
+    });
+    await raceTimeout(delay, interrupted, schedule);
+    this.#backoff = undefined;
+    await this.#processReruns();
+    return true;
+  }
+
+  /** Returns false once a reload has removed the handler or the worker has stopped. */
+  #isActive(handler: HandlerSpec): boolean {
+    return !this.#stopped && this.#handlers.includes(handler);
+  }
+
+  /**
+   * Runs the script when a slot is free. Resolves with undefined if the event is a query that has
+   * expired by then.
+   */
+  #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<CompletedRun | undefined> {
+    const { now, runner, semaphore } = this.#context;
+    return semaphore.run(async () => {
+      const isExpired = event.kind === "query" && event.deadline <= now();
+      if (isExpired) this.#queue.expired += 1;
+      return isExpired ? undefined : await runner.run(script, event, origin);
+    });
+  }
+
+  /**
+   * Warns about dropped events: on the first drop, then at most once per interval, and when the
+   * worker has caught up.
+   */
+  #warnAboutDrops(caughtUp: boolean): void {
+    const { dropped, expired } = this.#queue;
+    const last = this.#lastDropWarning;
+    if (dropped === last.dropped && expired === last.expired) return;
+    const at = this.#context.now();
+    if (!caughtUp && at < last.at + dropWarningInterval) return;
+    const scripts = [...this.#scripts];
+    this.#context.log.warn(
+      { scripts, dropped: dropped - last.dropped, expired: expired - last.expired },
+      "handler is behind, events were dropped",
+    );
+    this.#lastDropWarning = { at, dropped, expired };
+  }
+}
+
+/**
+ * Groups the handlers that must share a worker.
+ *
+ * Serf runs all scripts sequentially. gossipd runs them concurrently, so that a slow script does
+ * not block others, except where order matters:
+ *
+ * - A script never runs concurrently with itself, regardless of its filters.
+ * - Scripts that each handle only some member events (`member-join=add.sh` and
+ *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
+ *   Serf's order. A script that handles joins, leaves and failures is independent.
+ */
+export function groupHandlersByWorker(specs: readonly HandlerSpec[]): HandlerSpec[][] {
+  const groups = groupBy(specs, ({ script }) => {
+    const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
+    const isPartial =
+      filters.some(({ kind }) => kind.startsWith("member-")) && !coversAllMemberEvents(filters);
+    return isPartial ? undefined : script;
+  });
+  return [...groups.values()];
+}

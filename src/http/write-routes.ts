@@ -1,0 +1,173 @@
+import type { RpcQueryParams } from "../rpc/api.js";
+import { queryInProcess } from "../rpc/query-members.js";
+import { toPayloadJson } from "./event-log.js";
+import { HttpError } from "./http-error.js";
+import { bodyField, readFields, readJsonText, withDefault } from "./inputs.js";
+import { redactScript, requestTopic, requireBalancer } from "./read-routes.js";
+import { json, notFoundResponse, post, type Route, type RouteContext } from "./route.js";
+import { booleanSchema, objectSchema, responseSpec, schemaRef, stringSchema } from "./schema.js";
+
+interface QueryResponse {
+  readonly from: string;
+  readonly payload: string | null;
+  readonly payloadBase64: string;
+}
+
+/** The response body of `POST /v1/query`. */
+interface QueryResult {
+  readonly acks: readonly string[];
+  readonly responses: readonly QueryResponse[];
+  readonly truncated: boolean;
+}
+
+/** Maximum query timeout or wait over HTTP. Longer queries require an RPC client. */
+const maxWaitMillis = 60_000;
+
+/** Maximum total size of the responses collected for one query. Further responses are dropped. */
+const maxResponseBytes = 4 * 1_048_576;
+
+const messageFields = {
+  name: bodyField.name(),
+  payload: bodyField.text("A text; instead of payloadBase64."),
+  payloadBase64: bodyField.text(),
+};
+
+const coalesceDescription =
+  "Of several of this name that come soon after each other, handlers may be told the last only.";
+
+export const eventFields = {
+  ...messageFields,
+  coalesce: withDefault(true, bodyField.boolean(coalesceDescription)),
+};
+
+export const queryFields = {
+  ...messageFields,
+  nodes: bodyField.stringList("Only these are asked."),
+  tags: bodyField.pairs("Only members whose tags match these regular expressions."),
+  acks: withDefault(false, bodyField.boolean()),
+  relayFactor: withDefault(0, bodyField.count({ minimum: 0, maximum: 255 })),
+  timeoutMillis: bodyField.count(
+    { minimum: 1, maximum: maxWaitMillis },
+    "As long as a cluster of that size needs by default.",
+  ),
+};
+
+const waitDescription = "How long the answer may wait for the end of the run.";
+
+export const rerunFields = {
+  id: bodyField.count({ minimum: 1 }, "A run on record."),
+  script: bodyField.text("The last run of this one that failed, or its last."),
+  waitMillis: withDefault(
+    0,
+    bodyField.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
+  ),
+};
+
+/** Routes that modify the cluster or the agent. All of them require the token. */
+export const writeRoutes: readonly Route[] = [
+  post("/v1/event", "sendEvent", {
+    summary: "Sends a user event to all members",
+    requestSchema: schemaRef("UserEventRequest"),
+    successResponse: responseSpec(
+      "It is on its way.",
+      objectSchema({ sent: { ...booleanSchema, const: true } }),
+    ),
+    async handler(c) {
+      const read = await readFields(c, eventFields);
+      c.env.site.host.api.userEvent(read("name"), decodePayload(read), read("coalesce"));
+      return json(c, { sent: true });
+    },
+  }),
+  post("/v1/query", "query", {
+    summary: "Asks the cluster, and waits until the time for answers is over",
+    requestSchema: schemaRef("QueryRequest"),
+    successResponse: responseSpec("What was answered.", schemaRef("QueryAnswers")),
+    async handler(c) {
+      const { site } = c.env;
+      const isBusy = site.queries >= site.limits.queries;
+      if (isBusy) throw new HttpError(503, "too many queries are under way");
+      site.queries += 1;
+      try {
+        return json(c, await runQuery(c));
+      } finally {
+        site.queries -= 1;
+      }
+    },
+  }),
+  post("/v1/lb", "orderLb", {
+    summary: "Gives the load balancers of this agent an order",
+    requestSchema: schemaRef("LbOrder"),
+    successResponse: responseSpec(
+      "What was done, in one line.",
+      objectSchema({ done: stringSchema }),
+    ),
+    otherResponses: notFoundResponse,
+    async handler(c) {
+      const command = await readJsonText(c);
+      requireBalancer(c);
+      return json(c, { done: c.env.site.host.runLbCommand(command) });
+    },
+  }),
+  post("/v1/handlers/rerun", "rerunHandler", {
+    summary:
+      "Runs an event handler again for what it was run for, with the members as they are now",
+    requestSchema: schemaRef("RerunRequest"),
+    successResponse: responseSpec("What it was told.", schemaRef("Rerun")),
+    async handler(c) {
+      const read = await readFields(c, rerunFields);
+      const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
+      const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
+      extendIdleTimeout(c, wait);
+      const { run, ...rerun } = await requestTopic(c, "handlers-rerun", { ...selector, wait });
+      return json(c, { ...redactScript(rerun), run: run && redactScript(run) });
+    },
+  }),
+];
+
+function decodePayload(read: (key: "payload" | "payloadBase64") => string | undefined): Uint8Array {
+  const [plain, base64] = [read("payload"), read("payloadBase64")];
+  if (base64 === undefined) return Buffer.from(plain ?? "");
+  if (plain !== undefined) {
+    throw new HttpError(400, "only one of payload and payloadBase64 may be given");
+  }
+  const bytes = Buffer.from(base64, "base64");
+  if (bytes.toString("base64") === base64) return bytes;
+  throw new HttpError(400, "payloadBase64 has to be base64 with its padding");
+}
+
+/** Runs a query and collects replies until it ends or the client disconnects. */
+async function runQuery(c: RouteContext): Promise<QueryResult> {
+  const read = await readFields(c, queryFields);
+  const params: RpcQueryParams = {
+    timeout: read("timeoutMillis"),
+    name: read("name"),
+    payload: decodePayload(read),
+    filterNodes: read("nodes") ?? [],
+    filterTags: new Map(Object.entries(read("tags") ?? {})),
+    requestAck: read("acks"),
+    relayFactor: read("relayFactor"),
+  };
+  extendIdleTimeout(c, params.timeout ?? maxWaitMillis);
+  const acks: string[] = [];
+  const responses: QueryResponse[] = [];
+  let remainingBytes = maxResponseBytes;
+  const { done, stop } = queryInProcess(c.env.site.host.api, params, (reply) => {
+    remainingBytes -= reply.from.length + (reply.kind === "response" ? reply.payload.length : 0);
+    if (remainingBytes < 0) return;
+    if (reply.kind === "ack") acks.push(reply.from);
+    else responses.push({ from: reply.from, ...toPayloadJson(reply.payload) });
+  });
+  c.env.outgoing.once("close", stop);
+  await done;
+  return { acks, responses, truncated: remainingBytes < 0 };
+}
+
+/**
+ * Extends the socket's idle timeout by `wait`, so that it does not fire while the client waits for
+ * the response.
+ */
+function extendIdleTimeout(c: RouteContext, wait: number): void {
+  const { socket } = c.env.incoming;
+  const { timeout = 0 } = socket;
+  if (timeout > 0 && timeout < 2 * maxWaitMillis) socket.setTimeout(timeout + wait);
+}

@@ -1,0 +1,173 @@
+import { join } from "node:path";
+import { OperatorError } from "../base/errors.js";
+import { type Millis, seconds } from "../base/units.js";
+import { raceTimeout } from "../system/timers.js";
+import type { BalancerConfig } from "./config/config.js";
+import type { ConfigStore } from "./file/config-store.js";
+import { CachedFile, realDisk, toDiskError, writePrivateFile } from "./file/disk.js";
+import { copyBlocks } from "./file/marker.js";
+import { runHealthCheck } from "./health-check.js";
+import type { LbHost } from "./host.js";
+import type { TaskExecutor, Tasks } from "./machine/coroutine.js";
+import { failedObservation } from "./model.js";
+import type { ProxyDriver } from "./proxy.js";
+import { formatErrorLine } from "./values.js";
+
+/**
+ * Outer timeouts, on top of those of the drivers and their programs, so that no task can hang
+ * forever.
+ */
+const proxyTimeout: Millis = seconds(10);
+const validationSlack: Millis = seconds(5);
+
+/** Maximum time to wait for another balancer in this process to finish its reload. */
+const reloadQueueTimeout: Millis = seconds(2);
+
+/** The subset of {@link ConfigStore} that the executor uses. */
+export type FileStore = Pick<
+  ConfigStore,
+  "read" | "stage" | "discard" | "commit" | "confirm" | "lastGood" | "restore"
+>;
+
+type TaskHandlers = {
+  readonly [Name in keyof Tasks]: (
+    ...args: Parameters<Tasks[Name]>
+  ) => Promise<ReturnType<Tasks[Name]>>;
+};
+
+/** Serialises the reloads of all balancers in this process. */
+export class ReloadQueue {
+  readonly #host: Pick<LbHost, "after">;
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(host: Pick<LbHost, "after">) {
+    this.#host = host;
+  }
+
+  run(reload: () => Promise<void>): Promise<void> {
+    const previous = withTimeout(this.#last, reloadQueueTimeout, "another reload", this.#host);
+    const result = previous.catch(() => {}).then(reload);
+    this.#last = result.catch(() => {});
+    return result;
+  }
+}
+
+/** The resources that a balancer needs to modify the configuration file and reload the proxy. */
+export interface WriteAccess {
+  readonly store: FileStore;
+  /** State directory that is private to this balancer. */
+  readonly directory: string;
+  readonly reloads: ReloadQueue;
+}
+
+/**
+ * Creates the executor that runs a balancer's tasks against the proxy and the disk. All of the
+ * balancer's I/O goes through it. Without `writeAccess`, the executor is read-only.
+ */
+export function createExecutor(
+  config: BalancerConfig,
+  proxy: ProxyDriver,
+  writeAccess: WriteAccess | undefined,
+  host: LbHost,
+): TaskExecutor {
+  const cachedFile = new CachedFile(config.file);
+  const { probe = runHealthCheck } = host;
+  const handlers: Partial<TaskHandlers> &
+    Pick<TaskHandlers, "observe" | "read" | "render" | "probe"> = {
+    observe: async (only) => {
+      try {
+        return await withTimeout(proxy.observe(only), proxyTimeout, "asking the proxy", host);
+      } catch (error) {
+        return failedObservation(formatErrorLine(error));
+      }
+    },
+    read: async () => (await cachedFile.read())?.text,
+    render: async (...args) => await proxy.render(...args),
+    probe: async (target) => await probe(target, proxy.checkTransport?.(target.pool ?? "")),
+    ...(writeAccess && createWriteHandlers(config, proxy, writeAccess, host)),
+  };
+  return (task, done) => {
+    const handler = handlers[task.do] as
+      | ((...args: readonly unknown[]) => Promise<unknown>)
+      | undefined;
+    const pending =
+      handler?.(...task.args) ??
+      Promise.reject(new OperatorError(`${config.file} is only looked at`));
+    const checkpoint = (): void => host.checkpoint?.(`${config.name}: ${task.do}`);
+    pending.finally(checkpoint).then(
+      (value) => done({ value }),
+      (error: unknown) => done({ error }),
+    );
+  };
+}
+
+function createWriteHandlers(
+  { checkTimeout, file, pools, reloadTimeout, template }: BalancerConfig,
+  proxy: ProxyDriver,
+  { directory, reloads, store }: WriteAccess,
+  host: LbHost,
+): Omit<TaskHandlers, "observe" | "render" | "probe"> {
+  return {
+    perform: async (steps) =>
+      proxy.perform &&
+      (await withTimeout(proxy.perform(steps), proxyTimeout, "a change of the proxy", host)),
+    reload: async (desired, text) => {
+      const timeout = 2 * reloadTimeout + proxyTimeout;
+      await reloads.run(() =>
+        withTimeout(proxy.reload(desired, text), timeout, "the reload", host),
+      );
+    },
+    read: async () => await store.read(),
+    stage: async (text) => await store.stage(text),
+    check: async (staged, text, current) => {
+      // Compare against the last known good text. Manual edits are on disk, but the proxy has not
+      // loaded them yet.
+      const live = store.lastGood() ?? current;
+      const timeout = 2 * checkTimeout + validationSlack;
+      await withTimeout(proxy.check(staged, text, live), timeout, "the check", host);
+    },
+    discard: async () => await store.discard().catch(() => {}),
+    write: async () => await store.commit(),
+    confirm: async () => await store.confirm(),
+    restore: async () => {
+      let good: string | undefined;
+      const text = await store.restore((current, lastGood) => {
+        good = lastGood;
+        // A file that is rendered from a template is fully managed, so restore all of it.
+        if (template !== undefined) return lastGood;
+        const names = pools.map(({ name }) => name);
+        return (
+          proxy.copyManagedBlocks?.(current, lastGood) ??
+          copyBlocks(current, lastGood, names, { file })
+        );
+      });
+      if (text === undefined) throw new OperatorError("there is no earlier file to restore");
+      return { text, isWhole: good === undefined || text === good };
+    },
+    keep: async (text) => {
+      const path = join(directory, "edited");
+      try {
+        await writePrivateFile(realDisk, path, Buffer.from(text));
+      } catch (error) {
+        throw toDiskError(`cannot keep a copy in ${path}`, error);
+      }
+      return path;
+    },
+  };
+}
+
+/**
+ * Returns the result of `promise`, or throws OperatorError after `timeout`. This is a backstop for
+ * operations whose own timeouts fail.
+ */
+async function withTimeout<T>(
+  promise: Promise<T>,
+  timeout: Millis,
+  operation: string,
+  host: Pick<LbHost, "after">,
+): Promise<T> {
+  const wrapped = promise.then((value) => ({ value }));
+  const result = await raceTimeout(timeout, wrapped, (delay, run) => host.after(delay, run));
+  if (result === undefined) throw new OperatorError(`${operation} took longer than ${timeout} ms`);
+  return result.value;
+}

@@ -1,0 +1,113 @@
+import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { connect, type Socket } from "node:net";
+import { errnoCode } from "../base/system-errors.js";
+import type { Millis } from "../base/units.js";
+import { raceTimeout } from "../system/timers.js";
+import type { HealthCheckTarget } from "./policy/decision.js";
+
+/** Delay between attempts of one health check. */
+const retryDelay: Millis = 50;
+
+/**
+ * Result of one attempt. "refused" means that nothing listens on the port, so an immediate retry is
+ * pointless.
+ */
+type AttemptResult = { readonly fingerprint: string } | "silent" | "refused";
+
+/** Longer service fingerprints are truncated. */
+const maxFingerprintLength = 200;
+
+/**
+ * The transport options (TLS, PROXY protocol) that the proxy uses to connect to a pool's servers.
+ * Health checks use the same options.
+ */
+export interface CheckTransport {
+  /** TLS options with the SNI name, if any. Undefined for plain TCP. */
+  readonly tls: { readonly name: string | undefined } | undefined;
+  /** Version of the PROXY protocol header to send, if any. */
+  readonly proxyHeader: 1 | 2 | undefined;
+}
+
+export const plainTransport: CheckTransport = { tls: undefined, proxyHeader: undefined };
+
+/**
+ * PROXY protocol headers for a connection without a client, as sent by a proxy's own health checks.
+ */
+const localProxyHeaders = {
+  1: Buffer.from("PROXY UNKNOWN\r\n"),
+  2: Buffer.from("0d0a0d0a000d0a515549540a20000000", "hex"),
+} as const;
+
+/**
+ * Health-checks a service. Returns its fingerprint (HTTP status and identifying headers, or an
+ * empty string if there are none), or undefined if the check fails.
+ *
+ * A TCP check passes if the connection succeeds. An HTTP check passes on any status below 500,
+ * including "not found" and "unauthorized", and also if the service responds in another protocol.
+ */
+export async function runHealthCheck(
+  target: HealthCheckTarget,
+  transport: CheckTransport = plainTransport,
+): Promise<string | undefined> {
+  const { probe, failOnlyIfRefused = false } = target;
+  for (let attempt = 1; ; attempt += 1) {
+    const outcome = await attemptCheck(target, transport);
+    if (typeof outcome === "object") return outcome.fingerprint.slice(0, maxFingerprintLength);
+    if (failOnlyIfRefused && outcome === "silent") return "";
+    if (outcome === "refused" || attempt >= probe.tries) return undefined;
+    await new Promise((resolve) => setTimeout(resolve, retryDelay));
+  }
+}
+
+async function attemptCheck(
+  { ip, port, probe }: HealthCheckTarget,
+  transport: CheckTransport,
+): Promise<AttemptResult> {
+  const { path, timeout } = probe;
+  // Import before the timeout starts, because loading the module is slow.
+  const http = path === undefined ? undefined : await import("node:http");
+  const socket = connect({ host: ip, port }).on("error", ignoreLateError);
+  const exchange = async (): Promise<AttemptResult> => {
+    await once(socket, "connect");
+    if (http === undefined) return { fingerprint: "" };
+    const connection = await handshake(socket, transport);
+    const headers = { host: "localhost", connection: "close" };
+    const request = http.request({ path, headers, createConnection: () => connection });
+    const [response] = await once(request.on("error", ignoreLateError).end(), "response");
+    return classifyResponse(response);
+  };
+  const outcome = (await raceTimeout(timeout, exchange().catch(classifyError))) ?? "silent";
+  socket.destroy();
+  return outcome;
+}
+
+/** Swallows errors that arrive after the result is known, so that they do not crash the process. */
+function ignoreLateError(): void {}
+
+/**
+ * Sends the PROXY header and starts TLS as the proxy would. Certificate verification is left to the
+ * proxy.
+ */
+async function handshake(socket: Socket, { proxyHeader, tls }: CheckTransport): Promise<Socket> {
+  if (proxyHeader !== undefined) socket.write(localProxyHeaders[proxyHeader]);
+  if (tls === undefined) return socket;
+  const { connect: connectTls } = await import("node:tls");
+  if (socket.errored) throw socket.errored;
+  const secured = connectTls({ socket, rejectUnauthorized: false, servername: tls.name });
+  await once(secured.on("error", ignoreLateError), "secureConnect");
+  return secured;
+}
+
+function classifyResponse({ headers, statusCode = 500 }: IncomingMessage): AttemptResult {
+  const fields = [statusCode, headers.server, headers["x-powered-by"], headers["content-type"]];
+  return statusCode < 500 ? { fingerprint: fields.filter(Boolean).join(" ") } : "silent";
+}
+
+function classifyError(error: Error): AttemptResult {
+  const code = errnoCode(error);
+  // The service is up if it responds in a protocol other than HTTP, or demands a client certificate
+  // that only the proxy has.
+  if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { fingerprint: "" };
+  return code === "ECONNREFUSED" ? "refused" : "silent";
+}

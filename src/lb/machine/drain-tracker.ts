@@ -1,0 +1,116 @@
+import type { DrainResponse } from "../host.js";
+import { type DesiredState, type ProxyObservation, receivesTraffic } from "../model.js";
+import type { Coroutine } from "./coroutine.js";
+
+/**
+ * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
+ *
+ * The latest observation is not sufficient. A change takes effect before it is observed, and after
+ * a reload the old workers keep serving their connections with the old pool, without reporting
+ * which servers they use.
+ */
+export class DrainTracker {
+  /** The latest successful observation. `#isKnown` is false if a later observation failed. */
+  #last: ProxyObservation | undefined;
+  #isKnown = false;
+  /** Observations get a sequence number when they start, because they can complete out of order. */
+  #lastSeq = 0;
+  #newestRecordedSeq = 0;
+  /** Changes that are reflected only by observations with a sequence number above `after`. */
+  #unobservedChanges: { readonly nodes: readonly string[]; after: number }[] = [];
+  /**
+   * Nodes that old workers may still use. Bounded by the servers that the pools have had since
+   * there were last no old workers.
+   */
+  readonly #oldWorkerNodes = new Set<string>();
+  /**
+   * For a proxy that cannot list its servers, the nodes in the file that it loaded and in any
+   * reloads attempted since.
+   */
+  #assumed: { readonly loaded: readonly string[]; readonly tried: Set<string> } | undefined;
+
+  /** Whether the proxy has been changed since its servers were last observed. */
+  get hasUnobservedChanges(): boolean {
+    return this.#unobservedChanges.length > 0;
+  }
+
+  /**
+   * Runs `operation`, which moves the proxy towards `goal`, and tracks the change. A failed
+   * operation may have been applied in part.
+   */
+  *trackChange(goal: DesiredState, operation: Coroutine<unknown>): Coroutine<void> {
+    const change = { nodes: listServingNodes(goal), after: Number.POSITIVE_INFINITY };
+    this.#unobservedChanges.push(change);
+    for (const node of change.nodes) this.#assumed?.tried.add(node);
+    try {
+      yield* operation;
+    } finally {
+      change.after = this.#lastSeq;
+    }
+  }
+
+  /**
+   * Returns the sequence number for a new observation, to be passed to {@link recordObservation}.
+   */
+  startObservation(): number {
+    this.#lastSeq += 1;
+    return this.#lastSeq;
+  }
+
+  recordObservation(seq: number, observed: ProxyObservation): void {
+    if (seq < this.#newestRecordedSeq) return;
+    this.#newestRecordedSeq = seq;
+    this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
+    // A command driver reports no process during a reload, so keep the previous observation.
+    if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
+      return;
+    this.#isKnown = observed.error === undefined && observed.process !== "";
+    if (!this.#isKnown) return;
+    if (this.#last !== undefined && this.#last.process !== observed.process) {
+      for (const { node, state, inUse } of this.#last.servers) {
+        if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldWorkerNodes.add(node);
+      }
+    }
+    // During a reload, the new worker may be observed before the previous one is counted as old.
+    if (observed.oldWorkers === 0 && !this.hasUnobservedChanges) this.#oldWorkerNodes.clear();
+    this.#last = observed;
+  }
+
+  /** Records that the observed process has loaded the file written for `desired`. */
+  confirm(desired: DesiredState, { cannotListServers, oldWorkers }: ProxyObservation): void {
+    const { loaded = [], tried = [] } = this.#assumed ?? {};
+    if (oldWorkers > 0) for (const node of [...loaded, ...tried]) this.#oldWorkerNodes.add(node);
+    this.#assumed = cannotListServers
+      ? { loaded: listServingNodes(desired), tried: new Set() }
+      : undefined;
+  }
+
+  /** Returns the drain state of `node` and its number of in-flight requests. */
+  drainStatus(node: string): Pick<DrainResponse, "state" | "inUse"> {
+    const observed = this.#last;
+    if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
+    if (observed.cannotListServers) {
+      if (this.#assumed === undefined) return { state: "unknown", inUse: 0 };
+      if (this.#assumed.loaded.includes(node)) return { state: "serving", inUse: 0 };
+      if (this.#assumed.tried.has(node)) return { state: "draining", inUse: 0 };
+    }
+    const nodeServers = observed.servers.filter((server) => server.node === node);
+    const oldWorkerCount = this.#oldWorkerNodes.has(node) ? observed.oldWorkers : 0;
+    // Take the maximum, because a driver that can inspect old workers has already included their
+    // sessions.
+    const inUse = Math.max(
+      oldWorkerCount,
+      nodeServers.reduce((sum, server) => sum + server.inUse, 0),
+    );
+    if (nodeServers.some(({ state }) => state === "ready")) return { state: "serving", inUse };
+    const isOut = inUse === 0 && nodeServers.every(({ state }) => state === "maint");
+    const canReceiveMore =
+      this.#oldWorkerNodes.has(node) ||
+      this.#unobservedChanges.some(({ nodes }) => nodes.includes(node));
+    return { state: isOut && !canReceiveMore ? "out" : "draining", inUse };
+  }
+}
+
+function listServingNodes({ pools }: DesiredState): readonly string[] {
+  return pools.flatMap(({ servers }) => servers.filter(receivesTraffic)).map(({ node }) => node);
+}

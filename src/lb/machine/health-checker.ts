@@ -1,0 +1,157 @@
+import type { Timers } from "../../base/timers.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import {
+  type HealthCheckResult,
+  type HealthCheckResults,
+  type HealthCheckTarget,
+  healthCheckKey,
+} from "../policy/decision.js";
+import type { TaskExecutor } from "./coroutine.js";
+import { retryBackoff } from "./reload-throttle.js";
+
+/** Interval between checks of a healthy service. */
+const healthyInterval: Millis = seconds(2);
+
+/** Backoff range for rechecking an unhealthy service; see {@link retryBackoff}. */
+const unhealthyBackoff: readonly [Millis, Millis] = [250, seconds(1)];
+
+/** Maximum age of a cached result that is reused when a target is watched again. */
+const maxResultAge: Millis = 500;
+
+/** Time after which the result for an unwatched target is evicted. */
+const resultRetention: Millis = seconds(10);
+
+/** Maximum number of concurrent checks. Additional checks are queued. */
+const maxConcurrentChecks = 50;
+
+/** Maximum number of tracked services. The result for any further service stays "unknown". */
+const maxServices = 10_000;
+
+interface CheckedService {
+  readonly target: HealthCheckTarget;
+  result: HealthCheckResult;
+  /** Fingerprint from the last successful check. */
+  fingerprint: string;
+  checkedAt: Instant;
+  isWatched: boolean;
+  failures: number;
+  /** Time at which the next check is due. */
+  nextCheckAt: Instant;
+}
+
+const initialCheckState = {
+  result: "unknown",
+  fingerprint: "",
+  isWatched: false,
+  failures: 0,
+} as const;
+
+export interface HealthCheckerDeps {
+  now(): Instant;
+  readonly timers: Timers;
+  readonly execute: TaskExecutor;
+  /** Called when a service's result changes. */
+  readonly onChange: () => void;
+}
+
+/** Periodically health-checks the services that the policy requests. */
+export class HealthChecker implements HealthCheckResults {
+  readonly #deps: HealthCheckerDeps;
+  /** Tracked services by health check key, at most {@link maxServices}. */
+  readonly #services = new Map<string, CheckedService>();
+  readonly #queued = new Set<CheckedService>();
+  readonly #running = new Set<CheckedService>();
+
+  constructor(deps: HealthCheckerDeps) {
+    this.#deps = deps;
+  }
+
+  result(target: HealthCheckTarget): HealthCheckResult {
+    const service = this.#services.get(healthCheckKey(target));
+    return service !== undefined && this.#isResultValid(service) ? service.result : "unknown";
+  }
+
+  fingerprint(target: HealthCheckTarget): string | undefined {
+    return this.#services.get(healthCheckKey(target))?.fingerprint;
+  }
+
+  /** Whether any watched service has no result yet. */
+  get hasPendingChecks(): boolean {
+    return [...this.#services.values()].some(
+      (service) => service.isWatched && service.result === "unknown",
+    );
+  }
+
+  /**
+   * Replaces the set of watched services. Services that are not in `targets` are no longer checked.
+   */
+  setTargets(targets: readonly HealthCheckTarget[]): void {
+    const now = this.#deps.now();
+    const keys = new Set(targets.map(healthCheckKey));
+    for (const [key, service] of this.#services) {
+      if (keys.has(key)) continue;
+      service.isWatched = false;
+      if (!this.#running.has(service) && now - service.checkedAt > resultRetention)
+        this.#services.delete(key);
+    }
+    for (const target of targets) this.#watch(now, target);
+  }
+
+  #watch(now: Instant, target: HealthCheckTarget): void {
+    const key = healthCheckKey(target);
+    let service = this.#services.get(key);
+    if (service === undefined) {
+      if (this.#services.size >= maxServices) return;
+      service = { ...initialCheckState, target, checkedAt: now, nextCheckAt: now };
+      this.#services.set(key, service);
+    }
+    if (service.isWatched) return;
+    if (!this.#isResultValid(service)) service.result = "unknown";
+    service.isWatched = true;
+    service.failures = 0;
+    this.#startCheck(service);
+  }
+
+  /** Returns true if the service's result is recent enough to use. */
+  #isResultValid({ checkedAt, isWatched }: CheckedService): boolean {
+    return isWatched || this.#deps.now() - checkedAt <= maxResultAge;
+  }
+
+  #startCheck(service: CheckedService): void {
+    if (this.#running.has(service) || !service.isWatched) return;
+    if (this.#running.size >= maxConcurrentChecks) {
+      this.#queued.add(service);
+      return;
+    }
+    this.#running.add(service);
+    this.#deps.execute({ do: "probe", args: [service.target] }, (outcome) =>
+      this.#finishCheck(service, "value" in outcome ? outcome.value : undefined),
+    );
+  }
+
+  #finishCheck(service: CheckedService, fingerprint: unknown): void {
+    const isHealthy = typeof fingerprint === "string";
+    if (isHealthy) service.fingerprint = fingerprint;
+    const { now, onChange, timers } = this.#deps;
+    this.#running.delete(service);
+    service.checkedAt = now();
+    // Start queued checks. Services that are no longer watched do not take a slot.
+    for (const next of this.#queued) {
+      if (this.#running.size >= maxConcurrentChecks) break;
+      this.#queued.delete(next);
+      this.#startCheck(next);
+    }
+    const before = service.result;
+    service.result = isHealthy ? "yes" : "no";
+    if (!service.isWatched) return;
+    service.nextCheckAt =
+      service.checkedAt +
+      (isHealthy ? healthyInterval : retryBackoff(unhealthyBackoff, service.failures));
+    service.failures = isHealthy ? 0 : service.failures + 1;
+    // Notify first, because setting a timer makes the scheduler treat the input as fully handled.
+    if (service.result !== before) onChange();
+    timers.at(service.nextCheckAt, (firedAt) => {
+      if (firedAt >= service.nextCheckAt) this.#startCheck(service);
+    });
+  }
+}

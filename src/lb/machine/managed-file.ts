@@ -1,0 +1,290 @@
+import { lruSet } from "../../base/collections.js";
+import { errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { DesiredState, PoolHold, ProxyObservation } from "../model.js";
+import type { ProxyDriver, StateStore } from "../proxy.js";
+import { hashText } from "../text-hash.js";
+import { type Coroutine, runTask } from "./coroutine.js";
+import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import { retryBackoff } from "./reload-throttle.js";
+
+/** How long a text that failed to load is not retried. */
+const rejectionTtl: Millis = seconds(60);
+
+/** Size of the LRU cache of validated config shapes. */
+const maxShapes = 20;
+
+/**
+ * The file side of reconciliation. Validates, replaces and restores the config file and tracks its
+ * on-disk state.
+ */
+export class ManagedFile {
+  /** The file's contents as last read or written. */
+  text: string | undefined;
+  /** The desired state version that the file was written for. */
+  version: string | undefined;
+  isValidating = false;
+  readonly #ctx: ReconcilerContext;
+  readonly #validatedShapes = new Map<string, true>();
+  /** Hash of the contents that we last wrote or accepted unchanged. */
+  #managedHash: string | undefined;
+  /** Hash of the contents that the proxy was last confirmed to serve. */
+  #confirmedHash: string | undefined;
+  #rejected: Readonly<{ hash: string; until: Instant; reason: string }> | undefined;
+  #validationFailures = 0;
+
+  constructor(ctx: ReconcilerContext) {
+    this.#ctx = ctx;
+    this.#managedHash = asString(ctx.stateStore.read("own"));
+    this.version = asString(ctx.stateStore.read("written"));
+  }
+
+  /** Whether the proxy is confirmed to serve the current contents. */
+  get isConfirmed(): boolean {
+    return this.#managedHash === this.#confirmedHash;
+  }
+
+  /**
+   * Returns `desired` (by default the latest) without the pools whose static servers must be
+   * preserved for now.
+   */
+  effectiveDesired(desired = this.#ctx.desired): DesiredState {
+    return applyTakeoverHolds(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);
+  }
+
+  clearFailures(): void {
+    this.#rejected = undefined;
+    this.#validatedShapes.clear();
+  }
+
+  *read(): Coroutine<void> {
+    this.text = yield* runTask("read");
+  }
+
+  /**
+   * Validates and writes `text`, unless the file already contains it. Throws if it cannot be
+   * written.
+   */
+  *write(run: ReconcileRun, desired: DesiredState, text: string): Coroutine<void> {
+    if (text !== this.text) {
+      yield* this.#stageAndValidate(text);
+      yield* this.#backUpManualEdits();
+      yield* runTask("write");
+      run.recordWrite(this.#ctx.config.file);
+      this.text = text;
+    }
+    this.#recordWritten(text, desired.version);
+    markPoolsAdopted(desired, this.#ctx.stateStore);
+  }
+
+  /**
+   * Ensures that `text` is valid before a reload, even if another program wrote it. Throws if the
+   * proxy recently rejected it.
+   */
+  *ensureValidated(text: string): Coroutine<void> {
+    this.#throwIfRejected(text);
+    if (this.#validatedShapes.has(this.#hashShape(text))) return;
+    yield* this.#stageAndValidate(text);
+    yield* runTask("discard");
+  }
+
+  *#stageAndValidate(text: string): Coroutine<void> {
+    const { config, counters } = this.#ctx;
+    this.#throwIfRejected(text);
+    const staged = yield* runTask("stage", text);
+    const shape = this.#hashShape(text);
+    if (this.#validatedShapes.has(shape)) return;
+    this.isValidating = true;
+    try {
+      yield* runTask("check", staged, text, this.text);
+    } catch (error) {
+      counters.refusals += 1;
+      this.#markRejected(
+        text,
+        errorMessage(error),
+        retryBackoff(config.governor.retry, this.#validationFailures),
+      );
+      this.#validationFailures += 1;
+      yield* runTask("discard");
+      throw error;
+    } finally {
+      this.isValidating = false;
+    }
+    this.#validationFailures = 0;
+    lruSet(this.#validatedShapes, shape, true, maxShapes);
+  }
+
+  #hashShape(text: string): string {
+    return hashText(this.#ctx.proxy.shape(text));
+  }
+
+  #throwIfRejected(text: string): void {
+    const rejected = this.#rejected;
+    if (rejected === undefined || this.#ctx.host.now() >= rejected.until) return;
+    if (rejected.hash === hashText(text)) throw new OperatorError(rejected.reason);
+  }
+
+  /** Blocks retries of `text` for `backoff`, at most {@link rejectionTtl}. */
+  #markRejected(text: string, reason: string, backoff: Millis): void {
+    const until = this.#ctx.host.now() + Math.min(backoff, rejectionTtl);
+    this.#rejected = { hash: hashText(text), until, reason };
+  }
+
+  /** Backs up manual edits in template mode, where rendering overwrites the whole file. */
+  *#backUpManualEdits(): Coroutine<void> {
+    const { config, host } = this.#ctx;
+    const text = this.text;
+    if (config.template === undefined || text === undefined || hashText(text) === this.#managedHash)
+      return;
+    try {
+      const copy = yield* runTask("keep", text);
+      host.log.warn({ file: config.file, copy }, "file was edited by hand, a copy is kept");
+    } catch (error) {
+      const fields = { file: config.file, error: errorMessage(error) };
+      host.log.warn(fields, "file was edited by hand, the copy failed");
+    }
+  }
+
+  /** Records that `process` serves the current contents. */
+  *confirm(process: string): Coroutine<void> {
+    this.#ctx.stateStore.write("process", process);
+    if (!this.isConfirmed) yield* this.#saveLastGood(this.#managedHash);
+  }
+
+  /**
+   * Assumes that a newly observed process has loaded the current file, and records the file as
+   * known good, whoever wrote it.
+   */
+  *acceptNewProcess(process: string): Coroutine<void> {
+    const { stateStore } = this.#ctx;
+    if (this.text === undefined || stateStore.read("process") === process) return;
+    stateStore.write("process", process);
+    const hash = hashText(this.text);
+    if (this.#rejected?.hash === hash) this.#rejected = undefined;
+    yield* this.#saveLastGood(hash);
+  }
+
+  /**
+   * Saves the file as the last known good version. A failure is logged and does not fail the
+   * reconciliation.
+   */
+  *#saveLastGood(hash: string | undefined): Coroutine<void> {
+    try {
+      yield* runTask("confirm");
+      this.#confirmedHash = hash;
+    } catch (error) {
+      const fields = { balancer: this.#ctx.config.name, error: errorMessage(error) };
+      this.#ctx.host.log.warn(fields, "last good file not kept");
+    }
+  }
+
+  /** Records that the proxy rejected `text` on reload. */
+  reject(text: string, reason: string): void {
+    this.#markRejected(text, reason, rejectionTtl);
+    this.#validatedShapes.delete(this.#hashShape(text));
+  }
+
+  /**
+   * Rolls the managed blocks back to the last known good version and keeps unmanaged edits. Returns
+   * true if the whole file now equals that version. Throws on I/O errors.
+   */
+  *restore(): Coroutine<boolean> {
+    const { isWhole, text } = yield* runTask("restore");
+    this.text = text;
+    this.#recordWritten(text, undefined);
+    return isWhole;
+  }
+
+  /**
+   * Returns a one-line description of external changes to the managed content, or undefined if
+   * there are none.
+   */
+  *detectDrift(
+    desired: DesiredState,
+    observed: ProxyObservation,
+    isSettled: boolean,
+  ): Coroutine<string | undefined> {
+    const { config, host } = this.#ctx;
+    const text = this.text;
+    if (this.#managedHash === undefined) return undefined;
+    if (text === undefined) return "the file is gone";
+    if (hashText(text) === this.#managedHash) return undefined;
+    if (config.template === undefined) {
+      if (!isSettled) return undefined;
+      if ((yield* this.#tryRender(text, desired, observed)) === text) {
+        host.log.info({ file: config.file }, "lines that are not ours were changed in the file");
+        this.#recordWritten(text, this.version);
+        return undefined;
+      }
+    }
+    return "the file was edited by hand";
+  }
+
+  /** Returns undefined if rendering fails. The next reconciliation reports the error. */
+  *#tryRender(
+    text: string,
+    desired: DesiredState,
+    observed: ProxyObservation,
+  ): Coroutine<string | undefined> {
+    try {
+      return yield* runTask("render", text, desired, observed);
+    } catch {
+      return undefined;
+    }
+  }
+
+  #recordWritten(text: string, version: string | undefined): void {
+    this.#managedHash = hashText(text);
+    this.version = version;
+    this.#ctx.stateStore.write("own", this.#managedHash);
+    this.#ctx.stateStore.write("written", version ?? null);
+  }
+}
+
+function asString(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
+}
+
+/**
+ * Removes from `desired` the pools that have had no ready member yet and whose block still contains
+ * static servers, and adds a "takeover" hold for each. An operator who puts markers around existing
+ * servers expects them to serve until a member is ready.
+ */
+export function applyTakeoverHolds(
+  desired: DesiredState,
+  text: string | undefined,
+  proxy: Pick<ProxyDriver, "populatedPools">,
+  stateStore: Pick<StateStore, "read">,
+): DesiredState {
+  const awaited = desired.pools.filter((pool) => pool.awaited === true);
+  if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
+  const adopted = readAdoptedPools(stateStore);
+  // If a pool has no block, the write reports that error later.
+  const populated = tryOrUndefined(() => proxy.populatedPools(text)) ?? new Set();
+  const held = awaited.filter(({ name }) => populated.has(name) && !adopted.includes(name));
+  if (held.length === 0) return desired;
+  const holds = held.map(({ name, servers }): PoolHold => {
+    const nodes = [...new Set(servers.map(({ node }) => node))];
+    const situation =
+      nodes.length === 0 ? "no member matches it yet" : "no member of it is ready yet";
+    const reason = `${situation}: the servers that the file has in its place stay until one is`;
+    return { pool: name, kind: "takeover", nodes, reason, until: undefined };
+  });
+  return {
+    ...desired,
+    pools: desired.pools.filter((pool) => !held.includes(pool)),
+    holds: [...desired.holds, ...holds],
+  };
+}
+
+/** Records that gossipd manages the blocks of these pools from now on. */
+function markPoolsAdopted({ pools }: DesiredState, stateStore: StateStore): void {
+  const adopted = readAdoptedPools(stateStore);
+  const added = pools.map(({ name }) => name).filter((name) => !adopted.includes(name));
+  if (added.length > 0) stateStore.write("taken", [...adopted, ...added]);
+}
+
+function readAdoptedPools(stateStore: Pick<StateStore, "read">): readonly unknown[] {
+  const stored = stateStore.read("taken");
+  return Array.isArray(stored) ? stored : [];
+}

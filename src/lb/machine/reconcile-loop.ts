@@ -1,0 +1,273 @@
+import type { Instant, Millis } from "../../base/units.js";
+import type { LbConfig } from "../config/config.js";
+import type { LbHost } from "../host.js";
+import { type DesiredState, indexPoolServers, isMoreRestricted, serverKey } from "../model.js";
+import type { PolicyDecision } from "../policy/decision.js";
+import type { AuditLog } from "../report/audit.js";
+import type { BalancerStatus } from "../report/status.js";
+import { BalancerReporter } from "./balancer-report.js";
+import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
+import {
+  type ReconcileResult,
+  ReconcileRun,
+  type ReconcilerContext,
+  roundMillis,
+} from "./reconcile-run.js";
+import { Reconciler } from "./reconciler.js";
+import { never, type Scheduler } from "./scheduler.js";
+
+/** Lower bound on the recheck delay that a driver can request. */
+const minRecheckDelay: Millis = 20;
+
+/** Recheck delay for pending operations if the driver requests none. */
+const defaultRecheckDelay: Millis = 500;
+
+/** Dependencies that all balancers in a process share. */
+export interface SharedDeps {
+  readonly config: LbConfig;
+  readonly host: Pick<LbHost, "after" | "log" | "onReconciled" | "now" | "wallClock">;
+  /** "keep" manages the proxy. "look" is read-only and starts no jobs by itself. */
+  readonly mode: "keep" | "look";
+  readonly audit: Pick<AuditLog, "add">;
+  /** Called when the balancer's status changes. */
+  readonly onStatusChange: () => void;
+}
+
+/** State and dependencies that all components of one balancer share. */
+export interface BalancerContext extends ReconcilerContext {
+  readonly execute: TaskExecutor;
+}
+
+/**
+ * The kinds of job: reconciliation ("round"), dead server eviction ("rescue") and drift check
+ * ("watch"). Jobs of different kinds may overlap, but two of the same kind never do.
+ */
+type JobKind = "round" | "rescue" | "watch";
+
+/**
+ * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
+ * checks between them.
+ */
+export class ReconcileLoop {
+  readonly reconciler: Reconciler;
+  readonly running = new Set<JobKind>();
+  isPaused: boolean;
+  readonly #ctx: BalancerContext;
+  readonly #shared: SharedDeps;
+  readonly #scheduler: Scheduler;
+  readonly #report: BalancerReporter;
+  readonly #onRunEnd: () => void;
+  /** The cause to record for the next reconciliation. */
+  #cause = "start";
+  #isEvictionPending = false;
+  /** When to recheck pending operations, such as drains. */
+  #recheckAt = never;
+  /** When to check for drift. */
+  #driftCheckAt: Instant;
+  /** When to run the next periodic reconciliation. */
+  #resyncAt: Instant;
+
+  /** `onRunEnd` is called after each reconciliation. */
+  constructor(
+    ctx: BalancerContext,
+    shared: SharedDeps,
+    scheduler: Scheduler,
+    onRunEnd: () => void,
+  ) {
+    const { audit, host, mode } = shared;
+    this.#ctx = ctx;
+    this.#shared = shared;
+    this.#scheduler = scheduler;
+    this.#onRunEnd = onRunEnd;
+    this.reconciler = new Reconciler(ctx);
+    this.#report = new BalancerReporter(ctx, this.reconciler, audit);
+    this.isPaused = mode === "look";
+    this.#driftCheckAt = this.isPaused ? never : host.now();
+    this.#resyncAt = this.#driftCheckAt;
+    scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
+  }
+
+  /** The result of the last reconciliation. */
+  get result(): ReconcileResult | undefined {
+    return this.#report.result;
+  }
+
+  /**
+   * Applies a policy decision. Servers that lose traffic are evicted immediately, without waiting
+   * for the reconciliation.
+   */
+  setDesired(now: Instant, decision: PolicyDecision, cause: string): void {
+    const before = this.#ctx.desired;
+    const { desired } = decision;
+    this.#ctx.desired = desired;
+    this.#report.recordDecision(decision);
+    if (reconcileKey(before) === reconcileKey(desired)) return;
+    const { servers, lessens } = diffServers(before, desired);
+    this.#ctx.throttle.recordChange(now, servers);
+    this.#cause = cause;
+    if (lessens && !desired.frozen) this.#evictDeadServers();
+  }
+
+  /** Requests a reconciliation, subject to the throttle's debounce. */
+  requestReconcile(cause: string): void {
+    this.#cause = cause;
+    this.#ctx.throttle.recordChange(this.#shared.host.now(), 0);
+    this.#scheduler.reschedule();
+  }
+
+  /** Starts a reconciliation unless one is already running. */
+  reconcile(cause = this.#cause): void {
+    if (this.running.has("round")) return;
+    const { config, host } = this.#shared;
+    const run = new ReconcileRun(cause);
+    const startedAt = host.now();
+    this.#ctx.throttle.onRunStart();
+    // Keep drains progressing even if config validation is slow.
+    this.#recheckAt = startedAt + defaultRecheckDelay;
+    const execute: TaskExecutor = (task, done) => {
+      const start = host.now();
+      this.#ctx.execute(task, (outcome) => {
+        run.recordDuration(task.do, host.now() - start);
+        done(outcome);
+      });
+    };
+    const finish = (result: ReconcileResult): void => {
+      const now = host.now();
+      run.took = roundMillis(now - startedAt);
+      this.#ctx.throttle.onRunEnd(now, result.kind !== "failed");
+      this.#resyncAt = now + config.interval;
+      this.#driftCheckAt = now + config.watchInterval;
+      this.#recheckAt = this.#nextRecheck(now, result);
+      this.#report.recordRun(run, result);
+      this.#onRunEnd();
+      this.#shared.onStatusChange();
+    };
+    this.#start("round", this.reconciler.reconcile(run), finish, execute);
+  }
+
+  status(): BalancerStatus {
+    return this.#report.status({
+      isPaused: this.isPaused,
+      isRunning: this.running.has("round"),
+      recheckAt: this.#recheckAt,
+      reconcileAt: this.#resyncAt,
+    });
+  }
+
+  #nextDueAt(now: Instant): Instant {
+    if (this.running.has("round")) return this.#recheckAt;
+    if (this.isPaused) return this.#driftCheckAt;
+    const nextRun = this.#ctx.throttle.nextRunAt(now) ?? never;
+    return Math.min(nextRun, this.#recheckAt, this.#resyncAt, this.#driftCheckAt);
+  }
+
+  /** Starts the most urgent job that is due. */
+  #runDueJob(now: Instant): void {
+    const isDue = (at = never): boolean => !this.isPaused && at <= now;
+    const last = this.result?.kind;
+    if (this.running.has("round")) {
+      this.#recheckAt = now + defaultRecheckDelay;
+      if (this.reconciler.isBusy) this.#evictDeadServers();
+    } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
+    else if (isDue(this.#recheckAt) && last === "failed") {
+      // Retries back off, but drains must not wait for them.
+      this.#recheckAt = never;
+      this.#evictDeadServers();
+    } else if (isDue(this.#recheckAt)) {
+      this.reconcile(last === "waiting" ? this.#cause : "something was under way");
+    } else if (isDue(this.#resyncAt)) {
+      this.reconcile(this.#ctx.desired.version === "" ? "start" : "steady look");
+    } else this.#checkDrift(now);
+  }
+
+  /**
+   * Starts an eviction. Requests that arrive while one is running are coalesced into a single
+   * rerun.
+   */
+  #evictDeadServers(): void {
+    if (this.isPaused || this.#scheduler.isStopped) return;
+    this.#isEvictionPending = this.running.has("rescue");
+    if (this.#isEvictionPending) return;
+    this.#start("rescue", this.reconciler.updater.evictDeadServers(), () => {
+      if (this.#isEvictionPending) this.#evictDeadServers();
+      else if (this.running.has("round"))
+        this.#recheckAt = this.#nextDrainCheck() ?? this.#recheckAt;
+      else if (this.result?.kind === "failed") this.#recheckAt = this.#nextDrainCheck() ?? never;
+    });
+  }
+
+  /** Checks for drift and requests a reconciliation if there is any. */
+  #checkDrift(now: Instant): void {
+    this.#driftCheckAt = now + this.#shared.config.watchInterval;
+    if (this.running.has("watch")) return;
+    const before = this.reconciler.updater.observed;
+    this.#start("watch", this.reconciler.detectDrift(), (drift) => {
+      const { observed } = this.reconciler.updater;
+      const hasRecovered = before?.error !== undefined && observed?.error === undefined;
+      if (hasRecovered) this.requestReconcile("the proxy answers again");
+      else if (drift !== undefined && this.result?.kind !== "failed")
+        this.requestReconcile(`drift: ${drift}`);
+      if (drift !== undefined || observed !== before) this.#shared.onStatusChange();
+    });
+  }
+
+  #start<T>(
+    job: JobKind,
+    coroutine: Coroutine<T>,
+    onDone: (result: T) => void,
+    execute = this.#ctx.execute,
+  ): void {
+    this.running.add(job);
+    startCoroutine(coroutine, execute, (result) => {
+      this.running.delete(job);
+      onDone(result);
+      this.#scheduler.reschedule();
+    });
+  }
+
+  /** Returns when to recheck the drains that continue outside a reconciliation. */
+  #nextDrainCheck(): Instant | undefined {
+    const { recheckAfter } = this.reconciler.updater;
+    if (recheckAfter === undefined) return undefined;
+    return this.#shared.host.now() + Math.max(minRecheckDelay, recheckAfter);
+  }
+
+  #nextRecheck(now: Instant, result: ReconcileResult): Instant {
+    const soon = this.#nextDrainCheck() ?? never;
+    if (result.kind === "waiting") return Math.min(result.at, soon);
+    if (result.kind === "failed") return soon;
+    if (result.kind !== "confirmed") return never;
+    if (result.recheckAfter === undefined && result.waits.length === 0) return never;
+    return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
+  }
+}
+
+/**
+ * Returns a key that is equal for two desired states if switching between them requires no work.
+ */
+function reconcileKey({ frozen, pools, version }: DesiredState): string {
+  return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
+}
+
+/**
+ * Counts the servers that differ between two desired states, and reports whether any was removed or
+ * restricted.
+ */
+function diffServers(before: DesiredState, after: DesiredState) {
+  let servers = 0;
+  let lessens = false;
+  for (const pool of after.pools) {
+    const old = indexPoolServers(before, pool.name);
+    for (const server of pool.servers) {
+      const key = serverKey(server);
+      const previous = old.get(key);
+      old.delete(key);
+      if (previous?.weight !== server.weight || previous.admission !== server.admission)
+        servers += 1;
+      if (previous !== undefined && isMoreRestricted(server, previous)) lessens = true;
+    }
+    servers += old.size;
+    if (old.size > 0) lessens = true;
+  }
+  return { servers, lessens };
+}

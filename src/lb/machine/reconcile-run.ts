@@ -1,0 +1,87 @@
+import type { Millis } from "../../base/units.js";
+import type { BalancerConfig } from "../config/config.js";
+import type { LbHost } from "../host.js";
+import type { DesiredState, ProxyPlan, RuntimeStep } from "../model.js";
+import type { ProxyDriver, StateStore } from "../proxy.js";
+import type { BalancerCounters, LastReconcile } from "../report/status.js";
+import type { Task } from "./coroutine.js";
+import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
+
+/** State and dependencies that the reconciliation components of one balancer share. */
+export interface ReconcilerContext {
+  readonly config: BalancerConfig;
+  /** The driver's methods that do no I/O. */
+  readonly proxy: Pick<ProxyDriver, "plan" | "populatedPools" | "shape">;
+  readonly throttle: ReloadThrottle;
+  readonly counters: BalancerCounters;
+  readonly host: Pick<LbHost, "log" | "onReconciled" | "now" | "wallClock">;
+  readonly stateStore: StateStore;
+  /** The latest desired state. Every decision replaces it, even during a reconciliation. */
+  desired: DesiredState;
+}
+
+/** The outcome of one reconciliation. */
+export type ReconcileResult =
+  /** The warm-up has not finished. */
+  | { readonly kind: "frozen" }
+  /** The proxy is in sync. Anything in {@link waits} only needs time. */
+  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
+  /** A reload is required but throttled. */
+  | ({ readonly kind: "waiting"; readonly action: string } & ReloadDelay)
+  /** Dry run. `changes` lists what would be done. */
+  | { readonly kind: "dry run"; readonly action: readonly string[] }
+  | { readonly kind: "failed"; readonly reason: string };
+
+const maxSummaryLines = 20;
+
+/** Records the actions of one reconciliation for the status, the log and the audit log. */
+export class ReconcileRun {
+  readonly cause: string;
+  /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
+  readonly summary: string[] = [];
+  /** Time spent per task type, in milliseconds. */
+  readonly durations: Partial<Record<Task["do"], Millis>> = {};
+  took: Millis = 0;
+  version = "";
+  wrote = false;
+  /** The most disruptive method that was used to update the proxy. */
+  way: LastReconcile["way"] = "none";
+  rollback: string | undefined;
+
+  constructor(cause: string) {
+    this.cause = cause;
+  }
+
+  /** Whether the run changed the file or the proxy. */
+  get hasChanges(): boolean {
+    return this.wrote || this.way !== "none" || this.rollback !== undefined;
+  }
+
+  recordWrite(file: string): void {
+    this.wrote = true;
+    this.#addSummary(`wrote ${file}`);
+  }
+
+  recordSteps(steps: readonly RuntimeStep[]): void {
+    if (steps.length > 0 && this.way === "none") this.way = "runtime";
+    for (const { description } of steps) this.#addSummary(description);
+  }
+
+  recordReload(reason: string): void {
+    this.way = "reload";
+    this.#addSummary(`reload: ${reason}`);
+  }
+
+  recordDuration(task: Task["do"], duration: Millis): void {
+    this.durations[task] = roundMillis((this.durations[task] ?? 0) + duration);
+  }
+
+  #addSummary(line: string): void {
+    if (this.summary.length < maxSummaryLines) this.summary.push(line);
+  }
+}
+
+/** Rounds a duration to a tenth of a millisecond. */
+export function roundMillis(duration: Millis): Millis {
+  return Math.round(duration * 10) / 10;
+}

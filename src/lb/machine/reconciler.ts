@@ -1,0 +1,230 @@
+import { OperatorError } from "../../base/errors.js";
+import type { ReconcilePreview } from "../host.js";
+import type { DesiredState, ProxyObservation } from "../model.js";
+import { formatErrorLine } from "../values.js";
+import { type Coroutine, runTask } from "./coroutine.js";
+import { ManagedFile } from "./managed-file.js";
+import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import { Reloader } from "./reloader.js";
+import { type RuntimeUpdate, RuntimeUpdater } from "./runtime-updater.js";
+
+/**
+ * Maximum number of update cycles per reconciliation. Adding thousands of servers takes several.
+ */
+const maxIterations = 40;
+
+/** Maximum number of times that the same plan is tried before the reconciliation fails. */
+const maxIdenticalPlans = 2;
+
+/**
+ * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
+ * proxy, verifies the result and rolls back on failure.
+ */
+export class Reconciler {
+  readonly file: ManagedFile;
+  readonly updater: RuntimeUpdater;
+  /** The desired state version that the proxy was last confirmed to serve in full. */
+  applied: string | undefined;
+  readonly #ctx: ReconcilerContext;
+  readonly #reloader: Reloader;
+  #isReconciling = false;
+  #isWaiting = false;
+  /** The desired, on-disk and live state at the last check that found nothing to do. */
+  #lastNoOpInputs: readonly unknown[] = [];
+  #hasDrifted = false;
+
+  constructor(ctx: ReconcilerContext) {
+    this.#ctx = ctx;
+    this.file = new ManagedFile(ctx);
+    this.updater = new RuntimeUpdater(ctx, this.file);
+    this.#reloader = new Reloader(ctx, this.file, this.updater);
+  }
+
+  /**
+   * Whether the reconciliation is in a slow phase (validation or reload) that updates no servers.
+   */
+  get isBusy(): boolean {
+    return this.#reloader.isReloading || this.file.isValidating;
+  }
+
+  /** Clears cached failures so that they are retried, at the operator's request. */
+  clearFailures(): void {
+    this.#lastNoOpInputs = [];
+    this.file.clearFailures();
+  }
+
+  /** Runs one reconciliation. Never throws. */
+  *reconcile(run: ReconcileRun): Coroutine<ReconcileResult> {
+    const { config, counters, desired, host } = this.#ctx;
+    counters.passes += 1;
+    run.version = desired.version;
+    this.#isReconciling = true;
+    this.updater.hasFailed = false;
+    this.updater.recheckAfter = undefined;
+    try {
+      return yield* this.#transact(run, desired);
+    } catch (error) {
+      counters.failures += 1;
+      this.updater.hasFailed = true;
+      if (!(error instanceof OperatorError)) {
+        host.log.error({ balancer: config.name, error }, "round of the balancer broke");
+      }
+      // Still apply what the old file allows, so that an error in the new file does not block
+      // server removals.
+      yield* this.updater.evictDeadServers(run);
+      return { kind: "failed", reason: formatErrorLine(error) };
+    } finally {
+      this.#isReconciling = false;
+    }
+  }
+
+  /**
+   * Returns a one-line description of any drift. Returns undefined if a reconciliation has started
+   * in the meantime, because that detects drift itself. Never throws.
+   */
+  *detectDrift(): Coroutine<string | undefined> {
+    try {
+      const observed = yield* this.updater.poll();
+      if (this.#isReconciling) return undefined;
+      yield* this.file.read();
+      return yield* this.#findDrift(observed);
+    } catch (error) {
+      return formatErrorLine(error);
+    }
+  }
+
+  /**
+   * Returns what a reconciliation would do now. Throws OperatorError if the file cannot be
+   * rendered.
+   */
+  *preview(): Coroutine<ReconcilePreview> {
+    const { name: balancer, file } = this.#ctx.config;
+    yield* this.file.read();
+    const observation = yield* this.updater.observe();
+    const before = this.file.text;
+    const desired = this.file.effectiveDesired();
+    const after = yield* runTask("render", before, desired, observation);
+    const plan = this.updater.plan(desired, after, observation);
+    return { balancer, file, before, after, desired, plan, observation };
+  }
+
+  *#transact(run: ReconcileRun, wanted: DesiredState): Coroutine<ReconcileResult> {
+    const { file, updater } = this;
+    if (wanted.frozen) {
+      yield* updater.observe();
+      return { kind: "frozen" };
+    }
+    yield* this.#reloader.finishRollback(wanted);
+    const observed = yield* updater.observe();
+    yield* file.read();
+    const desired = file.effectiveDesired(wanted);
+    yield* this.#findDrift(observed);
+    if (observed.error === undefined && observed.isOutdated !== true) {
+      yield* file.acceptNewProcess(observed.process);
+    }
+    if (this.#isUnchanged(desired) && this.#ctx.config.template === undefined) {
+      this.#hasDrifted = false;
+      updater.drainTracker.confirm(desired, observed);
+      return { kind: "confirmed", waits: [], recheckAfter: undefined };
+    }
+    yield* updater.evictDeadServers(undefined, {
+      version: desired.version,
+      process: observed.process,
+    });
+    const text = yield* runTask("render", file.text, desired, observed);
+    if (this.#ctx.config.dryRun) return this.#planDryRun(desired, text, observed);
+    yield* file.write(run, desired, text);
+    return yield* this.#apply(run, desired, text);
+  }
+
+  #planDryRun(desired: DesiredState, text: string, observed: ProxyObservation): ReconcileResult {
+    const plan = this.updater.plan(desired, text, observed);
+    const changes = text === this.file.text ? [] : ["write the file"];
+    changes.push(...plan.steps.map(({ description }) => description));
+    if (plan.reload !== undefined) changes.push(`reload: ${plan.reload}`);
+    return { kind: "dry run", action: changes };
+  }
+
+  /** Updates the proxy repeatedly until an observation shows that it is in sync. */
+  *#apply(run: ReconcileRun, desired: DesiredState, text: string): Coroutine<ReconcileResult> {
+    const attemptsByPlan = new Map<string, number>();
+    for (let iteration = 0; iteration < maxIterations; iteration += 1) {
+      const update = yield* this.updater.step(run, desired);
+      const { goal, observed, plan } = update;
+      this.updater.process = observed.process;
+      if (plan.steps.length === 0 && plan.reload === undefined) {
+        this.updater.drainTracker.confirm(desired, observed);
+        return yield* this.#confirm(run, update, goal === desired);
+      }
+      const planSummary = [...plan.steps.map((step) => step.description), plan.reload ?? []]
+        .flat()
+        .join("; ");
+      const attempts = (attemptsByPlan.get(planSummary) ?? 0) + 1;
+      if (attempts > maxIdenticalPlans)
+        throw new OperatorError(`the proxy does not take it: ${planSummary}`);
+      attemptsByPlan.set(planSummary, attempts);
+      if (plan.reload === undefined) continue;
+      const delay = yield* this.#reloader.reload(run, update, plan.reload, text);
+      if (delay === undefined) continue;
+      this.#isWaiting = true;
+      return { kind: "waiting", action: `reload: ${plan.reload}`, ...delay };
+    }
+    throw new OperatorError(`the proxy did not settle within ${maxIterations} looks`);
+  }
+
+  *#confirm(
+    run: ReconcileRun,
+    { observed, plan }: RuntimeUpdate,
+    isComplete: boolean,
+  ): Coroutine<ReconcileResult> {
+    const { throttle, counters, host, config } = this.#ctx;
+    throttle.cancelReload();
+    yield* this.file.confirm(observed.process);
+    if (run.hasChanges) counters.changes += 1;
+    this.#hasDrifted = false;
+    this.#isWaiting = plan.waits.length > 0;
+    if (isComplete) this.applied = run.version;
+    host.log.debug({ balancer: config.name, version: run.version }, "balancer in step");
+    return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
+  }
+
+  /**
+   * Returns a one-line description of any drift. Drift is counted and logged only once until the
+   * proxy is back in sync.
+   */
+  *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
+    if (observed.error !== undefined) return observed.error;
+    const { config, counters, host } = this.#ctx;
+    const desired = this.file.effectiveDesired();
+    const isSettled = this.applied === desired.version && !this.#isWaiting;
+    let drift = yield* this.file.detectDrift(desired, observed, isSettled);
+    const expectedProcess = this.updater.process ?? observed.process;
+    if (observed.process !== expectedProcess) drift ??= "another process of the proxy serves";
+    if (drift === undefined && isSettled) {
+      drift = this.#findLiveDrift(desired, observed);
+      // Unmanaged edits that are not loaded yet need a reconciliation, but do not count as drift.
+      if (!this.file.isConfirmed) return drift;
+    }
+    if (drift === undefined || this.#hasDrifted) return drift;
+    this.#hasDrifted = true;
+    counters.drift += 1;
+    host.log.warn({ balancer: config.name, drift }, "balancer has drifted, it is repaired");
+    return drift;
+  }
+
+  #findLiveDrift(desired: DesiredState, observed: ProxyObservation): string | undefined {
+    const text = this.file.text;
+    if (text === undefined || this.#isUnchanged(desired)) return undefined;
+    const { steps, reload } = this.updater.plan(desired, text, observed);
+    const first = steps[0]?.description ?? reload;
+    if (first !== undefined) return `the proxy was changed: ${first} is to be done`;
+    this.#lastNoOpInputs = [desired, text, this.updater.observed];
+    return undefined;
+  }
+
+  /** Returns true if nothing has changed since the last check that found nothing to do. */
+  #isUnchanged(desired: DesiredState): boolean {
+    const inputs = [desired, this.file.text, this.updater.observed];
+    return inputs.every((input, index) => input === this.#lastNoOpInputs[index]);
+  }
+}

@@ -1,0 +1,229 @@
+import { errorMessage, OperatorError } from "../../base/errors.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import {
+  type DesiredState,
+  indexPoolServers,
+  isMoreRestricted,
+  type ProxyObservation,
+  type ProxyPlan,
+  type RuntimeStep,
+  serverKey,
+} from "../model.js";
+import { type Coroutine, Mutex, runTask } from "./coroutine.js";
+import { DrainTracker } from "./drain-tracker.js";
+import type { ManagedFile } from "./managed-file.js";
+import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+
+/**
+ * Rate limit for listing servers during drift checks. A pool of 1,000 servers is listed every ten
+ * seconds.
+ */
+const serversPerSecond = 100;
+
+/**
+ * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
+ */
+export interface RuntimeUpdate {
+  readonly goal: DesiredState;
+  readonly observed: ProxyObservation;
+  readonly plan: ProxyPlan;
+  readonly steps: readonly RuntimeStep[];
+}
+
+/**
+ * Observes the running proxy and updates it through its runtime API.
+ *
+ * Reconciliations and dead server evictions run concurrently. Each update takes a mutex, observes
+ * the proxy afresh and is clamped to the latest desired state, so neither can undo the other's
+ * changes.
+ */
+export class RuntimeUpdater {
+  /**
+   * The live state, or undefined before the first observation. The object is replaced only when the
+   * state changes.
+   */
+  observed: ProxyObservation | undefined;
+  /**
+   * The process that the last reconciliation observed. Undefined after startup and after our own
+   * reloads.
+   */
+  process: string | undefined;
+  /** Whether the last reconciliation failed and no new one has started. */
+  hasFailed = false;
+  /**
+   * Delay after which to recheck pending drains outside a reconciliation. Drains continue while
+   * validation hangs, a file is rejected or a reload is throttled.
+   */
+  recheckAfter: Millis | undefined;
+  readonly drainTracker = new DrainTracker();
+  readonly #ctx: ReconcilerContext;
+  readonly #file: ManagedFile;
+  readonly #mutex = new Mutex();
+  #observedAt: Instant = 0;
+  /** The desired state version of the last eviction. */
+  #evictedVersion: string | undefined;
+
+  constructor(ctx: ReconcilerContext, file: ManagedFile) {
+    this.#ctx = ctx;
+    this.#file = file;
+  }
+
+  /**
+   * Immediately applies the urgent runtime steps, regardless of any running reconciliation. During
+   * validation or after a failed reconciliation, applies every step that needs no file change. Does
+   * nothing if another eviction, even one still in progress, covers `seen`. Never throws.
+   */
+  *evictDeadServers(
+    run?: ReconcileRun,
+    seen?: { version: string; process: string },
+  ): Coroutine<void> {
+    const isDone = (): boolean =>
+      seen !== undefined && seen.version === this.#evictedVersion && seen.process === this.process;
+    if (isDone() || this.#ctx.config.dryRun) return;
+    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return;
+    this.recheckAfter = undefined;
+    yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
+  }
+
+  *#evictLocked(run: ReconcileRun | undefined, isDone: () => boolean): Coroutine<void> {
+    if (isDone()) return;
+    const { config, host } = this.#ctx;
+    const shouldApply = ({ urgent }: RuntimeStep): boolean =>
+      urgent || this.#file.isValidating || this.hasFailed;
+    try {
+      const { goal, plan, steps } = yield* this.#stepLocked(shouldApply, run);
+      this.scheduleRecheck({ ...plan, steps });
+      this.#evictedVersion = goal.version;
+    } catch (error) {
+      const fields = { balancer: config.name, error: errorMessage(error) };
+      // A failed reconciliation or an unreachable proxy has already been logged.
+      const isAlreadyLogged = this.hasFailed || this.observed?.error !== undefined;
+      host.log[isAlreadyLogged ? "debug" : "warn"](fields, "server not taken out at once");
+    }
+  }
+
+  /**
+   * Runs one update cycle towards `planned`, the desired state that the reconciliation started
+   * with.
+   */
+  *step(run: ReconcileRun, planned: DesiredState): Coroutine<RuntimeUpdate> {
+    return yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
+  }
+
+  /**
+   * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
+   * accepts.
+   */
+  *#stepLocked(
+    shouldApply: (step: RuntimeStep) => boolean,
+    run?: ReconcileRun,
+    planned?: DesiredState,
+  ): Coroutine<RuntimeUpdate> {
+    const observed = yield* this.observe();
+    if (observed.error !== undefined) throw new OperatorError(observed.error);
+    const text = this.#file.text;
+    if (text === undefined) throw new OperatorError("the file is gone");
+    const newest = this.#file.effectiveDesired();
+    const goal = planned === undefined ? newest : clampToLatest(planned, newest);
+    const plan = this.plan(goal, text, observed);
+    const steps = plan.steps.filter(shouldApply);
+    if (steps.length > 0) {
+      const { counters } = this.#ctx;
+      yield* this.drainTracker.trackChange(goal, runTask("perform", steps));
+      counters.runtimeSteps += steps.length;
+      counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
+      run?.recordSteps(steps);
+    }
+    return { goal, observed, plan, steps };
+  }
+
+  plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
+  }
+
+  /** Sets the recheck delay. Steps that were just applied still have to be verified. */
+  scheduleRecheck({ steps, recheckAfter }: Pick<ProxyPlan, "steps" | "recheckAfter">): void {
+    this.recheckAfter = steps.length > 0 ? this.#ctx.config.governor.quiet : recheckAfter;
+  }
+
+  /**
+   * Observes the proxy for a drift check. For large pools, this usually only checks that the
+   * process is unchanged.
+   */
+  *poll(): Coroutine<ProxyObservation> {
+    if (this.#needsFullObservation()) return yield* this.observe();
+    const seq = this.drainTracker.startObservation();
+    const seen = yield* runTask("observe", "process");
+    if (seen.servers.length > 0) return this.#recordObservation(seq, seen);
+    const previous = this.observed;
+    const merged = { ...seen, servers: previous?.servers ?? [] };
+    return previous !== undefined && isSameLiveState(previous, merged)
+      ? merged
+      : yield* this.observe();
+  }
+
+  #needsFullObservation(): boolean {
+    const servers = this.observed?.servers ?? [];
+    if (servers.length <= serversPerSecond || this.drainTracker.hasUnobservedChanges) return true;
+    // A draining member may query its drain state and must not get a stale response.
+    if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
+    return this.#ctx.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
+  }
+
+  *observe(): Coroutine<ProxyObservation> {
+    const seq = this.drainTracker.startObservation();
+    return this.#recordObservation(seq, yield* runTask("observe"));
+  }
+
+  #recordObservation(seq: number, seen: ProxyObservation): ProxyObservation {
+    this.drainTracker.recordObservation(seq, seen);
+    this.#observedAt = this.#ctx.host.now();
+    if (this.observed === undefined || !isSameLiveState(this.observed, seen)) this.observed = seen;
+    return seen;
+  }
+}
+
+/**
+ * Restricts `planned` to what `newest` still allows, so that a reconciliation in progress never
+ * re-enables a server that has been removed since it started. Adds no servers and keeps the version
+ * of `planned`, which is that of the file.
+ */
+function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredState {
+  if (planned.version === newest.version) return planned;
+  const pools = planned.pools.map(({ name, servers }) => {
+    const wanted = indexPoolServers(newest, name);
+    const clamped = servers.flatMap((server) => {
+      const latest = wanted.get(serverKey(server));
+      if (latest === undefined) return [];
+      return isMoreRestricted(latest, server) ? [latest] : [server];
+    });
+    return { name, servers: clamped };
+  });
+  return { ...planned, pools };
+}
+
+/** The server fields that appear in the status. */
+const statusFields = [
+  "name",
+  "pool",
+  "node",
+  "ip",
+  "port",
+  "weight",
+  "state",
+  "up",
+  "inUse",
+] as const;
+
+/** Returns true if two observations are equal in all fields that the status shows. */
+function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
+  return (
+    a.error === b.error &&
+    a.process === b.process &&
+    a.oldWorkers === b.oldWorkers &&
+    a.servers.length === b.servers.length &&
+    a.servers.every((server, index) =>
+      statusFields.every((key) => server[key] === b.servers[index]?.[key]),
+    )
+  );
+}

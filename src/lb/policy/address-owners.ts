@@ -1,0 +1,93 @@
+import { compareStrings } from "../../base/compare-strings.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { ClusterView, LbMember } from "../model.js";
+
+/** Time within which the cluster is expected to declare an evicted member dead. */
+const evictionTimeout: Millis = seconds(30);
+
+/** A member whose gossip address another member has taken over. */
+interface EvictedMember {
+  readonly address: string;
+  /** Time at which the eviction is lifted if the member is still alive. */
+  until: Instant;
+  /**
+   * Whether the cluster has reported the member as not alive. The eviction is then lifted as soon
+   * as it is alive again.
+   */
+  isConfirmed: boolean;
+}
+
+/**
+ * Tracks which member owns each gossip address. Only one agent can listen on an address, so if two
+ * members share one, the earlier member is dead, although the failure detector may need several
+ * seconds to notice.
+ */
+export class AddressOwners {
+  /** The most recent owner of each address. Bounded by the number of members. */
+  #owners: ReadonlyMap<string, string> = new Map();
+  /** Evicted members by name. Bounded by the number of members. */
+  readonly #evicted = new Map<string, EvictedMember>();
+
+  /**
+   * Updates ownership from a view. Returns the names of the members whose address another member
+   * has taken over.
+   */
+  update(now: Instant, { members, self }: ClusterView): ReadonlySet<string> {
+    const present = new Map(members.map((member) => [member.name, member]));
+    // The local member can never be evicted.
+    present.delete(self);
+    for (const [name, evicted] of this.#evicted) {
+      const member = present.get(name);
+      const isAlive = member?.status === "alive";
+      const hasSameAddress = member !== undefined && gossipAddress(member) === evicted.address;
+      if (!hasSameAddress || (isAlive && evicted.isConfirmed)) this.#evicted.delete(name);
+      else if (!isAlive) evicted.isConfirmed = true;
+    }
+    this.#owners = this.#assignOwners(now, present.values());
+    for (const [name, evicted] of this.#evicted) {
+      if (evicted.isConfirmed) continue;
+      if (this.#owners.get(evicted.address) !== name) evicted.until = now + evictionTimeout;
+      else if (now >= evicted.until) this.#evicted.delete(name);
+    }
+    return new Set(this.#evicted.keys());
+  }
+
+  /** Times at which the unconfirmed evictions expire. */
+  get deadlines(): readonly Instant[] {
+    return [...this.#evicted.values()]
+      .filter(({ isConfirmed }) => !isConfirmed)
+      .map(({ until }) => until);
+  }
+
+  /** Returns the owner of each address and evicts the other members that share it. */
+  #assignOwners(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
+    const owners = new Map<string, string>();
+    for (const member of members) {
+      const address = gossipAddress(member);
+      if (address === undefined || member.status !== "alive") continue;
+      const currentOwner = owners.get(address);
+      const isLater =
+        currentOwner === undefined || this.#isNewerOwner(address, member.name, currentOwner);
+      if (isLater) owners.set(address, member.name);
+      const displaced = isLater ? currentOwner : member.name;
+      if (displaced === undefined) continue;
+      // If both members were already present in the first view, their order is unknown, so evict
+      // neither.
+      if (!this.#owners.has(address) || this.#evicted.has(displaced)) continue;
+      this.#evicted.set(displaced, { address, until: now + evictionTimeout, isConfirmed: false });
+    }
+    return owners;
+  }
+
+  #isNewerOwner(address: string, a: string, b: string): boolean {
+    const seniority = (name: string): number => {
+      if (this.#evicted.has(name)) return 2;
+      return this.#owners.get(address) === name ? 1 : 0;
+    };
+    return (seniority(a) - seniority(b) || compareStrings(a, b)) < 0;
+  }
+}
+
+function gossipAddress({ ip, gossipPort }: LbMember): string | undefined {
+  return gossipPort === undefined ? undefined : `${ip} ${gossipPort}`;
+}

@@ -1,0 +1,236 @@
+import type { AdminState, AdminStateCause } from "../model.js";
+import type { Endpoint } from "./candidates.js";
+import type { PanicThreshold } from "./panic-threshold.js";
+import {
+  addHold,
+  addServer,
+  effectiveState,
+  healthCheck,
+  healthCheckTarget,
+  healthCheckTimeout,
+  type PoolContext,
+  removalDelay,
+} from "./pool-context.js";
+import {
+  compareByKey,
+  type DownServer,
+  getEndpoint,
+  isServerDown,
+  type PoolEntries,
+  type PoolEntry,
+} from "./pool-entries.js";
+import { drainDeadline } from "./server-failure.js";
+
+/**
+ * A shared pool's servers, classified for one decision. Servers that are leaving gracefully are
+ * excluded.
+ */
+export interface PoolSnapshot {
+  /** Servers whose members are alive, sorted by key. */
+  readonly alive: readonly PoolEntry[];
+  /** Servers whose members are failed according to gossip, but whose health checks pass. */
+  readonly disputed: readonly DownServer[];
+  /** Number of alive and disputed servers. */
+  readonly present: number;
+  /** Servers whose members failed, vanished or are now rejected, excluding the disputed ones. */
+  readonly down: readonly DownServer[];
+}
+
+/**
+ * Lifeguard awareness score above which suspicion is ignored even if our health check fails. One
+ * unresponsive member can raise the score to 3 on a healthy node, because each missing nack counts
+ * (memberlist state.go, probeNode).
+ */
+const maxAwareness = 3;
+
+/**
+ * Adds a shared pool's servers to the desired state with their admin states, after failures have
+ * been evaluated. Returns true if any server is ready other than as a last resort.
+ */
+export function assignAdminStates(
+  ctx: PoolContext,
+  entries: PoolEntries,
+  { alive, disputed }: PoolSnapshot,
+): boolean {
+  const held = entries.held();
+  for (const { endpoint } of held) addServer(ctx, endpoint, "ready", "held");
+  for (const { endpoint } of disputed) {
+    // Failing again must not put a flap-damped member back into rotation.
+    const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
+    if (isDamped) addServer(ctx, endpoint, "drain", "damped");
+    else addServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
+  }
+  for (const entry of entries.all()) if (isServerDown(entry)) addFailedServer(ctx, entry);
+  addDrainingServers(ctx);
+  return (
+    addAliveServers(ctx, alive, entries.panicThreshold, held.length + disputed.length) ||
+    held.length > 0
+  );
+}
+
+/** Keeps a failed, released server listed as out until its sessions have certainly been closed. */
+function addFailedServer(ctx: PoolContext, entry: DownServer): void {
+  const { phase, reason, releasedAt } = entry.loss;
+  const end = releasedAt + removalDelay(ctx.pool);
+  if (phase !== "released" || reason !== "failed" || ctx.now >= end) return;
+  const drainUntil = drainDeadline(ctx, entry);
+  ctx.deadlines.push(end, drainUntil);
+  addServer(ctx, entry.endpoint, drainUntil === undefined ? "out" : "drain", "failed");
+}
+
+/** Adds the members that asked to be out of rotation or that the operator has overridden. */
+function addDrainingServers(ctx: PoolContext): void {
+  for (const [key, candidate] of ctx.candidates.byKey) {
+    const requested = effectiveState(ctx, candidate);
+    if (ctx.servers.has(key) || requested === "ready" || requested === "failed") continue;
+    const override = ctx.overrides.get(candidate.node);
+    if (override === undefined) addServer(ctx, candidate, "drain", requested);
+    else addServer(ctx, candidate, override, "overridden");
+  }
+}
+
+/**
+ * Marks alive members as ready unless they are unverified, flap-damped or suspect. `otherServers`
+ * is the number of held and disputed servers.
+ */
+function addAliveServers(
+  ctx: PoolContext,
+  alive: readonly PoolEntry[],
+  threshold: PanicThreshold,
+  otherServers: number,
+): boolean {
+  const { onSuspect } = ctx.pool;
+  const pending = new Set(alive.filter((entry) => isPending(ctx, entry)));
+  const verified = alive.filter((entry) => !pending.has(entry));
+  const damped = selectDampedServers(ctx, verified, threshold);
+  // An unverified server is better than an empty pool.
+  const isLastResort = verified.length - damped.size + otherServers === 0;
+  const ready = (isLastResort ? alive : verified).filter((entry) => !damped.has(entry));
+  const suspended = selectSuspendedServers(ctx, ready);
+  let hasReadyServer = false;
+  for (const entry of alive) {
+    entry.suspended = suspended.has(entry);
+    const add = (
+      admission: AdminState,
+      cause: AdminStateCause,
+      endpoint = entry.endpoint,
+    ): void => {
+      entry.listed = true;
+      addServer(ctx, endpoint, admission, cause);
+      if (admission === "ready" && !pending.has(entry)) hasReadyServer = true;
+    };
+    if (entry.forced) add("ready", "overridden");
+    else if (damped.has(entry)) add("drain", "damped");
+    else if (pending.has(entry) && !isLastResort) {
+      if (!isFirstCheckInFlight(ctx, entry)) add("drain", "pending");
+    } else if (!entry.suspended) add("ready", "alive");
+    else if (onSuspect === "weight") add("ready", "suspected", withReducedWeight(entry.endpoint));
+    else add(onSuspect === "out" ? "out" : "drain", "suspected");
+  }
+  return hasReadyServer;
+}
+
+/**
+ * Returns true if a new server has not passed its first health check yet. If no result arrives in
+ * time, the server is admitted.
+ */
+function isPending(ctx: PoolContext, entry: PoolEntry): boolean {
+  if (entry.admitted || entry.forced) return false;
+  const target = healthCheckTarget(ctx, entry.endpoint);
+  if (target === undefined) return false;
+  // One successful check is enough, and no further checks are requested.
+  if (ctx.healthChecks.result(target) === "yes") {
+    entry.admitted = true;
+    entry.fingerprint = ctx.healthChecks.fingerprint?.(target) || undefined;
+    return false;
+  }
+  const result = healthCheck(ctx, target);
+  if (result === "no" || entry.checkStartedAt === undefined) entry.checkStartedAt = ctx.now;
+  const deadline = entry.checkStartedAt + healthCheckTimeout(target.probe);
+  if (result === "unknown") ctx.deadlines.push(deadline);
+  return ctx.now < deadline;
+}
+
+/**
+ * Returns true if a new server's first check has only just started. Listing it as pending would be
+ * wasted work, because the result will arrive first.
+ */
+function isFirstCheckInFlight(
+  ctx: PoolContext,
+  { checkStartedAt, endpoint, listed }: PoolEntry,
+): boolean {
+  const target = healthCheckTarget(ctx, endpoint);
+  if (listed || target === undefined || checkStartedAt === undefined) return false;
+  const deadline = checkStartedAt + target.probe.timeout;
+  if (ctx.now >= deadline || healthCheck(ctx, target) !== "unknown") return false;
+  ctx.deadlines.push(deadline);
+  return true;
+}
+
+/**
+ * Selects the flapping servers to suppress, worst first, without going below the panic threshold.
+ */
+function selectDampedServers(
+  ctx: PoolContext,
+  verified: readonly PoolEntry[],
+  threshold: PanicThreshold,
+): ReadonlySet<PoolEntry> {
+  const { damping, deadlines, now } = ctx;
+  const flapping = verified.flatMap((entry) => {
+    const until = entry.forced ? undefined : damping.suppressedUntil(now, entry.endpoint.node);
+    return until === undefined ? [] : [{ entry, until }];
+  });
+  if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
+  flapping.sort((a, b) => b.until - a.until || compareByKey(a.entry, b.entry));
+  const suppressed = flapping.slice(0, Math.max(0, verified.length - threshold.valueAt(now)));
+  if (suppressed.length === 0) return new Set();
+  const damped = suppressed.map(({ entry }) => entry);
+  const until = Math.min(...suppressed.map((item) => item.until));
+  deadlines.push(until);
+  const reason =
+    "failed again and again: held out until the penalty has fallen, or an operator forgives";
+  addHold(ctx, "damped", damped.map(getEndpoint), reason, until);
+  return new Set(damped);
+}
+
+/**
+ * Selects the `ready` servers to take out of rotation because their members are suspect.
+ *
+ * The limit is the fraction `maxSuspects`, rounded down. It is at least one in a pool of two or
+ * more, so that small pools benefit too, and one server always remains. Servers that are already
+ * suspended take precedence, so that a new suspicion affects only its own member.
+ */
+function selectSuspendedServers(
+  ctx: PoolContext,
+  ready: readonly PoolEntry[],
+): ReadonlySet<PoolEntry> {
+  const { awareness, candidates, isolated } = ctx;
+  const { maxSuspects, onSuspect, probe } = ctx.pool;
+  // An isolated or degraded agent suspects everyone, so its suspicions are unreliable.
+  if (onSuspect === "none" || isolated) return new Set();
+  const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
+  const suspects = ready.filter((entry) => {
+    if (entry.forced || candidates.byKey.get(entry.endpoint.key)?.suspected !== true) return false;
+    // The suspended member may itself be the cause of our raised awareness score, so keep it
+    // suspended.
+    if (isDegraded && !entry.suspended) return false;
+    if (probe === undefined) return true;
+    const result = healthCheck(ctx, healthCheckTarget(ctx, entry.endpoint));
+    if (result === "no") entry.checkFailed = true;
+    return result === "no" || (result === "unknown" && entry.suspended);
+  });
+  suspects.sort((a, b) => Number(b.suspended) - Number(a.suspended) || compareByKey(a, b));
+  return new Set(suspects.slice(0, maxSuspendedServers(ready.length, maxSuspects)));
+}
+
+/** Returns how many of `ready` servers may be suspended on suspicion. */
+export function maxSuspendedServers(ready: number, fraction: number): number {
+  if (ready < 2 || fraction <= 0) return 0;
+  return Math.min(ready - 1, Math.max(1, Math.floor(fraction * ready + 1e-9)));
+}
+
+/** Returns the endpoint with a tenth of its weight. A non-zero weight stays at least 1. */
+function withReducedWeight(endpoint: Endpoint): Endpoint {
+  const { weight } = endpoint;
+  return { ...endpoint, weight: Math.min(weight, Math.max(1, Math.round(weight / 10))) };
+}

@@ -1,0 +1,307 @@
+import { compareStrings } from "../../base/compare-strings.js";
+import { getMemberState } from "../../base/member.js";
+import type { PoolConfig } from "../config/config.js";
+import {
+  type ClusterView,
+  type LbMember,
+  type MemberRejection,
+  type Server,
+  serverKey,
+} from "../model.js";
+import { matchesSelector } from "../selector.js";
+import {
+  filterTemplateTags,
+  oneLine,
+  quoteUntrusted,
+  type Validated,
+  validateIp,
+  validateNodeName,
+  validatePort,
+  validateTagValue,
+  validateWeight,
+} from "../values.js";
+
+/** The address and weight of a member's service. */
+export interface Endpoint extends Omit<Server, "admission" | "cause"> {
+  /** The endpoint's {@link serverKey}. */
+  readonly key: string;
+}
+
+/**
+ * The state that a member requests through its status and its `state` tag. `left` includes members
+ * that are still leaving. A weight of 0 counts as `draining`, as it does in the proxies.
+ */
+export type RequestedState = "ready" | "draining" | "maintenance" | "starting" | "left" | "failed";
+
+/** A member that matches a pool's selector and passes validation. */
+export interface Candidate extends Endpoint {
+  readonly requestedState: RequestedState;
+  /**
+   * Whether another member has taken over this member's address, so that any response there comes
+   * from the other member.
+   */
+  readonly evicted: boolean;
+  readonly suspected: boolean;
+  /** Whether the service is at the member's own IP address, rather than at one set by a tag. */
+  readonly usesOwnAddress: boolean;
+  /**
+   * The agent's gossip port, or undefined if it is unknown or the service is at a different IP
+   * address.
+   */
+  readonly agentPort: number | undefined;
+  /** In an exclusive pool, the value of the member's epoch tag, or undefined if it has none. */
+  readonly epoch: number | undefined;
+}
+
+/**
+ * Why a member is no longer a candidate at its previous address: it left, its tags no longer match,
+ * it failed validation, another member took the address, it moved, it failed, or the cluster no
+ * longer knows it.
+ */
+type AbsenceReason =
+  | "left"
+  | "unmatched"
+  | "refused"
+  | "replaced"
+  | "moved"
+  | "failed"
+  | "vanished";
+
+/** A member with lazily validated values that all pools share. */
+interface RosterMember {
+  readonly member: LbMember;
+  readonly isSelf: boolean;
+  readonly evicted: boolean;
+  node?: Validated<string>;
+  ip?: Validated<string>;
+  /** The tags that are safe to render in templates. */
+  tags?: ReadonlyMap<string, string>;
+}
+
+/** The members of a view in a deterministic order, one per name. */
+type MembersByName = ReadonlyMap<string, RosterMember>;
+
+/**
+ * Indexes the members of a view by name. `evicted` names those whose address another member has
+ * taken over.
+ */
+export function buildRoster(
+  { members, self }: ClusterView,
+  evicted?: ReadonlySet<string>,
+): MembersByName {
+  const sorted = [...members].sort(
+    (a, b) =>
+      compareStrings(a.name, b.name) ||
+      compareStrings(a.status, b.status) ||
+      compareStrings(a.ip, b.ip),
+  );
+  const byName = new Map<string, RosterMember>();
+  for (const member of sorted) {
+    if (member.status === "none" || byName.has(member.name)) continue;
+    const isEvicted = evicted?.has(member.name) ?? false;
+    // Treat an evicted member as failed now. The failure detector will confirm it shortly.
+    const isDead = isEvicted && member.status === "alive";
+    const effective: LbMember = isDead ? { ...member, status: "failed" } : member;
+    byName.set(member.name, {
+      member: effective,
+      isSelf: member.name === self,
+      evicted: isEvicted,
+    });
+  }
+  return byName;
+}
+
+/** Maximum number of rejected members that are reported individually per pool. */
+const maxReportedRejections = 100;
+
+/** The members of a view that are eligible for one pool, and those that were rejected. */
+export class PoolCandidates {
+  /** The candidates by server key, sorted by name. */
+  readonly byKey = new Map<string, Candidate>();
+  readonly refused: MemberRejection[] = [];
+  /** The nodes in `refused` whose port is missing, invalid or used by another member. */
+  readonly portRejections = new Set<string>();
+  readonly #pool: PoolConfig;
+  readonly #roster: MembersByName;
+  /** The {@link absenceReason} of each member that matches the selector. */
+  readonly #outcomes = new Map<string, "moved" | "replaced" | "refused">();
+  /** Service addresses of the alive candidates. */
+  readonly #occupiedAddresses = new Set<string>();
+
+  constructor(pool: PoolConfig, roster: MembersByName) {
+    this.#pool = pool;
+    this.#roster = roster;
+    this.#fill(this.#dedupe(this.#findMatching()));
+    this.refused.sort((a, b) => compareStrings(a.node, b.node));
+    const omitted = this.refused.length - maxReportedRejections;
+    if (omitted <= 0) return;
+    const reason = `${omitted} more members are refused; the first ${maxReportedRejections} are told one by one`;
+    this.refused.splice(maxReportedRejections, omitted, { pool: pool.name, node: "", reason });
+  }
+
+  /** Returns true if an alive candidate has this address and port. */
+  isAddressTaken(endpoint: Endpoint): boolean {
+    return this.#occupiedAddresses.has(addressKey(endpoint));
+  }
+
+  /** Returns why `node` is no longer a candidate at its previous address. */
+  absenceReason(node: string): AbsenceReason {
+    const status = this.#roster.get(node)?.member.status;
+    if (status === undefined) return "vanished";
+    const isFailedOrLeft = status === "failed" || status === "left";
+    return this.#outcomes.get(node) ?? (isFailedOrLeft ? status : "unmatched");
+  }
+
+  #findMatching(): readonly Candidate[] {
+    const { includeSelf, select } = this.#pool;
+    const matching: Candidate[] = [];
+    for (const entry of this.#roster.values()) {
+      const { name, status, tags } = entry.member;
+      if (status === "left" || (entry.isSelf && !includeSelf)) continue;
+      if (!matchesSelector(select, tags)) continue;
+      const result = validateCandidate(this.#pool, entry);
+      if (result.error === undefined) matching.push(result.value);
+      // Validation errors of members that are not alive are not worth reporting.
+      else if (status === "alive")
+        this.#reject(name, result.error, !hasValidPort(this.#pool, tags));
+    }
+    return matching;
+  }
+
+  /**
+   * Keeps one alive candidate per address and port. Dead candidates may share an address, because
+   * the last owner is unknown.
+   */
+  #dedupe(candidates: readonly Candidate[]): readonly Candidate[] {
+    const holders = new Map<string, Candidate>();
+    for (const candidate of candidates.filter(isAlive)) {
+      const address = addressKey(candidate);
+      const holder = holders.get(address);
+      if (holder === undefined || addressPriority(candidate) > addressPriority(holder))
+        holders.set(address, candidate);
+    }
+    return candidates.filter((candidate) => {
+      const holder = holders.get(addressKey(candidate));
+      if (holder === undefined || holder === candidate) return true;
+      const reason = `${candidate.ip} port ${candidate.port} is the server of ${holder.node} already; give each member an address or port of its own`;
+      if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
+      this.#outcomes.set(candidate.node, "replaced");
+      return false;
+    });
+  }
+
+  /** Accepts candidates up to `maxServers`. Failed members do not count towards the limit. */
+  #fill(candidates: readonly Candidate[]): void {
+    const { maxServers } = this.#pool;
+    const full = `the pool is full: max_servers is ${maxServers}, the first by name are in it`;
+    let count = 0;
+    for (const candidate of candidates) {
+      if (candidate.requestedState !== "failed") count += 1;
+      if (candidate.requestedState !== "failed" && count > maxServers)
+        this.#reject(candidate.node, full);
+      else {
+        this.byKey.set(candidate.key, candidate);
+        this.#outcomes.set(candidate.node, "moved");
+        if (isAlive(candidate)) this.#occupiedAddresses.add(addressKey(candidate));
+      }
+    }
+  }
+
+  #reject(name: string, reason: string, isPortError = false): void {
+    this.#outcomes.set(name, "refused");
+    const node = oneLine(name, 64);
+    if (isPortError) this.portRejections.add(node);
+    this.refused.push({ pool: this.#pool.name, node, reason: oneLine(reason, 300) });
+  }
+}
+
+function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): boolean {
+  const text = tags.get(portTag);
+  return (text === undefined ? port : validatePort(text).value) !== undefined;
+}
+
+/** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
+function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Candidate> {
+  const { evicted, member } = entry;
+  const { addressTag, portTag, weightTag, exclusive } = pool;
+  const errors: string[] = [];
+  const unwrap = <T>(result: Validated<T>, prefix: string): T | undefined => {
+    if (result.error !== undefined) errors.push(`${prefix}${result.error}`);
+    return result.value;
+  };
+  const parseTag = <T>(tag: string, validate: (text: string) => Validated<T>): T | undefined => {
+    const text = member.tags.get(tag);
+    return text === undefined ? undefined : unwrap(validate(text), `tag ${tag}: `);
+  };
+  entry.node ??= validateNodeName(member.name);
+  entry.ip ??= validateIp(member.ip);
+  const node = unwrap(entry.node, "");
+  const usesOwnAddress = !member.tags.has(addressTag);
+  const ip = usesOwnAddress ? unwrap(entry.ip, "address ") : parseTag(addressTag, validateIp);
+  const port = parseTag(portTag, validatePort) ?? pool.port;
+  if (port === undefined && !member.tags.has(portTag)) {
+    errors.push(`it has no tag ${portTag}, and the pool has no port; give either`);
+  }
+  const weight = parseTag(weightTag, validateWeight) ?? pool.weight;
+  const epoch = exclusive && parseTag(exclusive.epochTag, validateEpoch);
+  for (const tag of pool.requiredTags) {
+    // Treat an empty tag as missing, because an empty token breaks most config lines.
+    if (member.tags.get(tag)) parseTag(tag, validateTagValue);
+    else errors.push(`it has no tag ${tag}, and the pool requires it`);
+  }
+  if (errors.length > 0 || node === undefined || ip === undefined || port === undefined) {
+    return { error: errors.join("; ") };
+  }
+  entry.tags ??= filterTemplateTags(member.tags);
+  const { tags } = entry;
+  const key = serverKey({ node, ip, port });
+  const requestedState = getRequestedState(member, weight);
+  const suspected = member.suspected && requestedState === "ready";
+  const agentPort = usesOwnAddress ? member.gossipPort : undefined;
+  return {
+    error: undefined,
+    value: {
+      key,
+      node,
+      ip,
+      port,
+      weight,
+      tags,
+      requestedState,
+      evicted,
+      suspected,
+      usesOwnAddress,
+      agentPort,
+      epoch,
+    },
+  };
+}
+
+/**
+ * Ranks candidates that share an address. A member at its own IP address wins, then a ready member.
+ * Ties go to the first by name.
+ */
+function addressPriority({ usesOwnAddress, requestedState }: Candidate): number {
+  return (usesOwnAddress ? 2 : 0) + (requestedState === "ready" ? 1 : 0);
+}
+
+function isAlive({ requestedState }: Candidate): boolean {
+  return requestedState !== "failed" && requestedState !== "left";
+}
+
+export function addressKey({ ip, port }: Pick<Endpoint, "ip" | "port">): string {
+  return `${ip} ${port}`;
+}
+
+function validateEpoch(text: string): Validated<number> {
+  if (/^\d{1,15}$/.test(text)) return { error: undefined, value: Number(text) };
+  return { error: `${quoteUntrusted(text)} must be a whole number of up to 15 digits` };
+}
+
+/** Derives a member's requested state from its status, tags and weight. */
+export function getRequestedState({ status, tags }: LbMember, weight: number): RequestedState {
+  if (status === "failed") return "failed";
+  if (status !== "alive") return "left";
+  const state = getMemberState(tags);
+  return state === "ready" && weight === 0 ? "draining" : state;
+}

@@ -1,0 +1,131 @@
+import { compareStrings } from "../../base/compare-strings.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { GuardConfig, PoolConfig, ProbeConfig } from "../config/config.js";
+import type { AdminState, AdminStateCause, PoolHold, Server } from "../model.js";
+import type { Candidate, Endpoint, PoolCandidates, RequestedState } from "./candidates.js";
+import type { FlapDamping } from "./damping.js";
+import {
+  type HealthCheckResult,
+  type HealthCheckResults,
+  type HealthCheckTarget,
+  healthCheckKey,
+} from "./decision.js";
+import type { AdminOverrides } from "./overrides.js";
+
+/** The inputs and outputs of one policy decision for one pool. */
+export interface PoolContext {
+  readonly pool: PoolConfig;
+  readonly guard: GuardConfig;
+  /**
+   * How long a pool must be stable, with enough other servers, before it releases its held servers.
+   */
+  readonly settleLimit: Millis;
+  readonly now: Instant;
+  readonly candidates: PoolCandidates;
+  readonly isolated: boolean;
+  /**
+   * Time at which the agent's last isolation ended, or negative infinity if it was never isolated.
+   */
+  readonly reconnectedAt: Instant;
+  readonly awareness: number;
+  readonly healthChecks: HealthCheckResults;
+  readonly damping: FlapDamping;
+  readonly overrides: AdminOverrides;
+  /**
+   * Time until which servers restored after a restart are kept although the cluster has not
+   * reported their members.
+   */
+  readonly restoreGraceUntil: Instant;
+
+  /** The desired servers by key, in no particular order. */
+  readonly servers: Map<string, Server>;
+  readonly holds: PoolHold[];
+  /** The requested health checks, by {@link healthCheckKey}. */
+  readonly checkTargets: Map<string, HealthCheckTarget>;
+  /** Times at which the decision may change without new input. Past times are ignored. */
+  readonly deadlines: (Instant | undefined)[];
+  /** Members that failed unexpectedly in this decision. */
+  readonly flapped: Set<string>;
+}
+
+/** The stateful policy of one pool, either shared or exclusive. */
+export interface PoolPolicy {
+  /**
+   * Writes the pool's desired servers to `ctx`. Returns true if any server is ready other than as a
+   * last resort.
+   */
+  decide(ctx: PoolContext): boolean;
+  /** Releases all held servers and returns their member names, sorted. */
+  releaseHeld(now: Instant): readonly string[];
+  /** Returns the pool's state as JSON, with times relative to `now`. */
+  serialize(now: Instant): unknown;
+}
+
+/** Adds a server to the pool's desired state. */
+export function addServer(
+  ctx: PoolContext,
+  endpoint: Endpoint,
+  admission: AdminState,
+  cause: AdminStateCause,
+): void {
+  const { key, node, ip, port, weight, tags } = endpoint;
+  ctx.servers.set(key, { node, ip, port, weight, tags, admission, cause });
+}
+
+/** Reports a hold that keeps `servers` from following cluster membership. */
+export function addHold(
+  ctx: PoolContext,
+  kind: PoolHold["kind"],
+  servers: readonly Endpoint[],
+  reason: string,
+  until?: Instant,
+): void {
+  const nodes = [...new Set(servers.map(({ node }) => node))].sort(compareStrings);
+  ctx.holds.push({ pool: ctx.pool.name, kind, nodes, reason, until });
+}
+
+/** Returns a member's requested state with any operator override applied. */
+export function effectiveState(
+  { overrides }: PoolContext,
+  { node, requestedState }: Candidate,
+): RequestedState {
+  const override = overrides.get(node);
+  if (override === undefined) return requestedState;
+  if (override === "ready") return "ready";
+  return requestedState === "failed" ? "failed" : "draining";
+}
+
+/**
+ * Returns the health check target for an endpoint, or undefined if the pool has no health check.
+ */
+export function healthCheckTarget(
+  { pool }: PoolContext,
+  { ip, port }: Endpoint,
+): HealthCheckTarget | undefined {
+  return pool.probe && { pool: pool.name, ip, port, probe: pool.probe };
+}
+
+/**
+ * Requests a health check and returns its latest result. The check repeats until a decision no
+ * longer requests it.
+ */
+export function healthCheck(
+  ctx: PoolContext,
+  target: HealthCheckTarget | undefined,
+): HealthCheckResult {
+  if (target === undefined) return "unknown";
+  ctx.checkTargets.set(healthCheckKey(target), target);
+  return ctx.healthChecks.result(target);
+}
+
+/** Returns how long a pool waits for a health check result before deciding without it. */
+export function healthCheckTimeout({ timeout, tries }: ProbeConfig): Millis {
+  return timeout * tries + 1_000;
+}
+
+/**
+ * Returns how long a dead server stays listed as out, which is long enough to close its sessions.
+ */
+export function removalDelay({ drainLimit }: PoolConfig): Millis {
+  return Math.max(drainLimit, 10_000);
+}

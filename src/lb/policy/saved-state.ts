@@ -1,0 +1,34 @@
+import { asNumberInRange, isObject } from "../../base/json-object.js";
+import type { Millis } from "../../base/units.js";
+import { serverKey } from "../model.js";
+import { filterTemplateTags, parseServerValues, validateNodeName } from "../values.js";
+import type { Endpoint } from "./candidates.js";
+
+// Helpers for the policy state that persists across restarts. Saved state is validated like
+// untrusted input.
+
+/**
+ * Returns the objects among the first `max` items of an array, or none if `saved` is not an array.
+ */
+export function parseObjectList(saved: unknown, max: number) {
+  return Array.isArray(saved) ? saved.slice(0, max).filter(isObject) : [];
+}
+
+export function parseSavedDuration(saved: unknown): Millis | undefined {
+  return asNumberInRange(saved, 0, Number.MAX_SAFE_INTEGER);
+}
+
+export function serializeEndpoint({ node, ip, port, weight, tags }: Endpoint) {
+  return { node, ip, port, weight, tags: Object.fromEntries(tags) };
+}
+
+export function parseSavedEndpoint(item: unknown): Endpoint | undefined {
+  if (!isObject(item)) return undefined;
+  const node = validateNodeName(String(item.node)).value;
+  const values = parseServerValues(item);
+  if (node === undefined || values === undefined) return undefined;
+  const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
+  const stringTags = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
+  const server = { node, ...values };
+  return { key: serverKey(server), ...server, tags: filterTemplateTags(new Map(stringTags)) };
+}

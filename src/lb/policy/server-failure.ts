@@ -1,0 +1,133 @@
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import {
+  healthCheck,
+  healthCheckTarget,
+  healthCheckTimeout,
+  type PoolContext,
+} from "./pool-context.js";
+import type { DownServer } from "./pool-entries.js";
+
+// Decides whether the server of a member that gossip reports as failed is really dead.
+//
+// The pool trusts gossip unless the service has passed every health check with an unchanged
+// fingerprint. After a failed check or a different fingerprint, the address counts as released:
+// container addresses are reused within a second, so a later response may come from another
+// service. Only the member's return restores the server.
+
+/**
+ * What health checks find at the address of a failed member.
+ *
+ * `silent` means that nothing responds, so the server is dead and its address is released.
+ * `stranger` means that another container has the address: the fingerprint differs, or the service
+ * responds again after a failed check but the agent does not. `service` means that the original
+ * service still responds, so only gossip or the agent may have failed.
+ */
+type AddressVerdict = "unknown" | "silent" | "stranger" | "service";
+
+/**
+ * Failed health checks are ignored for this long after an isolation ends. A result from the
+ * isolation stays cached until the next check completes, and links may recover one at a time.
+ */
+const reconnectGrace: Millis = seconds(3);
+
+/**
+ * Returns true if gossip reports the member as failed but its service is still healthy, within
+ * `disputeLimit`. `held` lists all held servers of the pool.
+ */
+export function isFailedButHealthy(
+  ctx: PoolContext,
+  entry: DownServer,
+  held: readonly DownServer[],
+): boolean {
+  const deadline = entry.loss.at + ctx.guard.disputeLimit;
+  const isExpired = ctx.now >= deadline;
+  if (isExpired && entry.loss.phase !== "held") return false;
+  updateDownState(ctx, entry, held);
+  if (isExpired || !passesHealthChecks(ctx, entry)) return false;
+  ctx.deadlines.push(deadline);
+  return true;
+}
+
+/** Returns true if the service has passed every health check since its member failed. */
+export function passesHealthChecks(ctx: PoolContext, entry: DownServer): boolean {
+  const { orphaned, checkFailed } = entry.loss;
+  if (!isHealthChecked(ctx, entry) || ctx.isolated || checkFailed || orphaned) return false;
+  return checkAddress(ctx, entry) === "service";
+}
+
+/**
+ * Returns true if the reported failure may be a partition on our side. The pool keeps such servers
+ * while it is below its panic threshold, so that a gossip outage does not empty the backend.
+ * `healthy` is the number of servers that are known to be up.
+ */
+export function mayBeFalsePositive(
+  { guard, isolated, now }: PoolContext,
+  { loss }: DownServer,
+  healthy: number,
+): boolean {
+  // A server that was confirmed down and removed comes back only when its member rejoins.
+  if (loss.final || (loss.checkFailed && loss.phase === "released")) return false;
+  if (isolated || healthy < Math.max(1, guard.minServers)) return true;
+  // A member that has been absent from the cluster for the whole guard window is gone.
+  if (loss.reason === "vanished" && now >= loss.at + guard.window) return false;
+  return !loss.checkFailed;
+}
+
+/**
+ * Returns the time until which a released server keeps its sessions, because its service may still
+ * be up. Returns undefined if they should be closed now.
+ */
+export function drainDeadline(
+  ctx: PoolContext,
+  { loss, wasInPool }: DownServer,
+): Instant | undefined {
+  if (!wasInPool || loss.final || loss.checkFailed) return undefined;
+  const { guard, now, pool } = ctx;
+  const limit = loss.at + guard.disputeLimit;
+  const end = pool.probe ? Math.min(loss.releasedAt + healthCheckTimeout(pool.probe), limit) : now;
+  return now < end || loss.orphaned ? end : undefined;
+}
+
+function updateDownState(ctx: PoolContext, entry: DownServer, held: readonly DownServer[]): void {
+  const { loss } = entry;
+  if (!isHealthChecked(ctx, entry)) return;
+  if (ctx.isolated) {
+    // An isolated agent cannot reach any service either, so failed checks prove nothing.
+    loss.checkFailed = false;
+    return;
+  }
+  const verdict = checkAddress(ctx, entry);
+  const graceEnd = ctx.reconnectedAt + reconnectGrace;
+  if (verdict === "silent" && ctx.now < graceEnd) {
+    ctx.deadlines.push(graceEnd);
+    return;
+  }
+  if (verdict === "silent") loss.checkFailed = true;
+  if (verdict === "stranger") loss.orphaned = true;
+  if (!loss.checkFailed || verdict === "silent" || verdict === "unknown") return;
+  // If several servers are held, a partition may have healed and their agents will return too, so
+  // do not finalise the failure.
+  const isOnlyHeld = held.every((heldEntry) => heldEntry === entry);
+  if (loss.phase !== "held" || verdict === "stranger" || isOnlyHeld) loss.final = true;
+}
+
+function checkAddress(
+  ctx: PoolContext,
+  { endpoint, loss, fingerprint }: DownServer,
+): AddressVerdict {
+  const target = healthCheckTarget(ctx, endpoint);
+  const result = healthCheck(ctx, target);
+  if (target === undefined || result === "unknown") return "unknown";
+  if (result === "no") return "silent";
+  const currentFingerprint = ctx.healthChecks.fingerprint?.(target);
+  if (fingerprint !== undefined && currentFingerprint && fingerprint !== currentFingerprint)
+    return "stranger";
+  const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
+  if (!loss.checkFailed || port === undefined) return "service";
+  const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
+  return healthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no" ? "stranger" : "service";
+}
+
+function isHealthChecked({ pool }: PoolContext, { loss, wasInPool }: DownServer): boolean {
+  return pool.probe !== undefined && loss.reason === "failed" && wasInPool && !loss.final;
+}

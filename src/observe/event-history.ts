@@ -1,0 +1,142 @@
+import { lruSet } from "../base/collections.js";
+import type { Millis } from "../base/units.js";
+import type { Observation, ProbeAcked } from "../swim/observation.js";
+import { type AgentEvent, maxListedNodes } from "./agent-event.js";
+
+/** Wall-clock time in milliseconds since the Unix epoch. */
+export type WallTime = number;
+
+/** Formats a wall-clock time as ISO 8601 in UTC. */
+export function formatIsoTime(at: WallTime): string {
+  return new Date(at).toISOString();
+}
+
+/** An agent event with its sequence number and timestamp. */
+export interface HistoryEntry {
+  /** Sequence number. Starts at 1 and increases by one per event. */
+  readonly seq: number;
+  readonly at: WallTime;
+  /** The recorded event. The key `deed` is part of the public JSON format. */
+  readonly deed: AgentEvent;
+}
+
+export interface RoundTrip {
+  readonly at: WallTime;
+  readonly rtt: Millis;
+}
+
+/**
+ * Maximum number of history entries. At a few hundred bytes each, they use less than a megabyte.
+ */
+const maxEntries = 4_096;
+
+/**
+ * Maximum number of RTT samples per member. With one probe per second in a five-node cluster, this
+ * covers a few minutes.
+ */
+const maxRoundTrips = 64;
+
+/**
+ * Maximum number of members with RTT samples. The least recently probed member is evicted first.
+ */
+const maxRttMembers = 2_048;
+
+type HistoryListener = (entry: HistoryEntry) => void;
+
+/**
+ * A bounded, ordered history of one agent's recent events. The oldest entries are evicted first.
+ */
+export class EventHistory {
+  readonly #wallClock: () => WallTime;
+  readonly #capacity: number;
+  /**
+   * Grows to twice `#capacity` before it is trimmed. Only the last `#capacity` entries are visible
+   * to readers.
+   */
+  #entries: HistoryEntry[] = [];
+  #lastSeq = 0;
+  readonly #roundTrips = new Map<string, RoundTrip[]>();
+  readonly #listeners = new Set<HistoryListener>();
+  readonly #rttListeners = new Set<(rtt: Millis) => void>();
+
+  constructor(wallClock: () => WallTime, capacity = maxEntries) {
+    this.#wallClock = wallClock;
+    this.#capacity = capacity;
+  }
+
+  /**
+   * Records an observation of the failure detector. Acks are stored as RTT samples instead of
+   * history entries.
+   */
+  observe(observation: Observation): void {
+    if (observation.kind === "acked") this.#recordRoundTrip(observation);
+    else this.record(observation);
+  }
+
+  record(event: AgentEvent): void {
+    const entry = { seq: ++this.#lastSeq, at: this.#wallClock(), deed: event };
+    if (!isTransient(event)) this.#entries.push(entry);
+    if (this.#entries.length >= 2 * this.#capacity) {
+      this.#entries = this.#entries.slice(-this.#capacity);
+    }
+    for (const listener of this.#listeners) listener(entry);
+  }
+
+  /** Returns the entries recorded at or after `at`, oldest first. */
+  since(at: WallTime): readonly HistoryEntry[] {
+    const retained = this.#entries.slice(-this.#capacity);
+    const first = retained.findIndex((entry) => entry.at >= at);
+    return first < 0 ? [] : retained.slice(first);
+  }
+
+  /** Returns the RTT samples for `node`, oldest first. */
+  roundTrips(node: string): readonly RoundTrip[] {
+    return [...(this.#roundTrips.get(node) ?? [])];
+  }
+
+  lastRoundTrip(node: string): RoundTrip | undefined {
+    return this.#roundTrips.get(node)?.at(-1);
+  }
+
+  /** Calls `listener` for every new entry. Returns a function that unsubscribes it. */
+  subscribe(listener: HistoryListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Calls `listener` with the RTT of every subsequent acked ping. */
+  subscribeToRoundTrips(listener: (rtt: Millis) => void): void {
+    this.#rttListeners.add(listener);
+  }
+
+  #recordRoundTrip({ node, rtt }: ProbeAcked): void {
+    for (const listener of this.#rttListeners) listener(rtt);
+    const samples = this.#roundTrips.get(node) ?? [];
+    samples.push({ at: this.#wallClock(), rtt });
+    if (samples.length > maxRoundTrips) samples.shift();
+    lruSet(this.#roundTrips, node, samples, maxRttMembers);
+  }
+}
+
+/**
+ * Returns true for events that are emitted to listeners but not stored. Queries that are answered
+ * every second would evict everything else, and the handler journal already records them.
+ */
+function isTransient(event: AgentEvent): boolean {
+  return (
+    event.kind === "handler" && event.event.startsWith("query:") && event.failure === undefined
+  );
+}
+
+/**
+ * Returns the entries that concern `node`. Entries whose member list was truncated are included,
+ * because they may concern it.
+ */
+export function filterEntriesByNode(
+  entries: readonly HistoryEntry[],
+  node: string,
+): readonly HistoryEntry[] {
+  return entries.filter(({ deed }) =>
+    "node" in deed ? deed.node === node : deed.count > maxListedNodes || deed.nodes.includes(node),
+  );
+}

@@ -1,0 +1,72 @@
+import { errnoCode } from "../base/system-errors.js";
+import type { ApplicationReport } from "./setup.js";
+
+/**
+ * Outcome of a reachability check with a SWIM ping: `answers` (acked), `refused` (no process
+ * listens on the port), `unreachable` (no route), `silent` (timed out) or `mute` (connected but no
+ * reply, because the peer has different keys or is not an agent).
+ */
+export type PingOutcome = "answers" | "refused" | "unreachable" | "silent" | "mute";
+
+/**
+ * System error codes that mean there is no route to an address, or that using it is not permitted.
+ */
+const unreachableCodes = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
+
+/** Maps a socket error to the reachability of the target address. */
+export function classifySocketError(error: unknown): "refused" | "unreachable" | "silent" {
+  const code = errnoCode(error) ?? "";
+  if (code === "ECONNREFUSED") return "refused";
+  return unreachableCodes.includes(code) ? "unreachable" : "silent";
+}
+
+/** The TCP and UDP reachability of a member's gossip address from one node. */
+export interface Reachability {
+  /** The address that the checking node has on record, as `ip:port`. */
+  readonly address: string;
+  readonly tcp: PingOutcome;
+  readonly udp: PingOutcome;
+}
+
+/** The listening state of a TCP port, as reported by the host itself. */
+export interface PortState {
+  readonly port: number;
+  /**
+   * `loopback` means that only local clients can connect; `unknown` means that the host cannot
+   * determine the state.
+   */
+  readonly listens: "yes" | "loopback" | "no" | "unknown";
+  /** Other listening ports that remote hosts can reach. At most 16. */
+  readonly others: readonly number[];
+}
+
+/** Name of the query that members use to check each other's reachability. */
+export const reachQuery = "gossipd-reach";
+
+/**
+ * JSON payload of {@link reachQuery}. A responder only ever connects to addresses of known members.
+ */
+export interface ReachRequest {
+  /** Name of the member whose gossip address should be checked. */
+  readonly node?: string;
+  /** TCP port to check on the responder's host. */
+  readonly port?: number;
+  /** Requests the problems of the responder's supervised application, starting at this offset. */
+  readonly application?: number;
+}
+
+/** JSON response to {@link reachQuery}. */
+export interface ReachResponse {
+  /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
+  readonly now: number;
+  /** Number of members that the responder considers alive, including itself. */
+  readonly alive: number;
+  /** Null if no member was requested or the responder does not know it. */
+  readonly reach: Reachability | null;
+  readonly port: PortState | null;
+  /**
+   * Null if the agent supervises no application. Undefined if it was not requested or the agent is
+   * an older version.
+   */
+  readonly application?: ApplicationReport | null;
+}

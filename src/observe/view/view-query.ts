@@ -1,0 +1,209 @@
+import { compareStrings, sortedByKey } from "../../base/compare-strings.js";
+import { parseObject } from "../../base/json-object.js";
+import {
+  bucketCount,
+  isPresent,
+  tagsDigest,
+  type ViewDigest,
+  type ViewEntry,
+} from "./view-digest.js";
+
+/**
+ * Name of the query that gossipd agents use to compare their member lists. Serf agents do not
+ * respond to it. A response without `v` is version 1; digests of other versions are not comparable
+ * (docs/formats.md).
+ */
+export const viewQuery = "gossipd-view";
+
+/**
+ * A request in {@link viewQuery}. The client first requests the digest from all members. From a
+ * member that differs it then requests the bucket digests, and finally pages through the members of
+ * the differing buckets.
+ */
+export type ViewRequest =
+  | { readonly ask: "digest" }
+  | { readonly ask: "buckets" }
+  | {
+      readonly ask: "list";
+      readonly buckets: readonly number[];
+      /** Pagination cursor: the last name of the previous page, or undefined for the first page. */
+      readonly after?: string | undefined;
+    };
+
+export type DigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
+
+/** A member in a list response. Its tags are omitted if they do not fit. */
+export interface ListedEntry extends Omit<ViewEntry, "tags"> {
+  readonly tags: ReadonlyMap<string, string> | undefined;
+  readonly tagsDigest: string;
+}
+
+export interface ListResponse {
+  readonly entries: readonly ListedEntry[];
+  /** Whether another page follows. */
+  readonly more: boolean;
+}
+
+export function encodeViewRequest(request: ViewRequest): string {
+  return JSON.stringify(request);
+}
+
+/**
+ * Returns the response to the request in `text`, limited to `maxBytes` of UTF-8, or undefined if
+ * the request is not recognised.
+ */
+export function handleViewRequest(
+  text: string,
+  view: ViewDigest,
+  maxBytes: number,
+): string | undefined {
+  const { after, ask, buckets } = parseObject(text) ?? {};
+  if (ask === "digest") return JSON.stringify(toDigestResponse(view));
+  if (ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
+  if (ask !== "list" || !Array.isArray(buckets)) return undefined;
+  const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
+  const rest = entries.filter(({ name }) => typeof after !== "string" || name > after);
+  return encodeListPage(rest, maxBytes);
+}
+
+export function toDigestResponse({ digest, members, present }: ViewDigest): DigestResponse {
+  return { digest, present, members };
+}
+
+export function parseDigestResponse(text: string): DigestResponse | undefined {
+  const { digest, members, present } = parseResponse(text) ?? {};
+  if (!isDigest(digest) || !isDigest(present)) return undefined;
+  return { digest, present, members: Number.isSafeInteger(members) ? Number(members) : 0 };
+}
+
+function isDigest(value: unknown): value is string {
+  return typeof value === "string" && /^[0-9a-f]{16}$/.test(value);
+}
+
+/** Returns the digest of each bucket, or undefined if the response is malformed. */
+export function parseBucketsResponse(text: string): readonly string[] | undefined {
+  const { buckets } = parseResponse(text) ?? {};
+  if (typeof buckets !== "string") return undefined;
+  const digests = buckets.match(/[0-9a-f]{8}/g) ?? [];
+  return digests.length === bucketCount ? digests : undefined;
+}
+
+/** Parses a list response, skipping malformed entries. */
+export function parseListResponse(text: string): ListResponse | undefined {
+  const { entries, more } = parseResponse(text) ?? {};
+  if (!Array.isArray(entries)) return undefined;
+  return { entries: entries.flatMap(parseEntry), more: more === true };
+}
+
+function parseEntry(entry: unknown): ListedEntry[] {
+  if (!Array.isArray(entry)) return [];
+  const [name, address, status, digest, tags] = entry as readonly unknown[];
+  if (typeof name !== "string" || typeof address !== "string") return [];
+  if (typeof status !== "string" || typeof digest !== "string") return [];
+  return [{ name, address, status, tagsDigest: digest, tags: parseTags(tags) }];
+}
+
+function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
+  if (typeof tags !== "object" || tags === null) return undefined;
+  return new Map(Object.entries(tags).filter(([, value]) => typeof value === "string"));
+}
+
+/** Encodes as many members as fit in `maxBytes`, but at least one. */
+function encodeListPage(rest: readonly ViewEntry[], maxBytes: number): string {
+  const page: string[] = [];
+  let remainingBytes = maxBytes - utf8Length('{"entries":[],"more":false}');
+  for (const entry of rest) {
+    const text = encodeEntry(entry, page.length === 0 ? remainingBytes : Number.POSITIVE_INFINITY);
+    remainingBytes -= utf8Length(text) + 1;
+    if (remainingBytes < 0 && page.length > 0) break;
+    page.push(text);
+  }
+  return `{"entries":[${page.join(",")}],"more":${page.length < rest.length}}`;
+}
+
+function encodeEntry({ name, address, status, tags }: ViewEntry, maxBytes: number): string {
+  const head = [name, address, status, tagsDigest(tags)];
+  const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
+  return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
+}
+
+function utf8Length(text: string): number {
+  let bytes = 0;
+  for (const character of text) {
+    const code = character.codePointAt(0) ?? 0;
+    bytes += code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x1_0000 ? 3 : 4;
+  }
+  return bytes;
+}
+
+function parseResponse(text: string): Readonly<Record<string, unknown>> | undefined {
+  const response = parseObject(text);
+  return (response?.v ?? 1) === 1 ? response : undefined;
+}
+
+/** A difference between two agents' views of one member. */
+export interface ViewDifference {
+  readonly member: string;
+  readonly what: "status" | "address" | "tags";
+  /**
+   * The local and remote values. Null if that agent does not know the member, or if only the tag
+   * digests are available.
+   */
+  readonly here: string | null;
+  readonly there: string | null;
+  /**
+   * Whether one agent still has a tombstone for a failed or left member and the other does not.
+   * This is harmless: an agent that joined later never saw the member, and each agent reaps at a
+   * different time.
+   */
+  readonly remembered: boolean;
+}
+
+/** Returns the differences between the local and remote member lists, sorted by member name. */
+export function diffViews(
+  local: readonly ViewEntry[],
+  remote: readonly ListedEntry[],
+): ViewDifference[] {
+  const localByName = new Map(local.map((entry) => [entry.name, entry]));
+  const remoteByName = new Map(remote.map((entry) => [entry.name, entry]));
+  const names = [...new Set([...localByName.keys(), ...remoteByName.keys()])].sort(compareStrings);
+  return names.flatMap((name) => diffMember(name, localByName.get(name), remoteByName.get(name)));
+}
+
+function diffMember(
+  member: string,
+  local: ViewEntry | undefined,
+  remote: ListedEntry | undefined,
+): ViewDifference[] {
+  if (local === undefined || remote === undefined) {
+    const statuses = { here: local?.status ?? null, there: remote?.status ?? null };
+    const remembered = !isPresent(statuses.here ?? statuses.there ?? "");
+    return [{ member, what: "status", ...statuses, remembered }];
+  }
+  const differences: ViewDifference[] = [];
+  const add = (
+    field: ViewDifference["what"],
+    localValue: string | null,
+    remoteValue: string | null,
+  ): void => {
+    differences.push({
+      member,
+      what: field,
+      here: localValue,
+      there: remoteValue,
+      remembered: false,
+    });
+  };
+  if (local.status !== remote.status) add("status", local.status, remote.status);
+  if (local.address !== remote.address) add("address", local.address, remote.address);
+  if (tagsDigest(local.tags) === remote.tagsDigest) return differences;
+  if (remote.tags === undefined) add("tags", null, null);
+  else add("tags", formatTagDiff(local.tags, remote.tags), formatTagDiff(remote.tags, local.tags));
+  return differences;
+}
+
+/** Formats the tags that are missing from `baseline` or have a different value there. */
+function formatTagDiff(tags: ViewEntry["tags"], baseline: ViewEntry["tags"]): string {
+  const differing = sortedByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
+  return differing.map(([key, value]) => `${key}=${value}`).join(",");
+}

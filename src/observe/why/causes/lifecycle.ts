@@ -1,0 +1,198 @@
+import type { WallTime } from "../../event-history.js";
+import type { DiagnosisRule, RuleResult } from "../diagnosis.js";
+import type { Evidence } from "../evidence.js";
+import { isJoinFact } from "../incident.js";
+import { getReporters, type SourcedFact } from "../member-report.js";
+
+/** A rule for a member that came back. `departure` is the diagnosis of why it went away. */
+type RejoinRule = (
+  ...args: [...Parameters<DiagnosisRule>, departure: RuleResult | undefined]
+) => ReturnType<DiagnosisRule>;
+
+/** Maximum expected error when comparing the timestamps of two members. */
+const clockTolerance = 300;
+
+/** Time within which a new member and its peers learn of each other. */
+const joinPropagationTime = 5_000;
+
+/**
+ * Matches a name conflict: two addresses ack under the same name, or the member flaps between two
+ * addresses.
+ */
+export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
+  const result = (firstAddress: string, secondAddress: string) => ({
+    cause: "contested" as const,
+    summary: `Two agents have the name ${name}: at ${firstAddress} and at ${secondAddress}.`,
+    advice: "Give each agent a name of its own (-node).",
+  });
+  const conflicts = evidence.all("contested");
+  if (conflicts[0] !== undefined) {
+    const { claimed, held } = conflicts[0].deed;
+    const reason = `${fmt.names(getReporters(conflicts))} asked at both addresses by that name, and both answered`;
+    return { ...result(held, claimed), confidence: "certain", because: [reason] };
+  }
+  const moves = evidence.all("moved");
+  const moveBack = moves.find(({ at, deed }) =>
+    moves.some((earlier) => earlier.at < at && earlier.deed.from === deed.to),
+  );
+  if (moveBack === undefined) return undefined;
+  const { from, to } = moveBack.deed;
+  const reason = `it was seen to move to and fro between ${from} and ${to}, ${fmt.times(moves.length)}`;
+  return { ...result(from, to), confidence: "likely", because: [reason] };
+};
+
+/**
+ * Matches a host whose address changed while the agent was running. This explains any other symptom
+ * in the incident.
+ */
+export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
+  const { node } = evidence;
+  const selfReported = evidence.all("moved").findLast(({ from }) => from === node);
+  if (selfReported !== undefined) {
+    const { from, to } = selfReported.deed;
+    const moves = [...evidence.all("moved"), ...evidence.all("appeared")];
+    const observers = getReporters(
+      moves.filter((move) => move.from !== node && getNewAddress(move) === to),
+    );
+    return {
+      cause: "moved",
+      confidence: "certain",
+      summary: `${name} got another address while it ran: ${to} instead of ${from}.`,
+      because: [
+        `it says so itself since ${fmt.clock(selfReported.at)}`,
+        observers.length > 0 && `${fmt.names(observers)} saw it there`,
+      ],
+    };
+  }
+  const strayed = evidence.all("strayed");
+  const last = strayed.at(-1);
+  if (last === undefined || evidence.all("moved").length > 0) return undefined;
+  const { held, seen } = last.deed;
+  const reporters = getReporters(strayed);
+  const isSelfReported = reporters.includes(node);
+  return {
+    cause: "moved",
+    confidence: isSelfReported ? "certain" : "likely",
+    summary: `${name} is at ${seen}, and the others look for it at ${held}.`,
+    because: [
+      isSelfReported
+        ? `its host has got another address, as it says itself since ${fmt.clock(last.at)}`
+        : `packets of it came to ${fmt.names(reporters)} from there: its host has got another address, or there is address translation on the way`,
+      "it advertises the address that it was started with",
+    ],
+    advice: `On the host of ${name}: start the agent with the address at which others reach it (-bind, -advertise), or without any, and it follows its host.`,
+  };
+};
+
+/** Matches an agent that restarted at a different address. */
+export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) => {
+  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
+  const moves = [...evidence.all("moved"), ...reappearances];
+  const last = moves.toSorted((a, b) => a.at - b.at).at(-1);
+  if (last === undefined) return undefined;
+  const to = getNewAddress(last);
+  const reporters = getReporters(moves.filter((move) => getNewAddress(move) === to));
+  const timing = reappearances.length > 0 ? "after it was gone" : "before it was missed";
+  return {
+    cause: "moved",
+    confidence: "certain",
+    summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
+    because: [
+      `${fmt.names(reporters)} saw it at ${to} ${timing}`,
+      departure !== undefined && `before: ${departure.summary.replace(/\.$/, "")}`,
+      ...(departure?.because ?? []),
+    ],
+  };
+};
+
+/** Matches an agent that restarted at the same address. */
+export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
+  const stopReason = departure?.cause === "left" ? "left on purpose" : "was stopped or killed";
+  const result = (confidence: RuleResult["confidence"], reason: string): RuleResult => ({
+    cause: "restarted",
+    confidence,
+    summary: `${name} ${stopReason} and was started again, at the same address.`,
+    because: [reason, ...(departure?.because ?? [])],
+  });
+  const start = evidence.all("started").at(-1);
+  if (start !== undefined && wasKnownBeforeStart(evidence, start)) {
+    return result("certain", `its agent is new since ${fmt.clock(start.at)}`);
+  }
+  // A Serf agent does not report its own start, so infer the restart from its reappearance.
+  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
+  if (evidence.selfReport !== undefined || reappearances[0] === undefined) return undefined;
+  if (departure?.cause !== "left" && departure?.cause !== "process-gone") return undefined;
+  const reporters = fmt.names(getReporters(reappearances));
+  return result(
+    "likely",
+    `it is back since ${fmt.clock(reappearances[0].at)}, as ${reporters} saw`,
+  );
+};
+
+/** Matches a graceful leave. */
+export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
+  const { node } = evidence;
+  const observedLeaves = evidence
+    .all("gone")
+    .filter(({ deed }) => deed.state === "left" && deed.by === node);
+  const leaveFacts = [...evidence.all("leaving"), ...observedLeaves];
+  const [first] = leaveFacts;
+  if (first === undefined) return undefined;
+  const observers = new Set(getReporters(leaveFacts).filter((from) => from !== node));
+  return {
+    cause: "left",
+    confidence: "certain",
+    summary: `${name} left on purpose.`,
+    because: [
+      observers.size === 0
+        ? `it began to leave at ${fmt.clock(first.at)}`
+        : `it said so itself at ${fmt.clock(first.at)}, and ${fmt.names(observers)} heard that`,
+    ],
+  };
+};
+
+/** Matches a join without any other symptom. */
+export const diagnoseJoin: DiagnosisRule = (evidence, fmt, name) => {
+  const { incident } = evidence;
+  if (!incident.facts.every(isJoinFact)) return undefined;
+  const arrivals = evidence.all("appeared");
+  const isRejoin = arrivals.some(({ deed }) => deed.before !== undefined);
+  const reason =
+    arrivals.length === 0
+      ? "its agent was started"
+      : `${fmt.names(getReporters(arrivals))} saw it come`;
+  return {
+    cause: "joined",
+    confidence: "certain",
+    summary: `${name} ${isRejoin ? "came back" : "joined"}.`,
+    because: [`${reason} at ${fmt.clock(incident.begin)}`],
+  };
+};
+
+function getNewAddress({ deed }: SourcedFact<"moved"> | SourcedFact<"appeared">): string {
+  return deed.kind === "moved" ? deed.to : deed.address;
+}
+
+/** Returns true if other members knew the subject before this start, which makes it a restart. */
+function wasKnownBeforeStart(evidence: Evidence, { at: start }: SourcedFact<"started">): boolean {
+  const { incident, node, peerReports } = evidence;
+  const hasEarlierFacts = incident.facts.some(
+    ({ at, from }) => from !== node && at < start - clockTolerance,
+  );
+  const hasEarlierAcks = peerReports.some(({ roundTrips }) =>
+    roundTrips.some(({ at }) => at < start - clockTolerance),
+  );
+  if (hasEarlierFacts || hasEarlierAcks) return true;
+  const isNearStart = (at: WallTime): boolean =>
+    at >= start - clockTolerance && at <= start + joinPropagationTime;
+  const arrivals = evidence.all("appeared").filter(({ at }) => isNearStart(at));
+  // Shortly after the start, a peer may see the subject join for the first time, lose it and see it
+  // return. That is not evidence of a restart.
+  const firstTimeObservers = new Set(
+    arrivals.flatMap(({ deed, from }) => (deed.before === undefined ? from : [])),
+  );
+  if (arrivals.length > 0) return arrivals.some(({ from }) => !firstTimeObservers.has(from));
+  // A restart resets the incarnation number, so peers that remember a higher one force the subject
+  // to refute.
+  return evidence.all("accused").some(({ at }) => isNearStart(at));
+}

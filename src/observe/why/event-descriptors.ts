@@ -1,0 +1,314 @@
+import { isNonNegativeInteger as count } from "../../base/json-object.js";
+import { memberEvents } from "../../base/member.js";
+import { pluralize } from "../../base/phrases.js";
+import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
+import type { PhraseFormatter } from "./diagnosis.js";
+import { isAge as time } from "./member-report.js";
+
+/** Maximum length of a string field. An event with a longer one is rejected. */
+const maxStringLength = 256;
+
+/** Type guard for a field of an event received from another member. */
+type FieldCheck<T> = (value: unknown) => value is T;
+
+type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D[K]> };
+
+/** Describes how `why` validates, formats, ranks and merges one kind of agent event. */
+interface EventDescriptor<D> {
+  /** Field validators. An event from another member is accepted only if all of them pass. */
+  readonly fields: FieldChecks<D>;
+  describe(event: D, fmt: PhraseFormatter): string;
+  /**
+   * Relevance rank: 0 (the default) helps to identify a cause, 1 is a consequence, and 2 is
+   * background.
+   */
+  weight?(event: D): 0 | 1 | 2;
+  /**
+   * Returns a key that is equal for all members that observed the same event. By default, reports
+   * are not merged across members.
+   */
+  groupKey?(event: D): string | undefined;
+  /**
+   * Returns a key that is equal for consecutive events that a member reports as one. By default,
+   * each is reported separately.
+   */
+  repeatKey?(event: D): string;
+}
+
+const isShortString = (value: unknown): value is string =>
+  typeof value === "string" && value.length <= maxStringLength;
+
+const isBoolean = (value: unknown): value is boolean => typeof value === "boolean";
+
+const isTrue = (value: unknown): value is true => value === true;
+
+const isNameList = (value: unknown): value is readonly string[] =>
+  Array.isArray(value) && value.length <= maxListedNodes && value.every(isShortString);
+
+function oneOf<const T extends string>(...allowed: readonly T[]): FieldCheck<T> {
+  return (value): value is T => allowed.some((candidate) => candidate === value);
+}
+
+function optional<T>(check: FieldCheck<T>): FieldCheck<T | undefined> {
+  return (value): value is T | undefined => value === undefined || check(value);
+}
+
+const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEventOfKind<K>> } = {
+  probe: {
+    fields: {
+      node: isShortString,
+      outcome: oneOf("late", "helped", "tcp", "lost"),
+      took: time,
+      helpers: isNameList,
+      nacks: count,
+      tcp: oneOf("acked", "silent", "closed", "refused", "unreachable", "untried"),
+      unheard: isBoolean,
+      heard: optional(isTrue),
+      delay: optional(time),
+    },
+    describe: describeProbe,
+    weight: ({ outcome }) => (outcome === "late" ? 2 : 0),
+    repeatKey: (event) =>
+      `${event.outcome} ${event.tcp} ${event.unheard} ${event.heard} ${event.node}`,
+  },
+  suspected: {
+    fields: {
+      node: isShortString,
+      by: isShortString,
+      exchanged: optional(isTrue),
+      incarnation: count,
+      unheard: isBoolean,
+    },
+    describe({ by, exchanged, node, unheard }, fmt) {
+      const name = fmt.name(node);
+      if (unheard) return `suspects ${name}, to itself: it hears nobody at all`;
+      if (exchanged === true) return `suspects ${name}, as a full exchange told it`;
+      return `${fmt.name(by)} suspects ${name}`;
+    },
+    // An isolated member does not broadcast its suspicion, so no other member can have seen it.
+    groupKey: ({ by, incarnation, unheard }) => (unheard ? undefined : `${incarnation} ${by}`),
+  },
+  confirmed: {
+    fields: { node: isShortString, by: isShortString, confirmations: count },
+    describe: ({ by, node }, fmt) => `${fmt.name(by)} suspects ${fmt.name(node)} as well`,
+    weight: () => 1,
+    groupKey: ({ by }) => by,
+  },
+  cleared: {
+    fields: {
+      node: isShortString,
+      why: oneOf("refuted", "we were cut off"),
+      incarnation: count,
+      after: time,
+    },
+    describe: ({ after, node, why }, fmt) =>
+      why === "refuted"
+        ? `${fmt.name(node)} refuted: it is alive, after ${fmt.duration(after)} as a suspect`
+        : `suspects ${fmt.name(node)} no longer: it had heard nobody at all for ${fmt.duration(after)}`,
+    groupKey: ({ incarnation, why }) => `${why} ${incarnation}`,
+  },
+  gone: {
+    fields: {
+      node: isShortString,
+      state: oneOf("failed", "left"),
+      by: isShortString,
+      why: oneOf("timeout", "refused", "told"),
+      incarnation: count,
+      confirmations: count,
+    },
+    describe: describeGone,
+    groupKey: ({ by, incarnation, state }) => `${state} ${incarnation} ${by}`,
+  },
+  appeared: {
+    fields: {
+      node: isShortString,
+      address: isShortString,
+      before: optional(oneOf("failed", "left")),
+      from: optional(isShortString),
+      incarnation: count,
+    },
+    describe({ address, before, from, node }, fmt) {
+      const description = before === undefined ? "is new" : `is back (it was ${before})`;
+      const previousAddress = from === undefined ? "" : ` instead of ${from}`;
+      return `${fmt.name(node)} ${description}, at ${address}${previousAddress}`;
+    },
+    groupKey: ({ address, incarnation }) => `${incarnation} ${address}`,
+  },
+  moved: {
+    fields: { node: isShortString, from: isShortString, to: isShortString, incarnation: count },
+    describe: ({ from, node, to }, fmt) => `${fmt.name(node)} moved from ${from} to ${to}`,
+    groupKey: ({ incarnation, to }) => `${incarnation} ${to}`,
+  },
+  strayed: {
+    fields: { node: isShortString, held: isShortString, seen: isShortString },
+    describe: ({ held, node, seen }, fmt) =>
+      `${fmt.name(node)} is at ${seen}, and the others look for it at ${held}`,
+    groupKey: ({ held, seen }) => `${held} ${seen}`,
+  },
+  contested: {
+    fields: { node: isShortString, held: isShortString, claimed: isShortString },
+    describe: ({ claimed, held, node }, fmt) =>
+      `two agents have the name ${fmt.name(node)}: ${held} and ${claimed} both answer by it`,
+    groupKey: ({ claimed, held }) => `${held} ${claimed}`,
+  },
+  accused: {
+    fields: {
+      node: isShortString,
+      by: isShortString,
+      exchanged: optional(isTrue),
+      of: oneOf("suspect", "dead"),
+      incarnation: count,
+    },
+    describe: ({ by, node, of }, fmt) =>
+      `${fmt.name(node)} hears that ${fmt.name(by)} takes it for ${of}, and refutes that`,
+  },
+  health: {
+    fields: { node: isShortString, score: count },
+    describe({ node, score }, fmt) {
+      const health = score === 0 ? "good again" : `${score} (0 is good)`;
+      return `${fmt.name(node)} rates its own health as ${health}`;
+    },
+    weight: () => 2,
+    repeatKey: ({ node, score }) => `${score} ${node}`,
+  },
+  told: {
+    fields: { event: oneOf(...memberEvents), nodes: isNameList, count },
+    describe: (event) =>
+      `tells handlers and streams: ${event.event}${formatCountSuffix(event.count)}`,
+    weight: () => 1,
+    groupKey: ({ event }) => event,
+  },
+  handler: {
+    fields: {
+      run: count,
+      script: isShortString,
+      event: isShortString,
+      nodes: isNameList,
+      count,
+      took: time,
+      failure: optional(isShortString),
+    },
+    describe: (event, fmt) =>
+      `ran ${fmt.name(event.script)} for ${event.event}${formatCountSuffix(event.count)}, ${fmt.duration(event.took)}${formatFailureSuffix(event)}`,
+    weight: ({ failure }) => (failure === undefined ? 2 : 1),
+  },
+  applied: {
+    fields: {
+      balancer: isShortString,
+      way: oneOf("none", "runtime", "reload"),
+      took: time,
+      cause: isShortString,
+      nodes: isNameList,
+      count,
+      version: optional(isShortString),
+      failure: optional(isShortString),
+    },
+    describe: (event, fmt) =>
+      `balancer ${fmt.name(event.balancer)} ${applyMethodLabels[event.way]}${formatCountSuffix(event.count)}, ${fmt.duration(event.took)} (${event.cause})${formatFailureSuffix(event)}`,
+    weight: ({ failure }) => (failure === undefined ? 2 : 1),
+  },
+  stalled: {
+    fields: { node: isShortString, how: oneOf("paused", "busy", "clock"), took: time },
+    describe: ({ how, node, took }, fmt) =>
+      `${fmt.name(node)} ${stallLabels[how]} for ${fmt.duration(took)} until then`,
+  },
+  started: {
+    fields: { node: isShortString, address: isShortString },
+    describe: ({ address, node }, fmt) => `the agent of ${fmt.name(node)} starts, at ${address}`,
+  },
+  leaving: {
+    fields: { node: isShortString },
+    describe: ({ node }, fmt) => `${fmt.name(node)} begins to leave`,
+  },
+};
+
+export const agentEventKinds = Object.keys(descriptors) as readonly AgentEvent["kind"][];
+
+export function getEventDescriptor({
+  kind,
+}: AgentEvent): Omit<EventDescriptor<AgentEvent>, "fields"> {
+  return descriptors[kind];
+}
+
+/**
+ * Validates an event from another member. Returns undefined if it is malformed or of an unknown
+ * kind, for example from a newer version.
+ */
+export function parseAgentEvent(value: Readonly<Record<string, unknown>>): AgentEvent | undefined {
+  const kind = agentEventKinds.find((candidate) => candidate === value.kind);
+  if (kind === undefined) return undefined;
+  const shape: Readonly<Record<string, (field: unknown) => boolean>> = descriptors[kind].fields;
+  const event: Record<string, unknown> = { kind };
+  for (const [name, check] of Object.entries(shape)) {
+    const field = Object.hasOwn(value, name) ? value[name] : undefined;
+    if (!check(field)) return undefined;
+    if (field !== undefined) event[name] = field;
+  }
+  // The cast is safe because every field of this kind has been validated.
+  return event as unknown as AgentEvent;
+}
+
+const applyMethodLabels = {
+  none: "looked and changed nothing",
+  runtime: "applied the change at run time",
+  reload: "applied the change by a reload",
+} as const;
+
+const stallLabels = {
+  paused: "stood still",
+  busy: "was busy",
+  clock: "was suspended, or its clock was set,",
+} as const;
+
+function describeProbe(probe: AgentEventOfKind<"probe">, fmt: PhraseFormatter): string {
+  const { helpers, nacks, node, outcome, took } = probe;
+  if (outcome === "late")
+    return `ping of ${fmt.name(node)} answered late, after ${fmt.duration(took)}`;
+  const parts = [`ping of ${fmt.name(node)} not answered`];
+  // A refused connection ends the probe before the relays can respond.
+  if (helpers.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
+    const relayResult =
+      outcome === "helped" ? "one of them got an answer" : describeNacks(helpers.length, nacks);
+    parts.push(`asked ${fmt.names(helpers)}: ${relayResult}`);
+  }
+  if (probe.tcp !== "untried") parts.push(`TCP: ${tcpOutcomeLabels[probe.tcp]}`);
+  if (probe.unheard) parts.push("nobody at all was heard meanwhile");
+  if ((probe.delay ?? 0) * 5 >= took)
+    parts.push(`own timers came ${fmt.duration(probe.delay ?? 0)} late`);
+  if (probe.heard === true) parts.push("but packets of it came meanwhile");
+  return parts.join("; ");
+}
+
+function describeNacks(relayCount: number, nacks: number): string {
+  if (nacks === 0) return "nothing came of that";
+  if (nacks >= relayCount) return "no answer either";
+  return `${nacks} got no answer either, of the rest nothing was heard`;
+}
+
+const tcpOutcomeLabels = {
+  acked: "answered",
+  silent: "connected, no answer",
+  closed: "connected, and closed without an answer",
+  refused: "connection refused",
+  unreachable: "no connection",
+} as const;
+
+function describeGone(
+  { by, confirmations, node, state, why }: AgentEventOfKind<"gone">,
+  fmt: PhraseFormatter,
+): string {
+  const name = fmt.name(node);
+  if (state === "left") return `${name} left${by === node ? " on purpose" : ""}`;
+  const agreed = confirmations === 0 ? "" : ` (${pluralize(confirmations, "other")} agreed)`;
+  if (why === "told") return `${name} failed, says ${fmt.name(by)}`;
+  const reason = why === "refused" ? "its host refuses connections" : "it did not refute in time";
+  return `${name} failed: ${reason}${agreed}`;
+}
+
+function formatCountSuffix(count: number): string {
+  return count > 1 ? ` of ${count} members` : "";
+}
+
+function formatFailureSuffix({ failure }: { readonly failure?: string | undefined }): string {
+  return failure === undefined ? "" : `: FAILED: ${failure}`;
+}

@@ -1,0 +1,101 @@
+import type { Millis } from "../../base/units.js";
+import type { AgentEvent } from "../agent-event.js";
+import type { WallTime } from "../event-history.js";
+import {
+  countFacts,
+  type Fact,
+  getSourcedFacts,
+  type MemberReport,
+  type SourcedFact,
+} from "./member-report.js";
+
+/** A period of trouble for one member, from the first symptom until it recovered, or until now. */
+export interface Incident {
+  readonly begin: WallTime;
+  readonly end: WallTime;
+  /** Facts about the member, reported by itself and by others, oldest first. */
+  readonly facts: readonly SourcedFact[];
+  /**
+   * Whether, by the end of the incident, no responding member considers it suspect, failed or left.
+   */
+  readonly over: boolean;
+}
+
+/**
+ * Symptoms further apart than this belong to separate incidents, unless the member was down in
+ * between.
+ */
+const incidentGap: Millis = 45_000;
+
+/** A join is a separate incident unless another symptom follows within this time. */
+const joinGap: Millis = 2_000;
+
+/**
+ * Minimum duration at which a local stall counts as an incident even if no other member noticed it.
+ */
+const minStallDuration: Millis = 1_000;
+
+/** Up to this many late acks, with no other symptom, do not count as an incident. */
+const maxIgnoredLateAcks = 2;
+
+const suspicionKinds: readonly AgentEvent["kind"][] = ["suspected", "gone"];
+/** `started` is included because a restarted agent has no suspicions. */
+const recoveryKinds: readonly AgentEvent["kind"][] = ["cleared", "appeared", "moved", "started"];
+
+/** Groups the reported facts about `node` into incidents, oldest first. */
+export function findIncidents(node: string, reports: readonly MemberReport[]): Incident[] {
+  const symptoms = reports
+    .flatMap(getSourcedFacts)
+    .filter(({ deed }) => isSymptom(deed, node))
+    .sort((a, b) => getStartTime(a) - getStartTime(b));
+  const incidents: Incident[] = [];
+  let facts: SourcedFact[] = [];
+  let end = Number.NEGATIVE_INFINITY;
+  /** The members that currently consider `node` suspect, failed or left. */
+  const suspectingMembers = new Set<string>();
+  const closeIncident = (): void => {
+    const [first] = facts;
+    if (first !== undefined && isSignificant(facts)) {
+      incidents.push({
+        begin: getStartTime(first),
+        end,
+        facts,
+        over: suspectingMembers.size === 0,
+      });
+    }
+    facts = [];
+  };
+  for (const symptom of symptoms) {
+    const gap = getStartTime(symptom) - end;
+    if (suspectingMembers.size === 0 && gap > (facts.every(isJoinFact) ? joinGap : incidentGap))
+      closeIncident();
+    facts.push(symptom);
+    end = Math.max(end, symptom.until);
+    if (suspicionKinds.includes(symptom.deed.kind)) suspectingMembers.add(symptom.from);
+    if (recoveryKinds.includes(symptom.deed.kind)) suspectingMembers.delete(symptom.from);
+  }
+  closeIncident();
+  return incidents;
+}
+
+/**
+ * Returns the time at which a fact began. A stall is recorded when it ends, so its duration is
+ * subtracted.
+ */
+export function getStartTime({ at, deed }: Fact): WallTime {
+  return deed.kind === "stalled" ? at - deed.took : at;
+}
+
+function isSymptom(event: AgentEvent, node: string): boolean {
+  if (!("node" in event) || event.node !== node || event.kind === "health") return false;
+  return event.kind !== "stalled" || event.took >= minStallDuration;
+}
+
+export function isJoinFact({ deed }: Fact): boolean {
+  return deed.kind === "started" || deed.kind === "appeared";
+}
+
+function isSignificant(facts: readonly Fact[]): boolean {
+  const isOnlyLate = facts.every(({ deed }) => deed.kind === "probe" && deed.outcome === "late");
+  return !isOnlyLate || countFacts(facts) > maxIgnoredLateAcks;
+}

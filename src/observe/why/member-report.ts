@@ -1,0 +1,83 @@
+import type { Millis } from "../../base/units.js";
+import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
+import type { HistoryEntry, RoundTrip, WallTime } from "../event-history.js";
+
+/**
+ * Name of the query that collects every member's observations of one member. Serf agents pass it to
+ * their handlers.
+ */
+export const whyQuery = "gossipd-why";
+
+/** Maximum valid age: longer than any agent's history, but small enough to yield a valid date. */
+const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
+
+export function isAge(value: unknown): value is Millis {
+  return typeof value === "number" && value >= 0 && value <= maxAge;
+}
+
+/** Maximum number of response pages per member. The oldest and least relevant facts are dropped. */
+export const maxWhyPages = 8;
+
+/** A history entry, or several consecutive equivalent entries merged into one. */
+export interface Fact extends HistoryEntry {
+  /** Number of entries that were merged. */
+  readonly times: number;
+  /** Time of the last merged entry. Equals `at` if there is only one. */
+  readonly until: WallTime;
+}
+
+/**
+ * A failure of some other member that the reporter saw at about the same time. Used to detect
+ * correlated failures.
+ */
+export interface PeerLoss {
+  readonly node: string;
+  readonly at: WallTime;
+  /**
+   * The probe outcome. Also `lost` if the reporter itself suspected the member or declared it dead,
+   * and `told` if it learned of the failure through gossip.
+   */
+  readonly how: "lost" | "tcp" | "helped" | "told";
+  /** Whether the reporter was isolated at the time. */
+  readonly unheard: boolean;
+}
+
+/**
+ * One member's observations of another. All times are converted to the clock of the querying agent.
+ */
+export interface MemberReport {
+  /** Name of the reporting member. */
+  readonly from: string;
+  /** Start of the reporter's history. */
+  readonly reach: WallTime;
+  /** The reported facts, oldest first. */
+  readonly facts: readonly Fact[];
+  /**
+   * RTT samples of the subject from around the reported events, plus the most recent ones. Oldest
+   * first.
+   */
+  readonly roundTrips: readonly RoundTrip[];
+  readonly losses: readonly PeerLoss[];
+  /** False if the reporter had more pages than were fetched. */
+  readonly whole: boolean;
+}
+
+/** A fact together with the member that reported it. */
+export interface SourcedFact<Kind extends AgentEvent["kind"] = AgentEvent["kind"]> extends Fact {
+  readonly from: string;
+  readonly deed: AgentEventOfKind<Kind>;
+}
+
+export function getSourcedFacts({ facts, from }: MemberReport): SourcedFact[] {
+  return facts.map((fact) => ({ ...fact, from }));
+}
+
+/** Returns the distinct members that reported these facts. */
+export function getReporters(facts: readonly { readonly from: string }[]): string[] {
+  return [...new Set(facts.map(({ from }) => from))];
+}
+
+/** Returns the total number of occurrences, counting merged entries. */
+export function countFacts(facts: readonly Fact[]): number {
+  return facts.reduce((count, { times }) => count + times, 0);
+}

@@ -1,0 +1,176 @@
+import { isNonNegativeInteger, isObject } from "../../base/json-object.js";
+import type { Millis } from "../../base/units.js";
+import type { RoundTrip, WallTime } from "../event-history.js";
+import { parseAgentEvent } from "./event-descriptors.js";
+import {
+  type Fact,
+  isAge,
+  type MemberReport,
+  maxWhyPages,
+  type PeerLoss,
+} from "./member-report.js";
+import type { ReportItem } from "./select-facts.js";
+
+/**
+ * One page of a member's response to the why query. Times are sent as ages so that clocks need not
+ * be synchronised; the querying agent subtracts them from the time of receipt.
+ */
+export interface WhyResponse {
+  /** Age of the oldest entry in the responder's history. */
+  readonly reach: Millis;
+  /** Whether another page follows. */
+  readonly more: boolean;
+  readonly items: readonly ReportItem[];
+}
+
+/** Maximum number of items parsed from one response. */
+const maxItems = 512;
+
+/** Maximum time range of a request, so that subtracting it from the clock yields a valid time. */
+const maxLookback: Millis = 366 * 24 * 3_600_000;
+
+/** Maximum length of a member name, in characters. */
+const maxNameLength = 128;
+
+/** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
+export function encodeWhyResponse(response: WhyResponse, node: string, now: WallTime): string {
+  const { items, more, reach } = response;
+  return JSON.stringify({
+    v: 1,
+    ...(more ? { more } : {}),
+    reach: Math.max(0, Math.round(reach)),
+    items: items.map((item) => encodeItem(item, node, now)),
+  });
+}
+
+function encodeItem(item: ReportItem, node: string, now: WallTime) {
+  const age = (at: WallTime): number => Math.max(0, Math.round(now - at));
+  switch (item.kind) {
+    case "fact": {
+      const { at, deed, seq, times, until } = item.fact;
+      const { kind, ...fields } = deed;
+      // Omit `node` when it is the subject of the query, which it nearly always is.
+      const rest =
+        "node" in fields && fields.node === node ? { ...fields, node: undefined } : fields;
+      const repeated = times > 1 ? [times, age(until)] : [];
+      return [kind, seq, age(at), rest, ...repeated] as const;
+    }
+    case "loss": {
+      const { at, how, node: peer, unheard } = item.loss;
+      return ["-", peer, age(at), how, ...(unheard ? [1] : [])] as const;
+    }
+    case "rtt": {
+      const { at, rtt } = item.roundTrip;
+      return ["+", age(at), Math.round(rtt * 100) / 100] as const;
+    }
+  }
+}
+
+/**
+ * Parses a response that was received at `now`. Skips malformed items, and returns undefined if
+ * `value` is not a response.
+ */
+export function parseWhyResponse(
+  value: unknown,
+  node: string,
+  now: WallTime,
+): WhyResponse | undefined {
+  if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
+    return undefined;
+  }
+  const lists = value.items.slice(0, maxItems).filter(Array.isArray);
+  const items = lists.flatMap((list) => parseItem(list, node, now) ?? []);
+  return { reach: value.reach, more: value.more === true, items };
+}
+
+function parseItem(item: readonly unknown[], node: string, now: WallTime): ReportItem | undefined {
+  const [kind, first, second, third, fourth, fifth] = item;
+  if (kind === "+") {
+    if (!isAge(first) || !isAge(second)) return undefined;
+    return { kind: "rtt", roundTrip: { at: now - first, rtt: second } };
+  }
+  if (kind === "-") {
+    if (!isName(first) || !isAge(second) || !isLossKind(third)) return undefined;
+    const loss: PeerLoss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
+    return { kind: "loss", loss };
+  }
+  if (!isNonNegativeInteger(first) || !isAge(second) || !isObject(third)) return undefined;
+  const event = parseAgentEvent({ node, ...third, kind });
+  if (event === undefined) return undefined;
+  const at = now - second;
+  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isAge(fifth);
+  const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
+  return { kind: "fact", fact: { seq: first, at, deed: event, times, until } };
+}
+
+/**
+ * Parses a why request, or returns undefined if it is invalid. Requests are stateless: every member
+ * receives the same one. `within` is the maximum age in milliseconds, and `page` starts at 0 with
+ * the most relevant items.
+ */
+export function parseWhyRequest(value: unknown) {
+  if (!isObject(value)) return undefined;
+  const { node, page, within } = value;
+  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxWhyPages) return undefined;
+  if (!isAge(within) || within > maxLookback) return undefined;
+  return { node, within, page };
+}
+
+/**
+ * Merges the items of all pages from one member into a report. `reach` comes from the first {@link
+ * WhyResponse}.
+ */
+export function buildMemberReport(
+  from: string,
+  items: readonly ReportItem[],
+  reach: WallTime,
+  isComplete: boolean,
+): MemberReport {
+  const facts = new Map<number, Fact>();
+  const losses = new Map<string, PeerLoss>();
+  const roundTrips = new Map<number, RoundTrip>();
+  for (const item of items) {
+    if (item.kind === "fact") facts.set(item.fact.seq, item.fact);
+    else if (item.kind === "loss") losses.set(item.loss.node, item.loss);
+    else roundTrips.set(Math.round(item.roundTrip.at), item.roundTrip);
+  }
+  return {
+    from,
+    reach,
+    facts: [...facts.values()].sort((a, b) => a.seq - b.seq),
+    roundTrips: [...roundTrips.values()].sort((a, b) => a.at - b.at),
+    losses: [...losses.values()],
+    whole: isComplete,
+  };
+}
+
+function isName(value: unknown): value is string {
+  return typeof value === "string" && value !== "" && value.length <= maxNameLength;
+}
+
+function isLossKind(value: unknown): value is PeerLoss["how"] {
+  return value === "lost" || value === "tcp" || value === "helped" || value === "told";
+}
+
+/**
+ * Preset deflate dictionary for `gossipd-why` responses, with the most frequent strings last. It is
+ * part of the protocol and must never change, or older agents would decode garbage. Responses that
+ * use another dictionary must start with a byte that cannot start a deflate stream
+ * (docs/formats.md).
+ */
+export const whyDictionary = [
+  '"clock""busy""stalled""leaving""started","address":"10.0.0.127.0.0.1:7946"',
+  '"balancer":"version":"way":"runtime""reload""applied""cause":"handler""script":"failure":"run":',
+  '"member-reap""member-update""member-leave""member-join""state"["told"',
+  '"member-failed","nodes":[],"count":1}],["health",{"score":',
+  '["moved","from":"to":["appeared",{"address":"before":"left""failed"',
+  '["accused",{"of":"dead""suspect"["cleared",{"why":"we were cut off""refuted","incarnation":"after":',
+  '"late""helped""tcp""unreachable""silent""acked""paused"',
+  '["confirmed",{"by":"confirmations":2}],["gone",{"state":"left","by":"why":"refused""told""timeout"',
+  '["gone",{"state":"failed","by":"","why":"timeout","incarnation":1,"confirmations":1}],',
+  '["-","","lost",1],["-","","lost"],["+",',
+  '["suspected",{"by":"","incarnation":1,"unheard":false}],',
+  '["probe",{"outcome":"lost","took":1000,"helpers":["",""],"nacks":0,"tcp":"refused","unheard":true}],',
+  '["probe",{"outcome":"lost","took":500.,"helpers":["",""],"nacks":0,"tcp":"untried","unheard":false}],',
+  '{"v":1,"more":true,"reach":3600000,"items":[["',
+].join("");

@@ -1,0 +1,303 @@
+import { formatIp, sameAddress } from "../base/address.js";
+import { compareByName } from "../base/compare-strings.js";
+import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
+import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
+import type { Timers } from "../base/timers.js";
+import type { Instant, Millis } from "../base/units.js";
+import type { SerfBaseContext } from "./base-context.js";
+import type { LastEmitted, Presence } from "./events.js";
+import { sameTags } from "./tags.js";
+
+/** A change to one member, as reported by {@link Membership}. */
+export interface MemberChange {
+  readonly kind: MemberEventKind;
+  readonly member: Member;
+  /** For updates, the member's previous state. */
+  readonly before?: Member;
+  /**
+   * Whether the change was requested by an operator or reported by a peer, rather than detected by
+   * SWIM.
+   */
+  readonly forced?: boolean;
+}
+
+/** The timeouts that end a coalescing window. */
+export interface CoalescePeriods {
+  /** Maximum time since the first change. 0 disables coalescing. */
+  readonly coalesce: Millis;
+  /** Maximum time since the last change. */
+  readonly quiescent: Millis;
+}
+
+/** The accumulated changes of one member in the current window. */
+interface PendingChange {
+  readonly presence: Presence | "reaped";
+  /** The member's latest state. */
+  readonly member: Member;
+  /** Whether the member joined during the window, even if it has since departed. */
+  readonly hasJoined: boolean;
+  /** How the member departed before it rejoined, if it did. */
+  readonly departedAs: Exclude<Presence, "here"> | undefined;
+}
+
+/**
+ * The event kinds in emission order, each with the resulting presence, its counter and its name in
+ * Serf's log.
+ */
+const eventKinds = {
+  "member-join": { presence: "here", counter: "joins", logged: "EventMemberJoin" },
+  "member-update": { presence: "here", counter: "updates", logged: "EventMemberUpdate" },
+  "member-leave": { presence: "left", counter: "leaves", logged: "EventMemberLeave" },
+  "member-failed": { presence: "failed", counter: "failures", logged: "EventMemberFailed" },
+  "member-reap": { presence: "reaped", counter: "reaps", logged: "EventMemberReap" },
+} as const;
+
+const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
+
+/**
+ * Coalesces membership changes into events for handlers and streams.
+ *
+ * Between two joins of the same name there is always a leave or failure, which carries the
+ * previously emitted address, port and tags. A member that returns at a new address therefore fails
+ * (or leaves) and then joins, even if it was never detected as failed. Updates never change the
+ * address. A script that adds on join and removes on leave or failure thus keeps a correct list.
+ * The log, counters and snapshot see every change immediately, while consumers see only the net
+ * change at the end of each window.
+ *
+ * Serf emits the last event of each member in a window, unless it has the same kind as the previous
+ * one. That loses address changes and joins that are quickly followed by a tag update, repeats
+ * updates, and retains every name forever. We instead diff the last emitted state against the
+ * current one ({@link diffEvents}).
+ */
+export class MemberEventCoalescer {
+  /** Time at which the first remote member was seen. */
+  firstPeerSeenAt: Instant | undefined;
+  readonly #ctx: SerfBaseContext;
+  readonly #window: CoalesceWindow;
+  /** The last emitted state of each member. An entry is removed when its reap event is emitted. */
+  readonly #lastEmitted: RecordMap<LastEmitted>;
+  /** Changes in the current window, one entry per member. */
+  readonly #pending = new Map<string, PendingChange>();
+
+  constructor(ctx: SerfBaseContext) {
+    this.#ctx = ctx;
+    const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
+    this.#lastEmitted = stores?.lastEmitted ?? new OwnedRecordMap();
+    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () =>
+      this.#flushPending(),
+    );
+  }
+
+  /** Number of tracked entries, both emitted and pending. Used by tests and limit checks. */
+  get size(): number {
+    return this.#lastEmitted.size + this.#pending.size;
+  }
+
+  handle(now: Instant, change: MemberChange): void {
+    for (const step of expandChange(change)) this.#recordChange(now, step);
+  }
+
+  /** Emits all pending events immediately. */
+  flush(now: Instant): void {
+    this.#window.close(now);
+  }
+
+  #recordChange(now: Instant, step: MemberChange): void {
+    const { config, coordinates, counters, log, notifyMembersChanged, recorder } = this.#ctx;
+    const { kind, member } = step;
+    counters[eventKinds[kind].counter] += 1;
+    log.info({}, formatLogLine(step));
+    notifyMembersChanged();
+    if (member.name !== config.name) this.firstPeerSeenAt ??= now;
+    if (kind === "member-reap") coordinates.forgetNode(member.name);
+    recorder?.recordMemberEvent(kind, member);
+    this.#pending.set(member.name, mergeChange(this.#pending.get(member.name), step));
+    this.#window.extend(now);
+  }
+
+  /**
+   * Emits the net changes of the window. Departures of members that moved come first. After that,
+   * joins precede departures, so that a handler's list is never temporarily empty.
+   */
+  #flushPending(): void {
+    const relocations: MemberChange[] = [];
+    const remaining: MemberChange[] = [];
+    for (const [name, pending] of this.#pending) {
+      const events = diffEvents(this.#lastEmitted.get(name), pending);
+      for (const { kind, member } of events) {
+        const { presence } = eventKinds[kind];
+        if (presence === "reaped") this.#lastEmitted.delete(name);
+        else this.#lastEmitted.set(name, { presence, member });
+      }
+      if (events[1]?.kind === "member-join") relocations.push(...events.splice(0, 1));
+      remaining.push(...events);
+    }
+    this.#pending.clear();
+    this.#emitByKind(relocations);
+    this.#emitByKind(remaining);
+  }
+
+  #emitByKind(changes: readonly MemberChange[]): void {
+    for (const kind of emitOrder) {
+      const ofKind = changes.filter((change) => change.kind === kind);
+      if (ofKind.length === 0) continue;
+      const members = ofKind.map(({ member }) => member).sort(compareByName);
+      if (kind !== "member-update") this.#ctx.emit({ kind, members });
+      else this.#ctx.emit({ kind, members, before: previousStates(ofKind) });
+    }
+  }
+}
+
+/**
+ * Times a window during which changes are batched. It is used for both member events and user
+ * events.
+ */
+export class CoalesceWindow {
+  readonly #timers: Timers;
+  readonly #periods: CoalescePeriods;
+  readonly #flush: (now: Instant) => void;
+  /** Deadline of the open window, or undefined if no window is open. */
+  #endsAt: Instant | undefined;
+  #quietAt: Instant = 0;
+  /**
+   * Whether a timer is pending. There is at most one, and it re-arms itself if the window was
+   * extended.
+   */
+  #armed = false;
+
+  constructor(timers: Timers, periods: CoalescePeriods, flush: (now: Instant) => void) {
+    this.#timers = timers;
+    this.#periods = periods;
+    this.#flush = flush;
+  }
+
+  /** Opens the window, or restarts its quiescent period. Called for each change. */
+  extend(now: Instant): void {
+    this.#endsAt ??= now + this.#periods.coalesce;
+    this.#quietAt = now + this.#periods.quiescent;
+    if (this.#periods.coalesce === 0) this.close(now);
+    else if (!this.#armed) this.#arm(this.#endsAt);
+  }
+
+  /** Closes the window and flushes immediately. */
+  close(now: Instant): void {
+    if (this.#endsAt === undefined) return;
+    this.#endsAt = undefined;
+    this.#flush(now);
+  }
+
+  #arm(endsAt: Instant): void {
+    this.#armed = true;
+    this.#timers.at(Math.min(endsAt, this.#quietAt), (now) => {
+      this.#armed = false;
+      if (this.#endsAt === undefined) return;
+      if (now >= Math.min(this.#endsAt, this.#quietAt)) this.close(now);
+      else this.#arm(this.#endsAt);
+    });
+  }
+}
+
+/** Returns the previously emitted state of each updated member, keyed by name. */
+function previousStates(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
+  return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
+}
+
+/**
+ * Expands a change so that a member always departs before it joins at a new address or is reaped.
+ */
+function expandChange(change: MemberChange): readonly MemberChange[] {
+  const { before, kind, member } = change;
+  if (kind === "member-update" && before && !sameAddress(before.address, member.address)) {
+    const status = before.status === "leaving" ? "left" : "failed";
+    return [createDeparture(status, before), { kind: "member-join", member }];
+  }
+  if (kind === "member-reap" && member.status !== "left" && member.status !== "failed") {
+    const left = createDeparture("left", member);
+    return [left, { ...change, member: left.member }];
+  }
+  return [change];
+}
+
+function createDeparture(status: "left" | "failed", member: Member): MemberChange {
+  const kind = status === "left" ? "member-leave" : "member-failed";
+  return { kind, member: { ...member, status } };
+}
+
+function mergeChange(
+  before: PendingChange | undefined,
+  { kind, member }: MemberChange,
+): PendingChange {
+  const { presence } = eventKinds[kind];
+  const hasJoined = kind === "member-join" || before?.hasJoined === true;
+  const hasDeparted = presence === "left" || presence === "failed";
+  return {
+    presence,
+    member,
+    hasJoined,
+    departedAs: hasDeparted && !hasJoined ? presence : before?.departedAs,
+  };
+}
+
+/**
+ * Returns the events that take consumers from the `last` emitted state to the `pending` one, in
+ * order.
+ */
+function diffEvents(last: LastEmitted | undefined, pending: PendingChange): MemberChange[] {
+  const { hasJoined, member, presence, departedAs = "failed" } = pending;
+  const joined = { kind: "member-join", member: asAlive(member) } as const;
+  if (last?.presence === "here") {
+    const departed = createDeparture(departedAs, last.member);
+    if (presence === "reaped") return [departed, { kind: "member-reap", member: departed.member }];
+    const isSameAddress = sameAddress(last.member.address, member.address);
+    if (presence !== "here") {
+      return isSameAddress
+        ? [createDeparture(presence, last.member)]
+        : [departed, joined, createDeparture(presence, member)];
+    }
+    if (!isSameAddress) return [departed, joined];
+    const { member: before } = last;
+    return isEquivalent(before, member) ? [] : [{ kind: "member-update", member, before }];
+  }
+  if (presence === "here") return [joined];
+  if (presence === "reaped") return last ? [{ kind: "member-reap", member: last.member }] : [];
+  const joinThenDepart = [joined, createDeparture(presence, member)];
+  if (last === undefined || (hasJoined && !isEquivalent(last.member, member)))
+    return joinThenDepart;
+  if (last.presence === presence) return [];
+  // A failed member can become left through a force-leave. A left member can only fail after
+  // rejoining.
+  return presence === "left" ? [createDeparture("left", last.member)] : joinThenDepart;
+}
+
+/**
+ * Returns the member with status alive, for the join event of a member that joined and departed
+ * within one window.
+ */
+function asAlive(member: Member): Member {
+  const { status } = member;
+  return status === "left" || status === "failed" ? { ...member, status: "alive" } : member;
+}
+
+/**
+ * Returns true if a handler could not tell the two apart. The status is ignored, because the event
+ * kind conveys it.
+ */
+function isEquivalent(a: Member, b: Member): boolean {
+  return (
+    sameAddress(a.address, b.address) &&
+    sameTags(a.tags, b.tags) &&
+    sameRange(a.protocol, b.protocol) &&
+    sameRange(a.delegate, b.delegate)
+  );
+}
+
+function sameRange(a: VersionRange, b: VersionRange): boolean {
+  return a.min === b.min && a.max === b.max && a.current === b.current;
+}
+
+/** Formats the log line exactly as Serf does, because scripts match it. */
+function formatLogLine({ forced = false, kind, member: { address, name } }: MemberChange): string {
+  const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
+  const subject = isShort ? name : `${name} ${formatIp(address.ip)}`;
+  return `${eventKinds[kind].logged}${forced ? " (forced)" : ""}: ${subject}`;
+}

@@ -1,0 +1,283 @@
+import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { asOperatorError } from "../base/errors.js";
+import type { Log } from "../base/log.js";
+import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import { DecodeError, tryDecode } from "../wire/errors.js";
+import { decodeSerfMessage } from "../wire/serf-codec.js";
+import { encodeText } from "../wire/text.js";
+import type { ConflictingAddress } from "./conflicting-addresses.js";
+import type { SerfContext } from "./context.js";
+import { defaultQueryParams, type RunningQuery } from "./queries.js";
+
+/**
+ * A member's response to a conflict query: the address it has for our name, or undefined if it does
+ * not know us.
+ */
+export interface ConflictVote {
+  readonly from: string;
+  readonly address: Address | undefined;
+}
+
+/** The addresses of the two nodes that use the same name. */
+interface Claimants {
+  readonly ours: Address;
+  readonly theirs: Address;
+}
+
+interface VoteCounts {
+  /** Total number of responses, including those from members that do not know the name. */
+  readonly responses: number;
+  readonly ours: number;
+  readonly theirs: number;
+}
+
+/**
+ * The outcome of a vote. `tie` means that both sides have the same number of votes and we are not
+ * the newcomer.
+ */
+type VoteVerdict = "stay" | "stop" | "tie";
+
+/** Minimum time before a persistent conflict is reported again. */
+const conflictCooldown: Millis = minutes(1);
+
+/**
+ * Interval between checks of whether the losing node has shut down. At most `maxWatches` checks are
+ * made.
+ */
+const watchInterval: Millis = seconds(3);
+const maxWatches = 10;
+
+/** Delay before the second vote after a tie, in case one of the two nodes is about to shut down. */
+const revoteDelay: Millis = seconds(5);
+
+interface Resolution {
+  readonly conflict: ConflictingAddress;
+  readonly claimants: Claimants;
+  /** Called when the other address stops responding to the name. */
+  readonly onWon: (now: Instant) => void;
+  isSecondVote: boolean;
+}
+
+/**
+ * Resolves a conflict between the local node and another live node with the same name. The members
+ * vote on which address is correct, and the loser shuts down.
+ */
+export class NameConflictResolver {
+  readonly #ctx: SerfContext;
+  #resolution: Resolution | undefined;
+
+  constructor(ctx: SerfContext) {
+    this.#ctx = ctx;
+  }
+
+  /** Whether a vote is in progress. Other conflicts are deferred until it ends. */
+  get isResolving(): boolean {
+    return this.#resolution !== undefined;
+  }
+
+  /**
+   * Starts resolving a conflict. `onWon` is called if the other node stops responding, now or
+   * later, since the name may then have to be reclaimed.
+   */
+  resolve(now: Instant, conflict: ConflictingAddress, onWon: (now: Instant) => void): void {
+    const { config, counters, log, swim } = this.#ctx;
+    const { address } = conflict.latest;
+    counters.conflicts += 1;
+    conflict.cooldownUntil = now + conflictCooldown;
+    conflict.unresponsiveAt = undefined;
+    const localAddress = swim.local.address;
+    const [ours, theirs] = [localAddress, address].map(formatAddress);
+    const enabled = config.nameResolution;
+    log.error(
+      { ours, theirs },
+      `Node name conflicts with another node: '${config.name}' is used at ${ours} and at ${theirs}. ` +
+        `Names must be unique! (Resolution enabled: ${enabled})`,
+    );
+    if (!enabled) return;
+    const claimants = { ours: localAddress, theirs: address };
+    this.#vote(now, { conflict, claimants, onWon, isSecondVote: false });
+  }
+
+  #vote(now: Instant, resolution: Resolution): void {
+    this.#resolution = resolution;
+    queryNameConflict(this.#ctx, now, (time, votes) => this.#handleVotes(time, resolution, votes));
+  }
+
+  #handleVotes(now: Instant, resolution: Resolution, votes: readonly ConflictVote[]): void {
+    const { claimants, conflict } = resolution;
+    const { log, isActive, swim } = this.#ctx;
+    const counts = countVotes(votes, claimants);
+    let verdict = judgeVotes(counts, conflict.isNewcomer);
+    if (verdict === "tie" && resolution.isSecondVote)
+      verdict = winsTie(claimants) ? "stay" : "stop";
+    const count = `[${counts.ours} / ${counts.responses}]`;
+    log.debug({ ...counts, needed: majority(counts.responses), verdict }, "votes on our name");
+    switch (verdict) {
+      case "stay":
+        log.info({}, `majority in name conflict resolution ${count}`);
+        this.#resolution = undefined;
+        // The loser may not know about us, because members that have its address do not rebroadcast
+        // our messages. Its votes show that it belongs to our cluster, so sync with it directly.
+        if (counts.theirs > 0 && isActive()) swim.pushPull(now, claimants.theirs);
+        this.#watch(now, resolution, maxWatches);
+        return;
+      case "tie":
+        resolution.isSecondVote = true;
+        this.#ifStillResponding(now, revoteDelay, resolution, (time) =>
+          this.#vote(time, resolution),
+        );
+        return;
+      case "stop":
+        // Check once more before stopping, because the other node may have been about to shut down
+        // anyway.
+        this.#ifStillResponding(now, 0, resolution, () => this.#lose(resolution, count));
+    }
+  }
+
+  #lose({ claimants }: Resolution, count: string): void {
+    const { config, log, own: localAddress, isActive } = this.#ctx;
+    this.#resolution = undefined;
+    if (!isActive()) return;
+    log.warn({}, `minority in name conflict resolution, quitting ${count}`);
+    const theirs = formatAddress(claimants.theirs);
+    const reason = `the name '${config.name}' is in use by another node at ${theirs}, which the others hold for the right one ${count}`;
+    localAddress.stopped = true;
+    localAddress.outbox.push({ kind: "stop", reason });
+  }
+
+  /**
+   * Waits for `delay`, then calls `run` if the other node still responds. Otherwise the local node
+   * wins.
+   */
+  #ifStillResponding(
+    now: Instant,
+    delay: Millis,
+    resolution: Resolution,
+    run: (now: Instant) => void,
+  ): void {
+    const { swim, timers } = this.#ctx;
+    timers.at(now + delay, (time) => {
+      swim.nameProbe.probe(
+        time,
+        swim.local.name,
+        resolution.claimants.theirs,
+        (finishedAt, responded) => {
+          if (responded) run(finishedAt);
+          else {
+            this.#resolution = undefined;
+            resolution.onWon(finishedAt);
+          }
+        },
+      );
+    });
+  }
+
+  /**
+   * Polls the losing node until it is gone, so that members that accepted its address can be
+   * corrected.
+   */
+  #watch(now: Instant, resolution: Resolution, remaining: number): void {
+    if (remaining === 0) return;
+    const { isActive, swim, timers } = this.#ctx;
+    timers.at(now + watchInterval, (time) => {
+      if (!isActive() || this.#resolution !== undefined) return;
+      swim.nameProbe.probe(
+        time,
+        swim.local.name,
+        resolution.claimants.theirs,
+        (finishedAt, responded) => {
+          if (responded) this.#watch(finishedAt, resolution, remaining - 1);
+          else resolution.onWon(finishedAt);
+        },
+      );
+    });
+  }
+}
+
+/**
+ * Queries all members for the address that they have for the local name. Nodes with that name do
+ * not respond.
+ *
+ * `onVote` receives each vote and the count so far, and may end the query early. `done` is called
+ * exactly once, when the query ends.
+ */
+export function queryNameConflict(
+  ctx: SerfContext,
+  now: Instant,
+  done: (now: Instant, votes: readonly ConflictVote[]) => void,
+  onVote: (
+    now: Instant,
+    vote: ConflictVote,
+    running: RunningQuery,
+    count: number,
+  ) => void = () => {},
+): void {
+  const { config, log, queries } = ctx;
+  /** {@link QueryManager} accepts at most one response per member. */
+  const votes: ConflictVote[] = [];
+  const params = defaultQueryParams("_serf_conflict", encodeText(config.name));
+  try {
+    const running = queries.start(now, params, {
+      handleResponse: (time, from, payload) => {
+        const vote = decodeVote(log, from, payload);
+        if (vote === undefined) return;
+        votes.push(vote);
+        onVote(time, vote, running, votes.length);
+      },
+      handleDone: (time) => done(time, votes),
+    });
+  } catch (error) {
+    log.error(
+      { reason: asOperatorError(error).message },
+      "members cannot be asked where they hold us",
+    );
+    done(now, []);
+  }
+}
+
+function decodeVote(log: Log, from: string, payload: Bytes): ConflictVote | undefined {
+  const response = tryDecode(decodeSerfMessage, payload);
+  if (response instanceof DecodeError) {
+    log.error({ from, reason: response.message }, "undecodable answer to a conflict query");
+    return undefined;
+  }
+  if (response.kind !== "conflict-response") return undefined;
+  const { member } = response;
+  return { from, address: member && { ip: member.ip, port: member.port } };
+}
+
+export function countVotes(
+  votes: readonly ConflictVote[],
+  { ours, theirs }: Claimants,
+): VoteCounts {
+  const votesFor = (claimant: Address): number =>
+    votes.filter(({ address }) => address !== undefined && sameAddress(address, claimant)).length;
+  return { responses: votes.length, ours: votesFor(ours), theirs: votesFor(theirs) };
+}
+
+/**
+ * Decides whether the local node keeps a contested name, which requires a majority of the
+ * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer, which discovered
+ * the conflict by joining, so that a new node cannot evict the existing owner of a name.
+ */
+export function judgeVotes(
+  { ours, responses, theirs }: VoteCounts,
+  isNewcomer: boolean,
+): VoteVerdict {
+  if (ours >= majority(responses)) return "stay";
+  if (isNewcomer) return "stop";
+  if (responses === 0) return "stay";
+  return ours === theirs ? "tie" : "stop";
+}
+
+function majority(responses: number): number {
+  return Math.floor(responses / 2) + 1;
+}
+
+/**
+ * Returns true if the local node wins a persistent tie. The rule is arbitrary, but both nodes reach
+ * the same result.
+ */
+export function winsTie({ ours, theirs }: Claimants): boolean {
+  return formatAddress(ours) <= formatAddress(theirs);
+}

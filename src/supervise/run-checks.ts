@@ -1,0 +1,111 @@
+import { redactUrl } from "../base/address.js";
+import { OutputTail } from "../base/output-tail.js";
+import { formatSystemError } from "../base/system-errors.js";
+import { type Millis, maxTimerDelay } from "../base/units.js";
+import { Child, type ChildExit } from "../system/child.js";
+import { tryConnect } from "../system/listening-sockets.js";
+import type { Environment } from "../system/process-group.js";
+import { raceTimeout } from "../system/timers.js";
+import type { ReadinessCheck } from "./checks.js";
+
+/** The reason why a check failed, or undefined if it passed. */
+type CheckFailure = string | undefined;
+
+/** Amount of command output to retain. Only the last line is reported. */
+const maxOutputBytes = 512;
+
+/**
+ * Runs all checks concurrently and resolves with the first failure in list order, if any. Never
+ * rejects.
+ */
+export async function runChecks(
+  checks: readonly ReadinessCheck[],
+  timeout: Millis,
+  environment: Environment,
+): Promise<CheckFailure> {
+  const clampedTimeout = Math.min(timeout, maxTimerDelay);
+  const failures = await Promise.all(
+    checks.map((check) => runCheck(check, clampedTimeout, environment)),
+  );
+  return failures.find((failure) => failure !== undefined);
+}
+
+async function runCheck(
+  check: ReadinessCheck,
+  timeout: Millis,
+  environment: Environment,
+): Promise<CheckFailure> {
+  try {
+    switch (check.kind) {
+      case "tcp":
+        return await checkTcp(check.host, check.port, timeout);
+      case "http":
+        return await checkHttp(check.target, timeout);
+      case "exec":
+        return await checkCommand(check.target, timeout, environment);
+    }
+  } catch (error) {
+    return formatSystemError(error);
+  }
+}
+
+async function checkTcp(host: string, port: number, timeout: Millis): Promise<CheckFailure> {
+  const failure = await tryConnect({ host, port }, timeout);
+  return failure === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(failure)}`;
+}
+
+/**
+ * Passes on a 2xx or 3xx status. Redirects are not followed and TLS certificates are not verified.
+ */
+async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
+  const isSecure = url.startsWith("https:");
+  const { request } = isSecure ? await import("node:https") : await import("node:http");
+  return await new Promise((resolve) => {
+    const headers = { "user-agent": "gossipd", connection: "close" };
+    const req = request(url, { agent: false, headers, rejectUnauthorized: false });
+    const finish = (failure: CheckFailure): void => {
+      clearTimeout(timer);
+      req.destroy();
+      resolve(failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`);
+    };
+    const timer = setTimeout(() => finish(`no answer in ${timeout} ms`), timeout);
+    req.once("response", ({ statusCode = 0 }) =>
+      finish(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
+    );
+    req.on("error", (error) => finish(formatSystemError(error)));
+    req.end();
+  });
+}
+
+/**
+ * Runs a shell command and passes if it exits with 0. Its process group is killed on timeout and
+ * after it exits.
+ */
+async function checkCommand(
+  command: string,
+  timeout: Millis,
+  environment: Environment,
+): Promise<CheckFailure> {
+  const tail = new OutputTail(maxOutputBytes);
+  const child = new Child(["/bin/sh", "-c", command], {
+    env: environment,
+    onOutput: (chunk) => tail.write(chunk),
+    killOnExit: true,
+  });
+  const exit = await raceTimeout(timeout, child.exited);
+  // Kill leftover processes, which would otherwise accumulate with every check.
+  child.signal("SIGKILL");
+  // Drain any output that is still in the pipe.
+  await new Promise((resolve) => setImmediate(resolve));
+  child.closeOutput();
+  const failure = exit === undefined ? `no end in ${timeout} ms` : describeExit(exit);
+  if (failure === undefined) return undefined;
+  const lastLine = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
+  return `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}`;
+}
+
+function describeExit({ spawnError: failure, signal, status }: ChildExit): CheckFailure {
+  if (failure !== undefined) return formatSystemError(failure);
+  if (signal !== null) return `ended by ${signal}`;
+  return status === 0 ? undefined : `exit status ${status}`;
+}

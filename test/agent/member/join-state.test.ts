@@ -1,0 +1,94 @@
+import { expect, test } from "vitest";
+import { JoinState } from "../../../src/agent/member/join-state.js";
+import type { Member } from "../../../src/base/member.js";
+import { member } from "../../handlers/handler-events.js";
+
+const noSeeds = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
+
+/** Creates a `JoinState` with a mutable member list and clock. */
+function createJoinState(
+  settings: Partial<typeof noSeeds> | object = {},
+  snapshotMembers: string[] = [],
+) {
+  const members: Member[] = [member("me")];
+  const env = { now: 0, suspect: 0 };
+  const instances = () => ({ alive: 1, suspect: env.suspect, dead: 0, left: 0 });
+  const serf = { local: member("me"), members: () => members, countByState: instances };
+  const joinState = new JoinState(
+    serf,
+    { ...noSeeds, ...settings },
+    snapshotMembers,
+    () => env.now,
+  );
+  return { joinState, members, env };
+}
+
+test("reports not joined until the local node has started", () => {
+  const { joinState } = createJoinState();
+  expect(joinState.hasJoined).toBe(false);
+  joinState.start();
+  expect(joinState.hasJoined).toBe(true);
+});
+
+test.for<{ why: string; settings: object; remembered: string[] }>([
+  { why: "start_join", settings: { startJoin: ["x"] }, remembered: [] },
+  { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
+  { why: "discover", settings: { discover: "x" }, remembered: [] },
+  { why: "a snapshot with others", settings: {}, remembered: ["me", "web1"] },
+])("reports not joined with $why until a seed responds or a peer is alive", (row) => {
+  const joining = createJoinState(row.settings, row.remembered);
+  joining.joinState.start();
+  joining.members.push(member("web1", { status: "failed" }));
+  expect(joining.joinState.hasJoined).toBe(false);
+  expect(joining.joinState.recordContact()).toBe(true);
+  expect(joining.joinState.hasJoined).toBe(true);
+  expect(joining.joinState.recordContact()).toBe(false);
+  const withPeer = createJoinState(row.settings, row.remembered);
+  withPeer.joinState.start();
+  withPeer.members.push(member("web1"));
+  expect(withPeer.joinState.hasJoined).toBe(true);
+  // The agent stays joined after the peer is gone, because that peer already sent the full member
+  // list.
+  withPeer.members.pop();
+  expect(withPeer.joinState.hasJoined).toBe(true);
+});
+
+test("reports joined when the snapshot contains only the local member", () => {
+  const { joinState } = createJoinState({}, ["me"]);
+  joinState.start();
+  expect(joinState.hasJoined).toBe(true);
+});
+
+/** Returns a started `JoinState` with the clock advanced by two seconds. */
+function createAfterQuietPeriod(settings: object = {}) {
+  const { joinState, env } = createJoinState(settings);
+  joinState.start();
+  env.now = 2_000;
+  return { joinState, env };
+}
+
+test("is settled after two seconds without changes or suspects", () => {
+  const { joinState, env } = createAfterQuietPeriod();
+  expect(joinState.isSettled).toBe(true);
+  env.now = 1_999;
+  expect(joinState.isSettled).toBe(false);
+});
+
+test("restarts the two-second quiet period on a membership change", () => {
+  const { joinState, env } = createAfterQuietPeriod();
+  joinState.onMembersChanged();
+  env.now += 1_999;
+  expect(joinState.isSettled).toBe(false);
+  env.now += 1;
+  expect(joinState.isSettled).toBe(true);
+});
+
+test("is not settled before the agent has joined", () => {
+  expect(createAfterQuietPeriod({ retryJoin: ["x"] }).joinState.isSettled).toBe(false);
+});
+
+test("is not settled while a member is suspect", () => {
+  const { joinState, env } = createAfterQuietPeriod();
+  env.suspect = 1;
+  expect(joinState.isSettled).toBe(false);
+});

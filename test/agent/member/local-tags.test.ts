@@ -1,0 +1,137 @@
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { LocalTags } from "../../../src/agent/member/local-tags.js";
+import { OperatorError } from "../../../src/base/errors.js";
+import { startMember } from "../loopback-member.js";
+import { tempDir } from "../temp-dir.js";
+
+type Pairs = Readonly<Record<string, string>>;
+
+/** Starts a member with the tag role=web, a tags file and the given default tags. */
+async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
+  const configured = new Map(Object.entries({ role: "web", ...initial }));
+  const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
+  const file = join(tempDir(), "tags.json");
+  const tags = new LocalTags({
+    serf,
+    driver,
+    protocol: 5,
+    file,
+    configured,
+    defaults: new Map(Object.entries(defaults)),
+    initial: serf.local.tags,
+  });
+  return {
+    tags,
+    update: (set: Pairs, ...remove: string[]) => tags.update(new Map(Object.entries(set)), remove),
+    setDefaults: (set: Pairs) => tags.setDefaults(new Map(Object.entries(set))),
+    setTransient: (set: Pairs) => tags.setTransient(new Map(Object.entries(set))),
+    /** Returns the advertised tags and the content of the tags file. */
+    snapshot: () => ({
+      told: Object.fromEntries(serf.local.tags),
+      kept: existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Pairs) : undefined,
+    }),
+  };
+}
+
+describe("transient tags", () => {
+  test("advertises transient tags without writing them to the tags file", async () => {
+    const { update, setTransient, snapshot } = await setUpTags();
+    await setTransient({ state: "draining", balancer: "edge" });
+    expect(snapshot()).toEqual({
+      told: { role: "web", state: "draining", balancer: "edge" },
+      kept: undefined,
+    });
+    await update({ zone: "b" });
+    expect(snapshot()).toEqual({
+      told: { role: "web", zone: "b", state: "draining", balancer: "edge" },
+      kept: { role: "web", zone: "b" },
+    });
+  });
+
+  test("overrides a persistent tag with a transient one and restores it on removal", async () => {
+    const { update, setTransient, snapshot } = await setUpTags();
+    await update({ state: "starting" });
+    await setTransient({ state: "draining" });
+    expect(snapshot()).toEqual({
+      told: { role: "web", state: "draining" },
+      kept: { role: "web", state: "starting" },
+    });
+    await setTransient({ state: "" });
+    expect(snapshot().told).toEqual({ role: "web", state: "starting" });
+    await setTransient({ state: "" });
+  });
+
+  test.for<{ set: Pairs; remove: string[]; told: Pairs }>([
+    { set: { state: "ready" }, remove: [], told: { role: "web", state: "ready" } },
+    { set: {}, remove: ["state"], told: { role: "web" } },
+  ])(
+    "replaces a transient tag when a client sets $set or deletes $remove",
+    async ({ remove, set, told }) => {
+      const { update, setTransient, snapshot } = await setUpTags();
+      await setTransient({ state: "draining" });
+      await update(set, ...remove);
+      expect(snapshot()).toEqual({ told, kept: told });
+    },
+  );
+
+  test("rejects an oversized transient tag and leaves the tags unchanged", async () => {
+    const { update, setTransient, snapshot } = await setUpTags();
+    await update({ zone: "b" });
+    const before = snapshot();
+    await expect(setTransient({ balancer: "x".repeat(600) })).rejects.toThrow(OperatorError);
+    expect(snapshot()).toEqual(before);
+    await update({ zone: "c" });
+    expect(snapshot().told).toEqual({ role: "web", zone: "c" });
+  });
+});
+
+describe("derived state tag", () => {
+  test("advertises the derived state without writing it to the tags file", async () => {
+    const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
+    await setDefaults({ state: "ready" });
+    expect(snapshot()).toEqual({ told: { role: "web", state: "ready" }, kept: undefined });
+    await update({ zone: "b" });
+    expect(snapshot()).toEqual({
+      told: { role: "web", zone: "b", state: "ready" },
+      kept: { role: "web", zone: "b" },
+    });
+  });
+
+  test.for(["maint", "draining"])(
+    "lets the operator's %s state override the derived state until it is removed",
+    async (state) => {
+      const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
+      await update({ state });
+      await setDefaults({ state: "ready" });
+      expect(snapshot()).toEqual({
+        told: { role: "web", state },
+        kept: { role: "web", state },
+      });
+      await update({}, "state");
+      expect(snapshot()).toEqual({ told: { role: "web", state: "ready" }, kept: { role: "web" } });
+    },
+  );
+
+  test("ignores an operator's ready state in favor of the derived state", async () => {
+    const { update, snapshot, setDefaults } = await setUpTags(
+      { state: "starting" },
+      { state: "ready" },
+    );
+    await update({ state: "maint" });
+    await update({ state: "ready" });
+    await setDefaults({ zone: "b" });
+    expect(snapshot()).toEqual({
+      told: { role: "web", state: "starting", zone: "b" },
+      kept: { role: "web" },
+    });
+  });
+
+  test("lets a transient state override the derived state", async () => {
+    const { setTransient, snapshot, setDefaults } = await setUpTags({ state: "ready" });
+    await setTransient({ state: "draining" });
+    await setDefaults({ state: "starting" });
+    expect(snapshot().told).toEqual({ role: "web", state: "draining" });
+  });
+});

@@ -1,0 +1,84 @@
+import { expect, onTestFinished, test } from "vitest";
+import { parseDnsPlan } from "../../../src/agent/config/dns-plan.js";
+import { defaultSettings } from "../../../src/agent/config/merge.js";
+import type { Settings } from "../../../src/agent/config/settings.js";
+import { DnsComponent } from "../../../src/agent/services/dns-component.js";
+import { parseIp } from "../../../src/base/address.js";
+import type { Member, MemberStatus } from "../../../src/base/member.js";
+import type { Bytes } from "../../../src/base/units.js";
+import { queryUdp } from "../../dns/client.js";
+import { RecordedLog } from "../../support/recorded-log.js";
+
+function member(name: string, lastOctet: number, status: MemberStatus = "alive"): Member {
+  const versions = { min: 1, max: 5, current: 5 };
+  return {
+    name,
+    address: { ip: parseIp(`10.0.0.${lastOctet}`) as Bytes, port: 7_946 },
+    tags: new Map([["role", "web"]]),
+    status,
+    protocol: versions,
+    delegate: versions,
+  };
+}
+
+const local = member("web1", 1);
+
+async function startDns(overrides: Partial<Settings> = {}) {
+  const log = new RecordedLog();
+  const cluster = { members: [local, member("web2", 2)], isIsolated: false };
+  const settings: Settings = { ...defaultSettings, dnsAddr: ["127.0.0.1:0"], ...overrides };
+  const dns = new DnsComponent({
+    log,
+    now: () => 0,
+    schedule: () => () => {},
+    serf: {
+      local,
+      members: () => cluster.members,
+      isSuspected: () => false,
+      health: () => ({ isolated: cluster.isIsolated, awareness: 0 }),
+    },
+    isJoined: () => true,
+    plan: await parseDnsPlan(settings),
+  });
+  await dns.listen();
+  onTestFinished(() => dns.stop());
+  const resolve = async (text: string): Promise<readonly string[]> =>
+    [...(await queryUdp(dns.addresses[0] as string, text)).answers].sort();
+  return { resolve, cluster, log, dns, settings };
+}
+
+test("keeps serving a member that fails while the agent is isolated and drops it afterwards", async () => {
+  const { resolve, cluster, dns } = await startDns();
+  expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
+  cluster.isIsolated = true;
+  cluster.members = [local, member("web2", 2, "failed")];
+  dns.onMembersChanged();
+  expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
+  dns.onMembersChanged();
+  expect(await resolve("A web2.node.gossipd")).toEqual(["10.0.0.2"]);
+  cluster.isIsolated = false;
+  expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1"]);
+});
+
+test("applies new DNS settings on reload and keeps the old ones if they are invalid", async () => {
+  const { resolve, log, dns, settings } = await startDns();
+  const dnsServices = { all: "*" };
+  await dns.reload({ ...settings, dnsDomain: "Consul.", dnsServices });
+  expect(await resolve("A all.consul")).toHaveLength(2);
+  await dns.reload({ ...settings, dnsServices: { all: "role=" } });
+  expect(await resolve("A all.consul")).toHaveLength(2);
+  expect(log.messagesAt("error")).toEqual(["dns configuration refused, the old one stays"]);
+});
+
+test.for([
+  { dnsDomain: "my domain", fault: "dns_domain my domain: a domain has labels of" },
+  { dnsDomain: "home.local", fault: ".local is for multicast DNS" },
+  { dnsServices: { node: "*" }, fault: "dns_services node: a name has letters" },
+  { dnsServices: { a: "role=" }, fault: "dns_services a: selector" },
+  { dnsServices: { a: 1 }, fault: "dns_services a: expected a selector" },
+  { dnsAllow: ["10.0.0.0/33"], fault: "dns_allow: 10.0.0.0/33 is no address and no network" },
+  { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say host:port or a port" },
+])("rejects invalid DNS settings with: $fault", async ({ fault, ...invalid }) => {
+  const settings = { ...defaultSettings, dnsAddr: ["53"], ...invalid };
+  await expect(parseDnsPlan(settings)).rejects.toThrow(fault);
+});

@@ -1,0 +1,15 @@
+import { expect, test } from "vitest";
+import { computeStopTimeout } from "../../src/agent/services/supervised-app.js";
+
+test.for([
+  { spent: 0, given: 0, time: 7_000 },
+  { spent: 2_500, given: 0, time: 4_500 },
+  { spent: 6_000, given: 0, time: 1_000 },
+  { spent: 60_000, given: 0, time: 1_000 },
+  { spent: 6_000, given: 30_000, time: 30_000 },
+])(
+  "after a $spent ms drain with stop_timeout $given ms, allows $time ms to stop",
+  ({ given, spent, time }) => {
+    expect(computeStopTimeout({ stopTimeout: given }, spent)).toBe(time);
+  },
+);

@@ -1,0 +1,38 @@
+import { expect, test } from "vitest";
+import { checkDnsResolution } from "../../src/doctor/dns.js";
+import type { Resolution } from "../../src/observe/resolution.js";
+import { formatProblems, summarizeFindings } from "./helpers.js";
+
+const name = "web1.node.my.cluster";
+const resolution: Resolution = {
+  name,
+  result: "found",
+  places: [{ ip: "10.0.0.1", port: null, weight: 100, target: name }],
+  some: null,
+  members: [],
+  servers: ["0.0.0.0:8600"],
+};
+
+test("passes when the system resolver returns the member's address", async () => {
+  const lookup = async (): Promise<string[]> => ["10.0.0.1"];
+  expect(summarizeFindings(await checkDnsResolution(resolution, lookup))).toEqual([
+    `ok: programs on this machine find ${name}`,
+  ]);
+});
+
+test("suggests resolver configuration when the lookup fails", async () => {
+  const lookup = () => Promise.reject(new Error("ENOTFOUND"));
+  const found = formatProblems(await checkDnsResolution(resolution, lookup));
+  expect(found).toContain(`programs on this machine do not find ${name}`);
+  expect(found).toContain("does not ask there for my.cluster");
+  expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
+  expect(found).toContain("server=/my.cluster/127.0.0.1#8600");
+});
+
+test("skips the check without a DNS server or a valid host name", async () => {
+  const lookup = () => expect.fail("it was looked up");
+  const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
+  for (const input of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
+    expect(await checkDnsResolution(input as Resolution, lookup)).toEqual([]);
+  }
+});

@@ -1,0 +1,333 @@
+import { describe, expect, test } from "vitest";
+import { formatFilter, parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import {
+  groupHandlersByWorker,
+  HandlerWorker,
+} from "../../../src/handlers/dispatch/handler-worker.js";
+import type { CompletedRun } from "../../../src/handlers/dispatch/script-runner.js";
+import { Semaphore } from "../../../src/handlers/dispatch/worker-context.js";
+import type { SerfEvent } from "../../../src/serf/events.js";
+import { createRecordingLog, member, memberEvent, query, userEvent } from "../handler-events.js";
+
+const specs = (...texts: string[]) => texts.flatMap(parseHandlerSpec);
+
+describe("groupHandlersByWorker", () => {
+  test.for([
+    {
+      what: "scripts that hear all have their own",
+      texts: ["a", "*=b", "member-join,member-leave,member-failed=c"],
+      lanes: [["*=a"], ["*=b"], ["member-join=c", "member-leave=c", "member-failed=c"]],
+    },
+    {
+      what: "scripts that hear a part of a member's life share one",
+      texts: ["member-join=add", "all", "member-leave,member-failed=remove"],
+      lanes: [["member-join=add", "member-leave=remove", "member-failed=remove"], ["*=all"]],
+    },
+    {
+      what: "user events and queries have one per script",
+      texts: ["user:x=a", "query=b", "user:y=a"],
+      lanes: [["user:x=a", "user:y=a"], ["query=b"]],
+    },
+    {
+      what: "one script is never in two",
+      texts: ["member-join=x", "member-leave=x", "user=x", "member-failed=x"],
+      lanes: [["member-join=x", "member-leave=x", "user=x", "member-failed=x"]],
+    },
+  ])("groups handlers: $what", ({ texts, lanes }) => {
+    expect(
+      groupHandlersByWorker(specs(...texts)).map((worker) =>
+        worker.map(({ filter, script }) => `${formatFilter(filter)}=${script}`),
+      ),
+    ).toEqual(lanes);
+  });
+});
+
+/**
+ * Creates a worker context with a fake runner whose scripts finish when the test calls `finish`.
+ */
+function createHarness({ slots = 16 } = {}) {
+  const log = createRecordingLog();
+  const clock = { now: 0 };
+  const started: string[] = [];
+  const running = new Map<string, (isOk?: boolean) => void>();
+  const timers = new Set<{ readonly until: number; readonly run: () => void }>();
+  const givenUp: string[] = [];
+  const runner = {
+    run: (script: string, event: SerfEvent) => {
+      expect(running.has(script), `${script} overlaps itself`).toBe(false);
+      const subject =
+        "members" in event ? event.members.map(({ name }) => name).join() : event.name;
+      started.push(`${script} ${event.kind} ${subject}`);
+      return new Promise<CompletedRun>((resolve) => {
+        running.set(script, (isOk = true) => resolve({ id: started.length, isOk }));
+      });
+    },
+    giveUp: (script: string) => givenUp.push(script),
+  };
+  const context = {
+    runner,
+    log,
+    now: () => clock.now,
+    semaphore: new Semaphore(slots),
+    schedule: (delay: number, run: () => void) => {
+      const timer = { until: clock.now + delay, run };
+      timers.add(timer);
+      return () => timers.delete(timer);
+    },
+  };
+  /** Finishes a running script and lets the next run start. */
+  const finish = async (script: string, isOk = true): Promise<void> => {
+    const run = running.get(script);
+    running.delete(script);
+    run?.(isOk);
+    await flushPromises();
+  };
+  const advance = async (time: number): Promise<void> => {
+    clock.now += time;
+    for (const timer of [...timers]) {
+      if (timer.until > clock.now) continue;
+      timers.delete(timer);
+      timer.run();
+    }
+    await flushPromises();
+  };
+  return { log, clock, started, givenUp, context, finish, advance };
+}
+
+const flushPromises = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+const joins = (...names: string[]) =>
+  memberEvent("member-join", ...names.map((name) => member(name)));
+
+test("runs a worker's handlers sequentially in configuration order", async () => {
+  const { started, context, finish } = createHarness();
+  const worker = new HandlerWorker(specs("*=a", "user=b", "*,user=c"), context);
+  worker.enqueue(userEvent("one"));
+  worker.enqueue(joins("x"));
+  await flushPromises();
+  expect(started).toEqual(["a user one"]);
+  await finish("a");
+  expect(started.slice(1)).toEqual(["b user one"]);
+  await finish("b");
+  await finish("c");
+  expect(started.slice(2)).toEqual(["c user one", "c user one"]);
+  await finish("c");
+  await finish("a");
+  await finish("c");
+  expect(started.slice(4)).toEqual(["a member-join x", "c member-join x"]);
+  expect(worker.busy).toBe(false);
+});
+
+test("processes an event that arrives just as the worker becomes idle", async () => {
+  const { started, context, finish } = createHarness();
+  const worker = new HandlerWorker(specs("a"), context);
+  for (let round = 0; round < 3; round += 1) {
+    worker.enqueue(userEvent("now"));
+    await Promise.resolve();
+    await flushPromises();
+    await finish("a");
+  }
+  expect(started).toHaveLength(3);
+});
+
+test("starts workers in FIFO order up to the concurrency limit", async () => {
+  const { started, context, finish } = createHarness({ slots: 2 });
+  const workers = ["a", "b", "c", "d"].map((script) => new HandlerWorker(specs(script), context));
+  for (const worker of workers) worker.enqueue(userEvent("x"));
+  await flushPromises();
+  expect(started).toEqual(["a user x", "b user x"]);
+  await finish("b");
+  expect(started).toEqual(["a user x", "b user x", "c user x"]);
+  await finish("a");
+  expect(started.at(-1)).toBe("d user x");
+});
+
+test("skips a query whose deadline passes while it is queued", async () => {
+  const { clock, started, context, finish } = createHarness();
+  const worker = new HandlerWorker(specs("query=a", "query=b"), context);
+  worker.enqueue(query("load", { deadline: 100 }));
+  await flushPromises();
+  clock.now = 100;
+  await finish("a");
+  expect(started).toEqual(["a query load"]);
+  expect(worker.counts.expired).toBe(1);
+});
+
+test("rate-limits warnings about dropped events", async () => {
+  const { log, clock, context, finish } = createHarness();
+  const worker = new HandlerWorker(specs("slow"), context);
+  worker.enqueue(userEvent("first"));
+  await flushPromises();
+  for (let count = 0; count < 4_096 + 10; count += 1) worker.enqueue(userEvent("x"));
+  expect(log.lines).toHaveLength(1);
+  expect(log.lines[0]).toMatch(/^WARN handler is behind.*"slow".*"dropped":1,/);
+  clock.now = 10_000;
+  worker.enqueue(userEvent("x"));
+  expect(log.lines).toHaveLength(2);
+  expect(log.lines[1]).toContain('"dropped":10,');
+  worker.enqueue(userEvent("x"));
+  for (let count = 0; count <= 4_096; count += 1) await finish("slow");
+  expect(worker.busy).toBe(false);
+  expect(log.lines).toHaveLength(3);
+  expect(log.lines[2]).toContain('"dropped":1,');
+});
+
+test("waits for a retired worker with the same script to drain its queue", async () => {
+  const { started, context, finish } = createHarness();
+  const old = new HandlerWorker(specs("a", "b"), context);
+  old.enqueue(userEvent("one"));
+  old.enqueue(userEvent("two"));
+  await flushPromises();
+  old.retire(new Set(["a"]));
+  const worker = new HandlerWorker(specs("a"), context, [old]);
+  worker.enqueue(userEvent("three"));
+  await flushPromises();
+  expect(started).toEqual(["a user one"]);
+  await finish("a");
+  await finish("b");
+  await finish("a");
+  await finish("a");
+  expect(started).toEqual(["a user one", "b user one", "a user two", "a user three"]);
+  expect([old.busy, worker.busy]).toEqual([false, false]);
+});
+
+describe("handler retries", () => {
+  test("retries with exponential backoff and gives up after ten attempts", async () => {
+    const { started, givenUp, context, finish, advance } = createHarness();
+    const worker = new HandlerWorker(specs("retry:member-join=a", "user=b"), context);
+    worker.enqueue(joins("x"));
+    worker.enqueue(userEvent("later"));
+    await flushPromises();
+    for (const delaySeconds of [1, 2, 4, 8, 16, 32, 60, 60, 60]) {
+      await finish("a", false);
+      const before = started.length;
+      await advance(delaySeconds * 1_000 - 1);
+      expect(started).toHaveLength(before);
+      await advance(1);
+      expect(started.slice(before)).toEqual(["a member-join x"]);
+    }
+    expect(givenUp).toEqual([]);
+    await finish("a", false);
+    expect(givenUp).toEqual(["a"]);
+    expect(started.slice(10)).toEqual(["b user later"]);
+  });
+
+  test("omits members with a newer queued event from a retry", async () => {
+    const { started, context, finish, advance } = createHarness();
+    const worker = new HandlerWorker(
+      specs("retry:member-join,member-leave,member-failed=a"),
+      context,
+    );
+    worker.enqueue(joins("x", "y"));
+    await flushPromises();
+    await finish("a", false);
+    worker.enqueue(memberEvent("member-failed", member("x", { status: "failed" })));
+    await advance(1_000);
+    expect(started.slice(1)).toEqual(["a member-join y"]);
+    await finish("a");
+    expect(started.slice(2)).toEqual(["a member-failed x"]);
+  });
+
+  test("skips a retry when all its members have been superseded", async () => {
+    const { started, givenUp, context, finish, advance } = createHarness();
+    const worker = new HandlerWorker(specs("retry:*=a"), context);
+    worker.enqueue(joins("x"));
+    await flushPromises();
+    await finish("a", false);
+    worker.enqueue(memberEvent("member-leave", member("x", { status: "left" })));
+    await advance(1_000);
+    expect(started.slice(1)).toEqual(["a member-leave x"]);
+    expect(givenUp).toEqual([]);
+  });
+
+  test("retries a query only until its deadline", async () => {
+    const { started, givenUp, context, finish, advance } = createHarness();
+    const worker = new HandlerWorker(specs("retry:query=a"), context);
+    worker.enqueue(query("load", { deadline: 2_500 }));
+    await flushPromises();
+    await finish("a", false);
+    await advance(1_000);
+    expect(started).toHaveLength(2);
+    await finish("a", false);
+    await advance(60_000);
+    expect([started.length, givenUp]).toEqual([2, ["a"]]);
+  });
+
+  test("continues with the next event after a failure without the retry prefix", async () => {
+    const { started, context, finish } = createHarness();
+    const worker = new HandlerWorker(specs("member-join=a"), context);
+    worker.enqueue(joins("x"));
+    await flushPromises();
+    worker.enqueue(joins("y"));
+    await finish("a", false);
+    expect(started.slice(1)).toEqual(["a member-join y"]);
+  });
+
+  test("cancels a pending retry on reload and on stop", async () => {
+    for (const action of ["retire", "stop"] as const) {
+      const { started, context, finish, advance } = createHarness();
+      const worker = new HandlerWorker(specs("retry:member-join=a"), context);
+      worker.enqueue(joins("x"));
+      await flushPromises();
+      await finish("a", false);
+      if (action === "retire") worker.retire(new Set());
+      else worker.stop();
+      await advance(60_000);
+      expect([started.length, worker.busy]).toEqual([1, false]);
+    }
+  });
+
+  test("cancels a queued rerun when a reload removes its handler", async () => {
+    const { started, context, finish } = createHarness();
+    const [a, b] = specs("member-join=a", "member-join=b");
+    if (a === undefined || b === undefined) throw new Error("no handlers");
+    const worker = new HandlerWorker([a, b], context);
+    worker.enqueue(joins("x"));
+    await flushPromises();
+    const runs: (readonly [string, number | undefined])[] = [];
+    for (const handler of [a, b]) {
+      const done = (run?: number): number => runs.push([handler.script, run]);
+      worker.requestRerun({ cause: "rerun", handler, event: joins("y"), originalRunId: 9, done });
+    }
+    worker.retire(new Set(["b"]));
+    expect(runs).toEqual([["a", undefined]]);
+    await finish("a");
+    await finish("b");
+    await finish("b");
+    expect(started).toEqual(["a member-join x", "b member-join x", "b member-join y"]);
+    expect(runs.slice(1)).toEqual([["b", 3]]);
+  });
+
+  test("ends the backoff early when a rerun is requested", async () => {
+    const { started, context, finish, advance } = createHarness();
+    const [handler] = specs("retry:member-join=a");
+    const worker = new HandlerWorker(handler === undefined ? [] : [handler], context);
+    worker.enqueue(joins("x"));
+    await flushPromises();
+    await finish("a", false);
+    const runs: (number | undefined)[] = [];
+    const request = { cause: "rerun", done: (run?: number) => runs.push(run) } as const;
+    if (handler === undefined) throw new Error("no handler");
+    // The failed run has ID 1, so this rerun is merged with the pending retry.
+    expect(worker.requestRerun({ ...request, handler, event: joins("x"), originalRunId: 1 })).toBe(
+      true,
+    );
+    await flushPromises();
+    expect(started).toEqual(["a member-join x", "a member-join x"]);
+    await finish("a", false);
+    expect(runs).toEqual([2]);
+    // A rerun of a different run executes first and also ends the backoff.
+    expect(worker.requestRerun({ ...request, handler, event: joins("z"), originalRunId: 7 })).toBe(
+      true,
+    );
+    await flushPromises();
+    await finish("a");
+    expect([started.slice(2), runs]).toEqual([
+      ["a member-join z", "a member-join x"],
+      [2, 3],
+    ]);
+    await finish("a");
+    await advance(60_000);
+    expect([started.length, worker.busy]).toEqual([4, false]);
+  });
+});

@@ -1,0 +1,68 @@
+import { createServer as createHttp } from "node:http";
+import { createServer as createTcp } from "node:net";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { parseCheckTransport } from "../../src/lb/haproxy/config-servers.js";
+import { type CheckTransport, plainTransport, runHealthCheck } from "../../src/lb/health-check.js";
+import { detectCheckTransport } from "../../src/lb/nginx/lines.js";
+
+const tls = (name?: string): CheckTransport => ({ ...plainTransport, tls: { name } });
+
+test.for([
+  { options: "check inter 1s", manner: plainTransport },
+  { options: "ssl verify none check", manner: tls() },
+  { options: "ssl no-ssl", manner: plainTransport },
+  { options: "ssl verify required ca-file x sni str(web.example)", manner: tls("web.example") },
+  { options: "ssl sni req.hdr(host) check-sni other.example", manner: tls("other.example") },
+  { options: "send-proxy", manner: { ...plainTransport, proxyHeader: 1 } },
+  { options: "ssl send-proxy-v2-ssl-cn", manner: { tls: { name: undefined }, proxyHeader: 2 } },
+  { options: "send-proxy-v2 no-send-proxy-v2", manner: plainTransport },
+] as const)(
+  "derives the check transport from the HAProxy options $options",
+  ({ options, manner }) => {
+    expect(parseCheckTransport(options)).toEqual(manner);
+  },
+);
+
+const upstream = "upstream app {\n  # gossipd begin web\n  # gossipd end web\n}\n";
+
+test.for([
+  { rest: "location / { proxy_pass http://app; }", manner: plainTransport },
+  { rest: "location / {\n  proxy_pass https://app/x;\n}", manner: tls() },
+  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainTransport },
+  { rest: "server {\n proxy_pass app;\n proxy_ssl on;\n}", manner: tls() },
+  {
+    rest: "server {\n proxy_protocol on;\n proxy_pass app;\n}",
+    manner: { ...plainTransport, proxyHeader: 1 },
+  },
+] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
+  expect(detectCheckTransport(upstream + rest, "web")).toEqual(manner);
+});
+
+describe("runHealthCheck", () => {
+  test.for([
+    { proxyHeader: 1, header: "PROXY UNKNOWN\r\n" },
+    { proxyHeader: 2, header: "\r\n\r\n\0\r\nQUIT\n \0\0\0" },
+  ] as const)(
+    "sends a PROXY protocol v$proxyHeader header without a client address",
+    async (testCase) => {
+      const web = createHttp((_, response) => response.end());
+      const listener = createTcp((socket) => {
+        socket.once("readable", () => {
+          if (socket.read(testCase.header.length)?.toString("latin1") !== testCase.header)
+            socket.destroy();
+          else web.emit("connection", socket);
+        });
+      });
+      await new Promise<void>((resolve) => {
+        listener.listen(0, "127.0.0.1", resolve);
+      });
+      onTestFinished(() => void listener.close());
+      const { port } = listener.address() as { port: number };
+      const target = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
+      expect(
+        await runHealthCheck(target, { ...plainTransport, proxyHeader: testCase.proxyHeader }),
+      ).toBeDefined();
+      expect(await runHealthCheck(target)).toBeUndefined();
+    },
+  );
+});

@@ -1,0 +1,87 @@
+import { expect, test } from "vitest";
+import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
+import { FakeProxy } from "./support/fake-proxy.js";
+import { createSyncedBalancer } from "./support/virtual-balancer.js";
+import { VirtualHost } from "./support/virtual-host.js";
+
+const serving = new FakeProxy(
+  new VirtualHost(),
+  "server web web1 10.0.0.1 80 1 ready",
+).observeNow();
+
+test("ignores an observation that completes after a later one", () => {
+  const tracker = new DrainTracker();
+  const slow = tracker.startObservation();
+  tracker.recordObservation(tracker.startObservation(), serving);
+  tracker.recordObservation(slow, { ...serving, servers: [] });
+  expect(tracker.drainStatus("web1").state).toBe("serving");
+});
+
+test("reports unknown when the proxy's loaded configuration is unknown", () => {
+  const tracker = new DrainTracker();
+  tracker.recordObservation(tracker.startObservation(), serving);
+  tracker.recordObservation(tracker.startObservation(), { ...serving, process: "", servers: [] });
+  expect(tracker.drainStatus("web1").state).toBe("unknown");
+});
+
+test("counts old workers from the first observation after a reload", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
+  await harness.host.advance(20_000);
+  harness.proxy.oldWorkers = 1;
+  harness.file.confirm = () => harness.host.sleep(1_000);
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await harness.host.advance(100);
+  expect(harness.proxy.ready).toEqual(["web1"]);
+  expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
+});
+
+test("uses the loaded file for a proxy that cannot list its servers", async () => {
+  const harness = await createSyncedBalancer(["web1"], {}, false);
+  const { host, proxy } = harness;
+  const state = () => harness.balancer.drainStatus("web2").state;
+  proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
+  await host.advance(2_500);
+  expect(state()).toBe("unknown");
+  harness.setMember("web2");
+  await host.advance(20_000);
+  proxy.delays.set("reload", 500);
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await host.advance(400);
+  expect(state()).toBe("serving");
+  proxy.oldWorkers = 1;
+  await host.advance(400);
+  expect([state(), proxy.ready]).toEqual(["draining", ["web1"]]);
+  proxy.oldWorkers = 0;
+  await host.advance(2_500);
+  expect(state()).toBe("out");
+});
+
+test("reports draining after a failed reload and out after a drain, for a proxy that cannot list its servers", async () => {
+  const harness = await createSyncedBalancer(["web1"], {}, false);
+  const { host, proxy } = harness;
+  proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  harness.setMember("web3");
+  await host.advance(20_000);
+  proxy.failures.set("reload", "no");
+  harness.setMember("web2", { tag: ["state", "ready"] });
+  await host.advance(1_000);
+  expect(harness.balancer.drainStatus("web2").state).toBe("draining");
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  proxy.failures.clear();
+  await host.advance(20_000);
+  expect(harness.balancer.drainStatus("web2").state).toBe("out");
+});
+
+test("reports neither old nor new servers as out during a slow reload", async () => {
+  const harness = await createSyncedBalancer(["web1"], {}, false);
+  const { host, proxy } = harness;
+  await host.advance(20_000);
+  proxy.delays.set("reload", 5_000);
+  harness.setMember("web2");
+  await host.advance(100);
+  proxy.observe = async () => ({ ...proxy.observeNow(), process: "", servers: [] });
+  await host.advance(3_000);
+  const states = ["web1", "web2"].map((node) => harness.balancer.drainStatus(node).state);
+  expect(states).toEqual(["serving", "draining"]);
+});

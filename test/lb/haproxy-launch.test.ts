@@ -1,0 +1,32 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { findHaproxyLaunch } from "../../src/lb/haproxy/launch.js";
+import { tempDir } from "../agent/temp-dir.js";
+
+/** Spawns an idle process that looks like HAProxy started with `args`. */
+async function spawnFakeHaproxy(directory: string, ...args: readonly string[]): Promise<number> {
+  const child = spawn(join(directory, "haproxy"), [join(directory, "wait"), ...args], {
+    stdio: ["pipe", "pipe", "inherit"],
+  });
+  onTestFinished(() => void child.stdin.end());
+  await once(child.stdout, "data");
+  return child.pid ?? 0;
+}
+
+test("finds the HAProxy that serves a file and ignores a haproxy -c process", async () => {
+  const directory = tempDir();
+  symlinkSync("/bin/sh", join(directory, "haproxy"));
+  writeFileSync(join(directory, "wait"), "echo ready; read end\n");
+  const file = join(directory, "some.cfg");
+  writeFileSync(file, "");
+  await spawnFakeHaproxy(directory, "-c", "-f", file);
+  expect((await findHaproxyLaunch(file)).process).toBeUndefined();
+  const pid = await spawnFakeHaproxy(directory, "-W", "-S", "/run/some.sock,mode,600", "-f", file);
+  expect(await findHaproxyLaunch(file)).toMatchObject({
+    process: { pid },
+    masterSocket: "/run/some.sock",
+  });
+});

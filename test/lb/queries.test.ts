@@ -1,0 +1,179 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { OperatorError } from "../../src/base/errors.js";
+import type { DrainResponse, LbCommand } from "../../src/lb/host.js";
+import {
+  handleLbQuery,
+  parseDrainResponses,
+  parseLbCommand,
+  parseStatusResponses,
+} from "../../src/lb/queries.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
+
+const bytes = (text: string): Buffer => Buffer.from(text);
+
+/** Creates the status of a balancer that is in sync. */
+function createStatus(name: string, overrides: Partial<BalancerStatus> = {}): BalancerStatus {
+  return {
+    name,
+    version: "0123456789ab",
+    applied: "0123456789ab",
+    ok: true,
+    holds: [],
+    reason: null,
+    ...overrides,
+  } as BalancerStatus;
+}
+
+/** A fake load balancer that records the commands it receives. */
+class FakeLoadBalancer {
+  readonly commands: LbCommand[] = [];
+  readonly drainResponses: DrainResponse[] = [];
+  readonly statuses: readonly BalancerStatus[];
+
+  constructor(...statuses: readonly BalancerStatus[]) {
+    this.statuses = statuses;
+  }
+
+  drainStatus(node: string): readonly DrainResponse[] {
+    return this.drainResponses.map((response) => ({ ...response, node }));
+  }
+
+  execute(command: LbCommand): string {
+    if (command.kind === "forgive" && command.node === "nobody")
+      throw new OperatorError("nobody is not damped");
+    this.commands.push(command);
+    return `done: ${command.kind}`;
+  }
+
+  status() {
+    return {
+      at: "",
+      keeper: null,
+      self: "lb1",
+      joined: true,
+      virtualIp: null,
+      balancers: this.statuses,
+    };
+  }
+
+  query(name: string, payload: string | Buffer): string | undefined {
+    return handleLbQuery(this, name, Buffer.from(payload), 1_000);
+  }
+}
+
+test("responds to lb-drained with one line per balancer", () => {
+  const balancers = new FakeLoadBalancer();
+  balancers.drainResponses.push(
+    { balancer: "edge", node: "", state: "out", inUse: 0 },
+    { balancer: "api", node: "", state: "serving", inUse: 3 },
+  );
+  expect(balancers.query("lb-drained", "web1\n")).toBe(
+    '{"balancer":"api","node":"web1","state":"serving","inUse":3}\n' +
+      '{"balancer":"edge","node":"web1","state":"out","inUse":0}\n',
+  );
+});
+
+test("keeps the balancers that are still draining when the response is too long", () => {
+  const balancers = new FakeLoadBalancer();
+  for (let count = 0; count < 30; count += 1) {
+    const state = count === 29 ? "draining" : "out";
+    balancers.drainResponses.push({ balancer: `balancer-${count}`, node: "", state, inUse: 0 });
+  }
+  const response = balancers.query("lb-drained", "web1") ?? "";
+  expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);
+  expect(parseDrainResponses(bytes(response))[0]).toMatchObject({ balancer: "balancer-29" });
+});
+
+test("does not respond without balancers or to an unknown query", () => {
+  expect(new FakeLoadBalancer().query("lb-drained", "web1")).toBeUndefined();
+  expect(new FakeLoadBalancer().query("lb-status", "")).toBeUndefined();
+  expect(new FakeLoadBalancer(createStatus("edge")).query("uptime", "")).toBeUndefined();
+});
+
+test("round-trips lb-status and truncates long reasons", () => {
+  const failed = createStatus("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
+  const response = new FakeLoadBalancer(createStatus("api"), failed).query("lb-status", "") ?? "";
+  expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);
+  const [first, second] = parseStatusResponses(bytes(response));
+  expect(first).toMatchObject({ balancer: "edge", ok: false, applied: null });
+  expect(second).toEqual({
+    balancer: "api",
+    version: "0123456789ab",
+    applied: "0123456789ab",
+    ok: true,
+    holds: 0,
+    reason: null,
+  });
+});
+
+describe("lb-order", () => {
+  test.for<[string, LbCommand]>([
+    ['{"kind":"pause"}', { kind: "pause" }],
+    ['{"kind":"resume","balancer":"edge"}', { kind: "resume", balancer: "edge" }],
+    ['{"kind":"accept"}', { kind: "accept" }],
+    ['{"kind":"accept","pool":"web"}', { kind: "accept", pool: "web" }],
+    ['{"kind":"forgive","node":"web1"}', { kind: "forgive", node: "web1" }],
+    [
+      '{"kind":"override","node":"web1","admission":"out"}',
+      { kind: "override", node: "web1", admission: "out" },
+    ],
+    [
+      '{"kind":"override","node":"web1","admission":"none","for":"1m"}',
+      { kind: "override", node: "web1", admission: "none", until: 61_000 },
+    ],
+  ])("parses %s", ([text, command]) => {
+    expect(parseLbCommand(text, 1_000)).toEqual(command);
+  });
+
+  test.for([
+    { text: "", fault: "an order is an object of JSON" },
+    { text: "[]", fault: "an order is an object of JSON" },
+    {
+      text: '{"kind":"destroy"}',
+      fault: "kind must be accept, apply, forgive, override, pause, prefer or resume",
+    },
+    { text: '{"kind":"forgive"}', fault: "node is missing" },
+    { text: '{"kind":"forgive","node":1}', fault: "node must be a text" },
+    {
+      text: '{"kind":"override","node":"a","admission":"gone"}',
+      fault: "admission must be ready, drain, out or none",
+    },
+    {
+      text: '{"kind":"override","node":"a","admission":"out","for":"soon"}',
+      fault: 'time: invalid duration "soon"',
+    },
+  ])("rejects $text with: $fault", ({ text, fault }) => {
+    expect(() => parseLbCommand(text, 0)).toThrow(new OperatorError(fault));
+  });
+
+  test("executes a command only on the named balancer and returns the result", () => {
+    const balancers = new FakeLoadBalancer(createStatus("edge"));
+    expect(balancers.query("lb-order", '{"kind":"pause"}')).toBe("done: pause");
+    expect(balancers.query("lb-order", '{"kind":"pause","balancer":"other"}')).toBeUndefined();
+    expect(balancers.query("lb-order", '{"kind":"forgive","node":"nobody"}')).toBe(
+      "error: nobody is not damped",
+    );
+    expect(balancers.commands).toEqual([{ kind: "pause" }]);
+  });
+});
+
+test("handles arbitrary payloads without throwing or exceeding the response limit", () => {
+  const balancers = new FakeLoadBalancer(createStatus("edge"));
+  const keys = fc.constantFrom("kind", "node", "pool", "admission", "for", "balancer", "__proto__");
+  const nearlyValid = fc.dictionary(
+    keys,
+    fc.oneof(fc.constantFrom("accept", "override", "out", "5s"), fc.jsonValue()),
+  );
+  const payload = fc.oneof(
+    fc.uint8Array({ maxLength: 200 }).map((raw) => Buffer.from(raw)),
+    nearlyValid.map((value) => bytes(JSON.stringify(value))),
+  );
+  fc.assert(
+    fc.property(fc.constantFrom("lb-drained", "lb-status", "lb-order"), payload, (name, raw) => {
+      expect(Buffer.byteLength(balancers.query(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
+      parseDrainResponses(raw);
+      parseStatusResponses(raw);
+    }),
+  );
+});

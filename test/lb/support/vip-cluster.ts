@@ -1,0 +1,290 @@
+import type { Millis } from "../../../src/base/units.js";
+import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
+import type { ClusterView, LbMember } from "../../../src/lb/model.js";
+import type { FloatingAddress } from "../../../src/lb/vip/interface-address.js";
+import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
+import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
+import { VirtualHost } from "./virtual-host.js";
+
+const virtualAddress = "192.0.2.100";
+
+/** Simulated delays for gossiping a tag, and from a crash to suspicion and to failure. */
+const gossipDelay: Millis = 200;
+const suspectAfter: Millis = 1_500;
+const failAfter: Millis = 6_000;
+
+const config: VirtualIpConfig = {
+  address: `${virtualAddress}/24`,
+  interface: "eth0",
+  port: 80,
+  checkPath: undefined,
+  checkInterval: 250,
+  checkTimeout: 200,
+  holdDown: 2_000,
+};
+
+/** A simulated host that is either a balancer or a witness. */
+class Machine {
+  readonly name: string;
+  readonly ip: string;
+  /** Partition ID. Only machines with the same ID can reach each other. */
+  partition = 0;
+  isAlive = true;
+  proxyServes = true;
+  isProxyReachable = true;
+  hasAddress = false;
+  /** If set, `ip addr add` fails with this message. */
+  addError: string | undefined;
+  tags = new Map<string, string>();
+  virtualIp: VirtualIp | undefined;
+  readonly moves: BalancerReconciled[] = [];
+  /** Time at which each unreachable peer was lost. */
+  readonly unreachableSince = new Map<string, number>();
+  /** The peers' tags as known to this machine. */
+  readonly peerTags = new Map<string, ReadonlyMap<string, string>>();
+
+  constructor(name: string, ip: string) {
+    this.name = name;
+    this.ip = ip;
+  }
+}
+
+/** Simulates balancers and witnesses on one network, in virtual time. */
+export class VipCluster {
+  readonly host = new VirtualHost();
+  readonly #machines: Machine[];
+  /**
+   * For each partition, the machine that last announced the address and so receives client traffic.
+   */
+  readonly #arpCache = new Map<number, Machine>();
+  readonly #blockedPair = new Set<Machine>();
+  /** The successive sets of holders, such as `lb1`, `lb1 lb2` or an empty string. */
+  readonly history: string[] = [];
+
+  constructor(balancers: number, witnesses: number) {
+    this.#machines = [
+      ...Array.from({ length: balancers }, (_, index) =>
+        this.#createMachine(`lb${index + 1}`, index),
+      ),
+      ...Array.from({ length: witnesses }, (_, index) =>
+        this.#createMachine(`web${index + 1}`, 100 + index),
+      ),
+    ];
+    for (const machine of this.#machines) {
+      for (const peer of this.#machines) machine.peerTags.set(peer.name, peer.tags);
+      if (machine.name.startsWith("lb")) this.start(machine.name);
+    }
+  }
+
+  get now(): number {
+    return this.host.now();
+  }
+
+  /** Space-separated names of the alive machines that have the address. */
+  get holders(): string {
+    const holding = this.#machines.filter(({ hasAddress, isAlive }) => hasAddress && isAlive);
+    return holding.map(({ name }) => name).join(" ");
+  }
+
+  machine(name: string): Machine {
+    const found = this.#machines.find((candidate) => candidate.name === name);
+    if (found === undefined) throw new Error(`there is no ${name}`);
+    return found;
+  }
+
+  /** Whether a client in partition 0 reaches a working proxy through the virtual IP. */
+  get isServing(): boolean {
+    return this.#reaches(0, virtualAddress);
+  }
+
+  /** Starts or restarts a machine's agent with no state. The address stays where it is. */
+  start(name: string): void {
+    const machine = this.machine(name);
+    void machine.virtualIp?.stop();
+    const { host } = this;
+    machine.virtualIp = new VirtualIp({
+      config: { ...config, settleTime: 1_000 },
+      address: this.#createAddress(machine),
+      host: {
+        log: host.log,
+        now: () => host.now(),
+        wallClock: () => host.wallClock(),
+        after: (delay, run) => host.after(delay, () => machine.isAlive && run()),
+        publishClaim: (text) => this.setTag(name, "vip", text),
+        probe: async ({ ip }) => {
+          const isReachable = this.#reaches(machine.partition, ip, machine);
+          await host.sleep(isReachable ? 2 : config.checkTimeout);
+          return isReachable ? "" : undefined;
+        },
+        onReconciled: (move) => machine.moves.push(move),
+      },
+      isProxyReachable: () => machine.isProxyReachable,
+      onStatusChange: () => {},
+    });
+    this.#pushView(machine);
+  }
+
+  /** Assigns the address to a machine that does not take part in the election. */
+  assignOutsideElection(name: string): void {
+    this.machine(name).hasAddress = true;
+    this.#arpCache.set(0, this.machine(name));
+  }
+
+  crash(name: string): void {
+    const machine = this.machine(name);
+    machine.isAlive = false;
+    void machine.virtualIp?.stop();
+    this.#record();
+    this.#detectUnreachable();
+  }
+
+  /** Kills only the agent. The machine, its address and its proxy stay up. */
+  killAgent(name: string): void {
+    void this.machine(name).virtualIp?.stop();
+    this.machine(name).virtualIp = undefined;
+    for (const peer of this.#machines) if (peer.name !== name) this.#markUnreachable(peer, name);
+  }
+
+  setTag(name: string, tag: string, value: string): void {
+    const machine = this.machine(name);
+    machine.tags = new Map(machine.tags).set(tag, value);
+    for (const peer of this.#machines) {
+      const { tags } = machine;
+      const delay = peer === machine ? 0 : gossipDelay;
+      this.host.after(delay, () => {
+        if (peer.partition !== machine.partition) return;
+        peer.peerTags.set(name, tags);
+        this.#pushView(peer);
+      });
+    }
+  }
+
+  /** Moves the named machines into a separate partition. */
+  isolate(...names: string[]): void {
+    for (const name of names) this.machine(name).partition = 1;
+    const holder = this.#arpCache.get(0);
+    if (holder !== undefined) this.#arpCache.set(1, holder);
+    this.#detectUnreachable();
+  }
+
+  /** Blocks health checks between two machines. */
+  blockLink(...names: [string, string]): void {
+    for (const name of names) this.#blockedPair.add(this.machine(name));
+  }
+
+  /** Heals the partition and gossips all tags again. */
+  heal(): void {
+    for (const machine of this.#machines) {
+      machine.partition = 0;
+      machine.unreachableSince.clear();
+    }
+    for (const machine of this.#machines) {
+      for (const peer of this.#machines) {
+        this.host.after(gossipDelay, () => {
+          machine.peerTags.set(peer.name, peer.tags);
+          this.#pushView(machine);
+        });
+      }
+    }
+  }
+
+  advance(duration: Millis): Promise<void> {
+    return this.host.advance(duration);
+  }
+
+  /** Advances until `predicate` is true and returns the elapsed time. */
+  until(description: string, predicate: () => boolean, limit?: Millis): Promise<Millis> {
+    return this.host.until(description, predicate, limit);
+  }
+
+  /** Advances by `duration` and returns how long the address was unreachable from partition 0. */
+  async downtime(duration: Millis): Promise<Millis> {
+    let down = 0;
+    for (let at = 0; at < duration; at += 10) {
+      await this.host.advance(10);
+      if (!this.isServing) down += 10;
+    }
+    return down;
+  }
+
+  #createMachine(name: string, index: number): Machine {
+    return new Machine(name, `192.0.2.${index + 1}`);
+  }
+
+  #reaches(partition: number, ip: string, client?: Machine): boolean {
+    const target =
+      ip === virtualAddress
+        ? this.#arpCache.get(partition)
+        : this.#machines.find((machine) => machine.ip === ip);
+    if (target === undefined || !target.isAlive || target.partition !== partition) return false;
+    if (client !== undefined && this.#blockedPair.has(client) && this.#blockedPair.has(target))
+      return false;
+    return target.proxyServes && (ip !== virtualAddress || target.hasAddress);
+  }
+
+  #createAddress(machine: Machine): FloatingAddress {
+    return {
+      interface: "eth0",
+      isAssigned: () => machine.hasAddress,
+      add: async () => {
+        await this.host.sleep(5);
+        if (machine.addError !== undefined) throw new Error(machine.addError);
+        machine.hasAddress = true;
+        this.#record();
+      },
+      remove: async () => {
+        await this.host.sleep(5);
+        machine.hasAddress = false;
+        this.#record();
+      },
+      announce: async () => {
+        if (machine.hasAddress) this.#arpCache.set(machine.partition, machine);
+      },
+    };
+  }
+
+  #record(): void {
+    if (this.history.at(-1) !== this.holders) this.history.push(this.holders);
+  }
+
+  #detectUnreachable(): void {
+    for (const observer of this.#machines) {
+      for (const peer of this.#machines) {
+        const isLost = observer.partition !== peer.partition || !peer.isAlive;
+        if (observer !== peer && isLost) this.#markUnreachable(observer, peer.name);
+      }
+    }
+  }
+
+  #markUnreachable(observer: Machine, name: string): void {
+    if (observer.unreachableSince.has(name)) return;
+    observer.unreachableSince.set(name, this.now);
+    for (const delay of [suspectAfter, failAfter])
+      this.host.after(delay, () => this.#pushView(observer));
+  }
+
+  #pushView(machine: Machine): void {
+    if (machine.isAlive) machine.virtualIp?.update(this.#buildView(machine));
+  }
+
+  #buildView(machine: Machine): ClusterView {
+    const members = this.#machines.map((peer): LbMember => {
+      const lostAt = machine.unreachableSince.get(peer.name);
+      const downFor = lostAt === undefined ? 0 : this.now - lostAt;
+      const { name, ip } = peer;
+      return {
+        name,
+        ip,
+        tags: machine.peerTags.get(name) ?? new Map(),
+        status: downFor >= failAfter ? "failed" : "alive",
+        suspected: downFor >= suspectAfter && downFor < failAfter,
+      };
+    });
+    return {
+      self: machine.name,
+      members,
+      health: { isolated: false, awareness: 0 },
+      joined: true,
+    };
+  }
+}

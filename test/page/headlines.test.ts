@@ -1,0 +1,121 @@
+import { expect, test } from "vitest";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
+import type { AgentEvent } from "../../src/observe/agent-event.js";
+import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
+import { toPlainText } from "../../src/page/descriptions.js";
+import { buildHeadlines } from "../../src/page/overview.js";
+import { initialPageState, type PageState } from "../../src/page/state.js";
+import { balancerStatus, serverStatus } from "../support/balancer-status.js";
+import { memberInfo } from "../support/scripted-agent.js";
+
+const now = 10_000_000;
+const self = { joined: true, isolated: false } as SelfInfo;
+const [a, b, c] = [memberInfo("a"), memberInfo("b"), memberInfo("c")];
+const failed = (member: MemberInfo): MemberInfo => ({ ...member, status: "failed" });
+
+const gone = { kind: "gone", state: "failed", by: "a", incarnation: 1, confirmations: 1 } as const;
+const lost = {
+  kind: "probe",
+  outcome: "lost",
+  took: 1_000,
+  helpers: [],
+  nacks: 0,
+  unheard: false,
+} as const;
+const ran = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
+
+function headlines(
+  members: readonly MemberInfo[],
+  past: readonly (readonly [secondsAgo: number, deed: AgentEvent])[] = [],
+  state: Partial<PageState> = {},
+): readonly string[] {
+  const history = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
+  const lines = buildHeadlines({ ...initialPageState, self, history, ...state }, members, now);
+  return lines.map(({ parts, tone }) => `${tone}: ${toPlainText(parts)}`);
+}
+
+function withBalancer(overrides: Partial<BalancerStatus>): Partial<PageState> {
+  const balancers = [balancerStatus(overrides)];
+  const [at, keeper, virtualIp] = ["2026-01-01T00:00:00.000Z", null, null];
+  return { lb: { at, keeper, self: "a", joined: true, virtualIp, balancers } };
+}
+
+test("reports a failure with its member, age and cause", () => {
+  const refused: AgentEvent = { ...gone, node: "b", why: "refused" };
+  expect(headlines([a, failed(b)], [[40, refused]])).toEqual([
+    "bad: b failed 40 s ago: its host refuses connections",
+  ]);
+  const silent: AgentEvent = { ...lost, node: "b", tcp: "silent" };
+  const timeout: AgentEvent = { ...gone, node: "b", why: "timeout" };
+  const past = [
+    [9, silent],
+    [5, timeout],
+  ] as const;
+  expect(headlines([a, failed(b)], past)).toEqual([
+    "bad: b failed 5 s ago: its process takes connections and does not answer",
+  ]);
+  expect(headlines([a, failed(b)])).toEqual(["bad: b failed"]);
+});
+
+test("lists the most recent of several failures first", () => {
+  const past = [
+    [90, { ...gone, node: "c", why: "refused" }],
+    [70, { ...gone, node: "b", why: "refused" }],
+  ] as const;
+  expect(headlines([a, failed(c), failed(b)], past)).toEqual([
+    "bad: b and c failed, the last one 1 min ago",
+  ]);
+});
+
+test("orders failures before suspicions and shows the all-clear only without problems", () => {
+  const suspected = { ...c, suspectedBy: ["a", "b"] };
+  const leaving: MemberInfo = { ...a, status: "leaving" };
+  expect(headlines([leaving, failed(b), suspected])).toEqual([
+    "bad: b failed",
+    "warn: c does not answer, say a and b",
+    "good: a is leaving",
+  ]);
+  expect(headlines([a, b, { ...c, status: "left" }])).toEqual(["good: All 2 members are alive"]);
+  expect(headlines([a])).toEqual(["good: This agent is alone"]);
+  expect(headlines([a, b], [], { self: { ...self, isolated: true } })[0]).toBe(
+    "bad: This agent hears no other member: it may be cut off",
+  );
+});
+
+test.for<[Partial<BalancerStatus>, string]>([
+  [{ ok: false, reason: "unknown keyword 'sever'" }, "bad: Balancer edge: unknown keyword 'sever'"],
+  [
+    pool({ desired: { admission: "drain", cause: "suspected" } }),
+    "warn: Balancer edge still sends requests to b (suspected)",
+  ],
+  [pool({ served: null }), "warn: Balancer edge sends no requests to b yet"],
+  [pool({ weight: 9 }), "warn: Balancer edge gives b another share than wanted"],
+  [pool({}), "good: All 2 members are alive"],
+])("reports the balancer state (case %#, %s)", ([overrides, expected]) => {
+  expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
+});
+
+function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus> {
+  return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };
+}
+
+test("reports a failed handler until it succeeds or an hour has passed", () => {
+  const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
+  const good: AgentEvent = { ...ran, script: "lb.sh" };
+  expect(headlines([a, b], [[9, bad]])).toEqual([
+    "warn: Handler lb.sh failed 9 s ago: exit status 2",
+  ]);
+  const allClear = ["good: All 2 members are alive"];
+  const past = [
+    [9, bad],
+    [5, good],
+  ] as const;
+  expect(headlines([a, b], past)).toEqual(allClear);
+  expect(headlines([a, b], [[4_000, bad]])).toEqual(allClear);
+});
+
+test("omits relative times when now is not given", () => {
+  const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
+  const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
+  expect(toPlainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
+});

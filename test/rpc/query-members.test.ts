@@ -1,0 +1,73 @@
+import { expect, test } from "vitest";
+import type { QueryRecord, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
+import { collectResponses, queryInProcess, queryMembers } from "../../src/rpc/query-members.js";
+
+const ack = (from: string): QueryRecord => ({ kind: "ack", from });
+const response = (from: string): QueryRecord => ({
+  kind: "response",
+  from,
+  payload: Buffer.from("yes"),
+});
+
+/**
+ * Creates a fake agent that emits `records` immediately for every query and counts calls to `stop`.
+ */
+function createFakeAgent(...records: readonly QueryRecord[]) {
+  const queries: RpcQueryParams[] = [];
+  let stopped = 0;
+  return {
+    asked: queries,
+    stops: () => stopped,
+    query: async (params: RpcQueryParams, onReply: (answer: RpcQueryReply) => void) => {
+      queries.push(params);
+      return queryInProcess(
+        {
+          query: (_params, emit) => {
+            for (const record of records) emit(record);
+            return () => {
+              stopped += 1;
+            };
+          },
+        },
+        params,
+        onReply,
+      );
+    },
+  };
+}
+
+test("resolves and stops the query once all awaited members have responded", async () => {
+  const agent = createFakeAgent(response("a"), ack("b"), response("b"), response("c"));
+  const responses = await collectResponses(agent, { name: "load", awaited: ["a", "b"] });
+  expect([...responses.keys()]).toEqual(["a", "b", "c"]);
+  expect(agent.stops()).toBe(1);
+  expect(agent.asked).toMatchObject([{ name: "load", requestAck: false, filterNodes: [] }]);
+});
+
+test("stops waiting after the afterAck timeout for a member that acks but never responds", async () => {
+  const agent = createFakeAgent(response("ours"), ack("serf"));
+  const responses = await collectResponses(agent, {
+    name: "load",
+    awaited: ["ours", "serf"],
+    afterAck: 1,
+  });
+  expect([...responses.keys()]).toEqual(["ours"]);
+  expect(agent.asked).toMatchObject([{ requestAck: true }]);
+});
+
+test("treats acks as final replies for Serf's internal queries", async () => {
+  const senders: string[] = [];
+  const ping = { name: "_serf_ping", awaited: ["a", "b"] };
+  await queryMembers(createFakeAgent(ack("a"), ack("b")), ping, ({ from }) => senders.push(from));
+  expect(senders).toEqual(["a", "b"]);
+});
+
+test("waits until the query ends when no members are awaited", async () => {
+  const responses = await collectResponses(
+    createFakeAgent(response("a"), response("b"), { kind: "done" }),
+    {
+      name: "load",
+    },
+  );
+  expect(responses.size).toBe(2);
+});

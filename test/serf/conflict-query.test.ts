@@ -1,0 +1,83 @@
+import { expect, test } from "vitest";
+import { type Address, formatAddress, sameAddress } from "../../src/base/address.js";
+import { InternalQueryHandler } from "../../src/serf/internal-queries.js";
+import type { QueryMessage } from "../../src/wire/serf-messages.js";
+import { makeSerfMember } from "../support/members.js";
+import { createTestSerfContext } from "../support/serf-context.js";
+import { address, text } from "../support/swim-host.js";
+
+const oldAddress = address("10.0.0.1:7946");
+const newAddress = address("10.0.0.2:7946");
+
+const conflictQuery = (changes: Partial<QueryMessage> = {}): QueryMessage => ({
+  kind: "query",
+  ltime: 1,
+  id: 1,
+  ...newAddress,
+  sourceNode: "n",
+  filters: undefined,
+  flags: 0,
+  relayFactor: 0,
+  timeout: 3_200,
+  name: "_serf_conflict",
+  payload: text("n"),
+  ...changes,
+});
+
+/**
+ * Runs `verifyClaimant` on a node that has n at {@link oldAddress}. `responsive` lists the
+ * addresses at which n responds.
+ */
+function runVerification(query: QueryMessage, responsive: readonly Address[], inquires = true) {
+  const asked: string[] = [];
+  const exchanged: string[] = [];
+  const answers: (string | undefined)[] = [];
+  const parts = createTestSerfContext({
+    config: { verifyAddressChanges: inquires },
+    membership: {
+      get: (name) => (name === "n" ? { ...makeSerfMember("n"), address: oldAddress } : undefined),
+    },
+    swim: {
+      nameProbe: {
+        probe: (now, _name, target, done) => {
+          asked.push(formatAddress(target));
+          done(
+            now,
+            responsive.some((candidate) => sameAddress(candidate, target)),
+          );
+        },
+      },
+      pushPull: (_now, target) => void exchanged.push(formatAddress(target)),
+    },
+  });
+  new InternalQueryHandler(parts).verifyClaimant(0, query, (target) =>
+    answers.push(target && formatAddress(target)),
+  );
+  return { asked: asked.length, exchanged, answers };
+}
+
+test.for<{ there: readonly Address[]; answer: string | undefined; where: string }>([
+  { where: "only where it asks from", there: [newAddress], answer: "10.0.0.2:7946" },
+  { where: "only where it is held", there: [oldAddress], answer: undefined },
+  { where: "at both", there: [oldAddress, newAddress], answer: undefined },
+  { where: "nowhere", there: [], answer: undefined },
+])("a claimant that responds $where is resolved to $answer", ({ there, answer }) => {
+  expect(runVerification(conflictQuery(), there)).toEqual({
+    asked: 2,
+    exchanged: answer === undefined ? [] : [answer],
+    answers: [answer],
+  });
+});
+
+test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
+  { why: "of another member", query: conflictQuery({ sourceNode: "other" }) },
+  { why: "about an unknown member", query: conflictQuery({ payload: text("x"), sourceNode: "x" }) },
+  { why: "from where we hold the member", query: conflictQuery(oldAddress) },
+  { why: "if we do not inquire", query: conflictQuery(), inquires: false },
+])("skips verification for a conflict query $why", ({ query, inquires = true }) => {
+  expect(runVerification(query, [newAddress], inquires)).toEqual({
+    asked: 0,
+    exchanged: [],
+    answers: [undefined],
+  });
+});

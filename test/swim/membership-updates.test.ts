@@ -1,0 +1,335 @@
+import { describe, expect, test } from "vitest";
+import { toMappedIp } from "../../src/base/address.js";
+import { handleAlive } from "../../src/swim/alive.js";
+import { createSwimContext } from "../../src/swim/context.js";
+import { Members } from "../../src/swim/members.js";
+import { handleDead, handleSuspect } from "../../src/swim/suspect-dead.js";
+import { decodePacket } from "../../src/wire/packet.js";
+import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
+import {
+  makeAliveMessage,
+  noBytes,
+  SwimHarness,
+  swimConfig,
+  TestDelegate,
+  TestHost,
+  text,
+} from "../support/swim-host.js";
+
+const from = "10.0.0.2:7946";
+
+const suspect = (node: string, accuser: string, incarnation = 1): Suspect => ({
+  kind: "suspect",
+  node,
+  incarnation,
+  from: accuser,
+});
+
+const dead = (node: string, accuser: string, incarnation = 1): Dead => ({
+  kind: "dead",
+  node,
+  incarnation,
+  from: accuser,
+});
+
+/** Starts a node that knows `peerCount` members named m2, m3, ... */
+function startWithPeers(peerCount: number): SwimHarness {
+  const bench = SwimHarness.started();
+  for (let number = 2; number < 2 + peerCount; number += 1)
+    bench.receive(from, makeAliveMessage(`m${number}`));
+  bench.delegate.events.length = 0;
+  return bench;
+}
+
+/** Pings the node and returns the broadcasts piggybacked on its ack. */
+function takePiggybacked(bench: SwimHarness): PacketMessage[] {
+  bench.takePackets();
+  const anonymous = { sourceIp: new Uint8Array(), sourcePort: 0, sourceNode: "" };
+  bench.receive(from, { kind: "ping", seq: 1, node: "", ...anonymous });
+  return bench.takePackets()[0]?.messages.slice(1) ?? [];
+}
+
+describe("alive messages", () => {
+  test("does not treat an IPv4-mapped address as a move, and rebroadcasts it unchanged", () => {
+    const bench = startWithPeers(1);
+    const ip = toMappedIp(makeAliveMessage("m2").ip);
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 2, ip }));
+    expect(bench.delegate.events).toEqual([]);
+    expect(bench.swim.members.get("m2")).toMatchObject({ incarnation: 2, address: { ip } });
+    expect(takePiggybacked(bench)).toContainEqual(makeAliveMessage("m2", { incarnation: 2, ip }));
+  });
+
+  test("adds an unknown member and rebroadcasts its alive message", () => {
+    const bench = SwimHarness.started();
+    bench.receive(from, makeAliveMessage("m2"));
+    expect(bench.delegate.events).toEqual(["join m2"]);
+    expect(bench.view()).toEqual({ m2: "alive 1", me: "alive 1" });
+    expect(takePiggybacked(bench)).toContainEqual(makeAliveMessage("m2"));
+    expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta"), changedAt: 0 });
+  });
+
+  test("reports an update for changed metadata but not for changed versions", () => {
+    const bench = startWithPeers(1);
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 2, meta: text("new") }));
+    const versions = Uint8Array.of(1, 5, 2, 2, 5, 4);
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 3, meta: text("new"), versions }));
+    expect(bench.delegate.events).toEqual(["update m2"]);
+    expect(bench.swim.members.get("m2")).toMatchObject({
+      meta: text("new"),
+      versions,
+      incarnation: 3,
+    });
+  });
+
+  test("clears a suspicion without notifying the delegate", () => {
+    const bench = startWithPeers(1);
+    bench.receive(from, suspect("m2", "m9"), makeAliveMessage("m2", { incarnation: 2 }));
+    bench.run(900);
+    expect(bench.view()).toMatchObject({ m2: "alive 2" });
+    expect(bench.delegate.events).toEqual([]);
+  });
+
+  test("reports a join when a dead or left member comes back", () => {
+    const bench = startWithPeers(2);
+    bench.receive(from, dead("m2", "m3"), dead("m3", "m3"));
+    bench.receive(
+      from,
+      makeAliveMessage("m2", { incarnation: 2 }),
+      makeAliveMessage("m3", { incarnation: 2 }),
+    );
+    expect(bench.delegate.events).toEqual(["dead m2", "left m3", "join m2", "join m3"]);
+  });
+
+  test("ignores an alive message that is not newer and does not rebroadcast it", () => {
+    const bench = startWithPeers(1);
+    while (bench.swim.queuedBroadcasts > 0) takePiggybacked(bench);
+    bench.receive(from, makeAliveMessage("m2", { meta: text("other") }));
+    expect(bench.delegate.events).toEqual([]);
+    expect(bench.swim.queuedBroadcasts).toBe(0);
+    expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta") });
+  });
+
+  test.for([
+    { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
+    { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
+  ])("handles an old incarnation $gone ms after the member departed: $view", ({ gone, view }) => {
+    const bench = SwimHarness.started();
+    for (const name of ["m2", "m3"]) {
+      bench.receive(from, makeAliveMessage(name, { incarnation: 8 }), dead(name, "m2", 8));
+    }
+    bench.run(gone);
+    bench.receive(from, makeAliveMessage("m2"), makeAliveMessage("m3"));
+    expect(bench.view()).toMatchObject(view);
+  });
+
+  test("moves a left member to a new address immediately, at any incarnation", () => {
+    const bench = SwimHarness.started();
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 8 }), dead("m2", "m2", 8));
+    bench.receive(from, makeAliveMessage("m2", { ip: Uint8Array.of(10, 0, 0, 9) }));
+    expect(bench.view()).toMatchObject({ m2: "alive 1" });
+    expect(bench.swim.members.get("m2")?.address.ip).toEqual(Uint8Array.of(10, 0, 0, 9));
+    expect(bench.delegate.events.at(-1)).toBe("join m2");
+  });
+
+  test("substitutes the bind port for port 0, including in the rebroadcast", () => {
+    const bench = SwimHarness.started({ bindPort: 7_999 });
+    bench.receive(from, makeAliveMessage("m2", { port: 0 }));
+    expect(bench.swim.members.get("m2")?.address.port).toBe(7_999);
+    expect(takePiggybacked(bench)).toContainEqual(makeAliveMessage("m2", { port: 7_999 }));
+  });
+
+  test("ignores and counts an alive message with invalid versions", () => {
+    const bench = SwimHarness.started();
+    bench.receive(from, makeAliveMessage("m2", { versions: Uint8Array.of(5, 1, 2, 2, 5, 5) }));
+    expect(bench.view()).toEqual({ me: "alive 1" });
+    expect(bench.swim.counters.claimsRefused).toBe(1);
+  });
+});
+
+describe("messages about the local node", () => {
+  test.for([
+    { claim: suspect("me", "m2"), line: "warn Refuting a suspect message (from: m2)" },
+    { claim: dead("me", "m2"), line: "warn Refuting a dead message (from: m2)" },
+    { claim: dead("me", "me"), line: "warn Refuting a dead message (from: me)" },
+    {
+      claim: makeAliveMessage("me", { ip: Uint8Array.of(10, 0, 0, 1), meta: text("old") }),
+      line: "warn Refuting an alive message for 'me' (10.0.0.1:7946)",
+    },
+  ])("refutes an incorrect $claim.kind message with a higher incarnation", ({ claim, line }) => {
+    const bench = startWithPeers(1);
+    bench.receive(from, claim);
+    expect(bench.host.lines).toContain(line);
+    expect(bench.view()).toMatchObject({ me: "alive 2" });
+    expect(bench.swim.healthScore).toBe(1);
+    expect(bench.swim.counters.refutations).toBe(1);
+    const ip = Uint8Array.of(10, 0, 0, 1);
+    expect(takePiggybacked(bench)).toContainEqual(makeAliveMessage("me", { ip, incarnation: 2 }));
+    expect(bench.delegate.events).toEqual([]);
+  });
+
+  test("refutes a higher incarnation by exceeding it by one", () => {
+    const bench = startWithPeers(1);
+    bench.receive(from, suspect("me", "m2", 40));
+    expect(bench.view()).toMatchObject({ me: "alive 41" });
+  });
+
+  test("queues a refutation under the local address without invalidating the initial alive message", () => {
+    const bench = SwimHarness.started();
+    bench.receive(from, suspect("me", "m2"));
+    expect(bench.swim.queuedBroadcasts).toBe(2);
+    bench.receive(from, suspect("me", "m2", 2));
+    expect(bench.swim.queuedBroadcasts).toBe(2);
+  });
+
+  test("does not refute a correct alive message", () => {
+    const bench = startWithPeers(1);
+    bench.receive(from, makeAliveMessage("me", { ip: Uint8Array.of(10, 0, 0, 1) }));
+    expect(bench.view()).toMatchObject({ me: "alive 1" });
+  });
+
+  test("reports a name conflict without raising the local incarnation", () => {
+    const bench = startWithPeers(1);
+    bench.receive(from, makeAliveMessage("me", { incarnation: 7, ip: Uint8Array.of(10, 0, 0, 9) }));
+    expect(bench.view()).toMatchObject({ me: "alive 1" });
+    expect(bench.delegate.events).toEqual(["rival 10.0.0.9:7946 alive 7 by gossip"]);
+  });
+});
+
+/**
+ * A node without a prober, so that suspicions depend only on the messages that the test injects.
+ */
+class ProbelessNode {
+  readonly host = new TestHost();
+  readonly delegate = new TestDelegate();
+  readonly ctx = createSwimContext(swimConfig(), this.host, this.delegate, () => {});
+  now = 0;
+
+  constructor(peerCount: number) {
+    this.ctx.self.setAlive(0, text("meta"));
+    for (let number = 2; number < 2 + peerCount; number += 1) {
+      handleAlive(this.ctx, 0, makeAliveMessage(`m${number}`));
+    }
+    this.delegate.events.length = 0;
+    this.takeQueued();
+  }
+
+  suspect(...accusers: string[]): void {
+    for (const accuser of accusers) handleSuspect(this.ctx, this.now, suspect("m2", accuser));
+  }
+
+  stateAfter(time: number): string | undefined {
+    this.now += time;
+    this.host.timers.runDue(this.now);
+    return this.ctx.members.get("m2")?.state;
+  }
+
+  /** Drains the broadcast queue and returns its messages. */
+  takeQueued(): PacketMessage[] {
+    const frames: Uint8Array[] = [];
+    while (this.ctx.queue.length > 0) frames.push(...this.ctx.queue.take(2, 1_400));
+    return frames.flatMap((frame) => decodePacket(frame).messages);
+  }
+}
+
+describe("suspicion timeout", () => {
+  test("declares a suspect dead after exactly 4 s in a three-node LAN cluster", () => {
+    const bench = new ProbelessNode(2);
+    bench.suspect("m3");
+    expect(bench.stateAfter(3_999)).toBe("suspect");
+    bench.takeQueued();
+    expect(bench.stateAfter(1)).toBe("dead");
+    expect(bench.host.lines).toContain(
+      "info Marking m2 as failed, suspect timeout reached (0 peer confirmations)",
+    );
+    expect(bench.takeQueued()).toContainEqual(dead("m2", "me"));
+    expect(bench.delegate.events).toEqual(["dead m2"]);
+  });
+
+  test.for([
+    { accusers: ["m3"], timeout: 24_000, degraded: 1 },
+    { accusers: ["m3", "m4"], timeout: 11_381, degraded: 1 },
+    { accusers: ["m3", "m4", "m5"], timeout: 4_000, degraded: 0 },
+    { accusers: ["m3", "m4", "m4", "m3"], timeout: 11_381, degraded: 1 },
+    { accusers: ["m3", "m4", "m5", "m6", "m7"], timeout: 4_000, degraded: 0 },
+  ])(
+    "declares a suspect accused by $accusers dead after $timeout ms in a ten-node cluster",
+    (row) => {
+      const bench = new ProbelessNode(9);
+      bench.suspect(...row.accusers);
+      expect(bench.stateAfter(row.timeout - 1)).toBe("suspect");
+      expect(bench.stateAfter(1)).toBe("dead");
+      expect(bench.ctx.counters.suspicionsDegraded).toBe(row.degraded);
+    },
+  );
+
+  test.for([
+    { how: "left", since: 60_000, other: 30 },
+    { how: "failed", since: 60_000, other: 30 },
+    { how: "failed", since: 1_000, other: 30 },
+  ])("expects no confirmations from members that $how $since ms ago", ({ how, other, since }) => {
+    const bench = new ProbelessNode(2 + other);
+    for (let number = 4; number < 4 + other; number += 1) {
+      const name = `m${number}`;
+      handleDead(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
+    }
+    bench.now = since;
+    bench.suspect("m3");
+    expect(bench.stateAfter(3_999)).toBe("suspect");
+    expect(bench.stateAfter(1)).toBe("dead");
+  });
+
+  test("expires immediately when a confirmation moves the deadline into the past", () => {
+    const bench = new ProbelessNode(9);
+    bench.suspect("m3");
+    expect(bench.stateAfter(12_000)).toBe("suspect");
+    bench.suspect("m4");
+    expect(bench.stateAfter(0)).toBe("dead");
+  });
+
+  test("rebroadcasts the first suspect message and each confirmation that counts", () => {
+    const bench = new ProbelessNode(9);
+    const rebroadcast = ["m3", "m3", "m4", "m4", "m5", "m6"].map((accuser) => {
+      bench.suspect(accuser);
+      return bench.takeQueued().length > 0;
+    });
+    expect(rebroadcast).toEqual([true, false, true, false, true, false]);
+  });
+
+  test("does not let a refuted suspicion's timer end a later suspicion", () => {
+    const bench = new ProbelessNode(2);
+    bench.suspect("m3");
+    bench.stateAfter(900);
+    handleAlive(bench.ctx, bench.now, makeAliveMessage("m2", { incarnation: 2 }));
+    handleSuspect(bench.ctx, bench.now, suspect("m2", "m3", 2));
+    expect(bench.stateAfter(3_999)).toBe("suspect");
+    expect(bench.stateAfter(1)).toBe("dead");
+  });
+});
+
+test("rejects new members when the table is full but still updates known ones", () => {
+  const host = new TestHost();
+  const members = new Members(host.random, 3);
+  const ctx = createSwimContext(swimConfig(), host, new TestDelegate(), () => {});
+  Object.assign(ctx, { members });
+  ctx.self.setAlive(0, noBytes);
+  for (const name of ["m2", "m3", "m4", "m5"]) handleAlive(ctx, 0, makeAliveMessage(name));
+  handleAlive(ctx, 0, makeAliveMessage("m3", { incarnation: 2 }));
+  expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m2", "m3", "me"]);
+  expect(members.get("m3")?.incarnation).toBe(2);
+  expect(ctx.counters.claimsRefused).toBe(2);
+});
+
+test("ignores suspect and dead messages that are stale or about unknown members", () => {
+  const bench = startWithPeers(1);
+  bench.receive(from, makeAliveMessage("m2", { incarnation: 5 }));
+  bench.receive(from, suspect("m9", "m3"), suspect("m2", "m3", 4), dead("m9", "m3"));
+  expect(bench.view()).toEqual({ m2: "alive 5", me: "alive 1" });
+});
+
+test("marks a self-declared dead member as left, and keeps the first departure state", () => {
+  const bench = startWithPeers(2);
+  bench.receive(from, dead("m2", "m2"), dead("m3", "m2"));
+  bench.receive(from, dead("m2", "m3", 2), dead("m3", "m3", 2), suspect("m3", "m2", 3));
+  expect(bench.view()).toMatchObject({ m2: "left 1", m3: "dead 1" });
+  expect(bench.delegate.events).toEqual(["left m2", "dead m3"]);
+});
