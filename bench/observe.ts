@@ -3,10 +3,10 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { AgentProcess } from "#kit/agent-process.js";
-import { freshIp } from "#kit/loopback.js";
-import { exitOnSignals, type ManagedProcess } from "#kit/managed-process.js";
-import { pause } from "#kit/waiting.js";
+import { AgentProcess } from "#harness/agent-process.js";
+import { freshIp } from "#harness/loopback.js";
+import { exitOnSignals, type ManagedProcess } from "#harness/managed-process.js";
+import { pause } from "#harness/waiting.js";
 import { median, printRatios } from "./measure.js";
 import { readMemory } from "./peers/proc.js";
 

@@ -1,6 +1,6 @@
 import { createServer } from "node:http";
-import { freshNet } from "#kit/loopback.js";
-import { eventually, pause } from "#kit/waiting.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually, pause } from "#harness/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
 import { Testbed, webPort } from "#traffic/testbed.js";
 import { FakeMembers } from "../peers/fake-members.js";

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freshNet } from "#kit/loopback.js";
-import { timeUntil } from "#kit/waiting.js";
+import { freshNet } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";

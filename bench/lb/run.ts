@@ -1,6 +1,6 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import { timeUntil } from "#kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { LoadGenerator } from "#traffic/load-client.js";
 import { formatLoadReport } from "#traffic/load-recorder.js";
 import { Testbed, type TestbedOptions } from "#traffic/testbed.js";

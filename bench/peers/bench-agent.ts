@@ -1,5 +1,5 @@
 import { assert } from "#base/errors.js";
-import { type AgentKind, AgentProcess, rpcPort } from "#kit/agent-process.js";
+import { type AgentKind, AgentProcess, rpcPort } from "#harness/agent-process.js";
 import { RpcClient } from "#rpc/client.js";
 import { resolveCommand } from "./kinds.js";
 

@@ -1,7 +1,7 @@
-import type { AgentKind } from "#kit/agent-process.js";
-import { gossipPort } from "#kit/agent-process.js";
-import { freshNet } from "#kit/loopback.js";
-import { pause, pollUntil } from "#kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { gossipPort } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { pause, pollUntil } from "#harness/waiting.js";
 import { BenchAgent } from "./bench-agent.js";
 import { MemberWatcher } from "./member-watcher.js";
 

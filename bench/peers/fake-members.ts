@@ -1,7 +1,7 @@
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
-import { gossipPort } from "#kit/agent-process.js";
+import { gossipPort } from "#harness/agent-process.js";
 import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";

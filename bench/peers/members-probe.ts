@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { rpcPort } from "#kit/agent-process.js";
-import { withDeadline } from "#kit/waiting.js";
+import { rpcPort } from "#harness/agent-process.js";
+import { withDeadline } from "#harness/waiting.js";
 import { packValues, ValueReader } from "#rpc/framing.js";
 
 /** A fixed sequence number keeps all responses the same length. */

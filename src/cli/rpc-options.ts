@@ -1,9 +1,9 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, withPrefixAsync, wrapOperatorError } from "../base/errors.js";
 import { stripQuotes } from "../base/shell-words.js";
-import { parsePortOrService } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
+import { parsePortOrService } from "../system/port-number.js";
 import { defineFlags, type OptionSpec, type ParsedArgs, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";

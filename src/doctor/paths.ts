@@ -2,8 +2,8 @@ import { constants, type Dirent, openSync, readdirSync, readSync } from "node:fs
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { suggest } from "../base/suggest.js";
-import { withFileDescriptor } from "../files/read-text.js";
 import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
+import { withFileDescriptor } from "../system/read-text.js";
 import { type FindingCollector, quotePath } from "./finding.js";
 
 export function resolvePathIn(directory: string, path: string): string {

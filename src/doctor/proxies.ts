@@ -4,7 +4,6 @@ import { countOccurrences } from "../base/collections.js";
 import { catchOperatorError, tryOrUndefined } from "../base/errors.js";
 import { balancerTag, getMemberState, type Member } from "../base/member.js";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
-import { readTextAnyEncoding } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
 import { listConfigServers } from "../lb/haproxy/config-servers.js";
@@ -16,6 +15,7 @@ import { listProcessTreeListeners } from "../system/listening-sockets.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { sharesRootDirectory } from "../system/processes.js";
+import { readTextAnyEncoding } from "../system/read-text.js";
 import type { AgentConnection } from "./agent-connection.js";
 import { checkBalancers, checkReportedStatus } from "./balancers.js";
 import {

@@ -1,5 +1,5 @@
 import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
-import { readTextAnyEncoding } from "../files/read-text.js";
+import { readTextAnyEncoding } from "../system/read-text.js";
 import { FindingCollector, type FindingList } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";

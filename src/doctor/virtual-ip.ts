@@ -1,12 +1,12 @@
 import { networkInterfaces } from "node:os";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
-import { readTextAnyEncoding } from "../files/read-text.js";
 import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
 import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
+import { readTextAnyEncoding } from "../system/read-text.js";
 import { FindingCollector, type FindingList } from "./finding.js";
 import { checkReadableFile } from "./paths.js";
 import { findProgram, formatInstallRemedy } from "./programs.js";

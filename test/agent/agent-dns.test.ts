@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { createResolver, queryUdp } from "../dns/client.js";
 import type { Agent } from "../support/agents.js";

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 

@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { paths, validateAgainstSchema, validateResponse } from "../http/openapi-validation.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest, runAgentToExit } from "./agent-process.js";

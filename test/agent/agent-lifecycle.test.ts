@@ -1,4 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../src/agent/component.js";
 import { LiveSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
@@ -13,8 +15,6 @@ import { SelfStatus } from "../../src/agent/status/self-status.js";
 import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { RpcServer } from "../../src/rpc/server.js";
 import { Serf } from "../../src/serf/serf.js";
 import { tempDir } from "./temp-dir.js";

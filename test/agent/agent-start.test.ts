@@ -2,9 +2,9 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { agentTest, getOutputLines, runAgentToExit, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;

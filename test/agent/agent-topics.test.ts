@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { HistoryEntry } from "../../src/observe/event-history.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { agentTest as test } from "./agent-process.js";
 

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { eventually } from "#harness/waiting.js";
 import { agentTest as test } from "./agent-process.js";
 
 test("points a handler's CLI commands at the agent that runs it", async ({ directory, start }) => {

@@ -1,9 +1,9 @@
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { runAgent } from "../../src/agent/run-agent.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { tempDir } from "./temp-dir.js";
 
 /** Runs an agent in this process that is expected to fail at startup. */

@@ -2,7 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { eventually, pause } from "../../src/kit/waiting.js";
+import { eventually, pause } from "#harness/waiting.js";
 import { isProcessAlive, runTest } from "./run-process.js";
 
 const test = runTest.concurrent;
@@ -48,7 +48,7 @@ test.for([
   { text: "#!/bin/sh\n", mode: 0o644, reason: /permission denied: it is not executable/ },
 ])(
   "exits with 126 for a file with mode $mode and content $text",
-  async ({ mode, reason, text }, { folder: directory, run }) => {
+  async ({ mode, reason, text }, { directory, run }) => {
     const file = join(directory, "app");
     writeFileSync(file, text);
     chmodSync(file, mode);
@@ -70,7 +70,7 @@ test.for([
 });
 
 test("leaves the cluster without draining when the application exits", async ({
-  folder: directory,
+  directory,
   peer,
   script,
 }) => {
@@ -88,7 +88,7 @@ test("leaves the cluster without draining when the application exits", async ({
 });
 
 test("advertises starting from the first join and ready once the checks pass", async ({
-  folder: directory,
+  directory,
   peer,
   script,
 }) => {
@@ -112,10 +112,7 @@ test("advertises starting from the first join and ready once the checks pass", a
   expect([...states].map(([, state]) => state)).toEqual(["starting", "ready"]);
 });
 
-test("requires all TCP, HTTP and exec checks to pass before ready", async ({
-  folder: directory,
-  run,
-}) => {
+test("requires all TCP, HTTP and exec checks to pass before ready", async ({ directory, run }) => {
   const server = `
     let status = 503;
     process.on("SIGUSR1", () => (status = 302));
@@ -145,7 +142,7 @@ test("requires all TCP, HTTP and exec checks to pass before ready", async ({
 });
 
 test("clears ready when checks fail, and lets maint override the check results", async ({
-  folder: directory,
+  directory,
   script,
 }) => {
   const broken = join(directory, "broken");
@@ -166,7 +163,7 @@ test("clears ready when checks fail, and lets maint override the check results",
 });
 
 test("keeps a maint state that was set during startup after the checks pass", async ({
-  folder: directory,
+  directory,
   script,
 }) => {
   const ready = join(directory, "ready");
@@ -187,7 +184,7 @@ test("keeps a maint state that was set during startup after the checks pass", as
 });
 
 test("restarts a failing application with backoff until the restart limit", async ({
-  folder: directory,
+  directory,
   peer,
   script,
 }) => {
@@ -206,7 +203,7 @@ test("restarts a failing application with backoff until the restart limit", asyn
 });
 
 test("starts a missing program once it appears when -restart=always is set", async ({
-  folder: directory,
+  directory,
   run,
 }) => {
   const app = join(directory, "late");
@@ -234,7 +231,7 @@ test("does not start a leave when stopped during restart backoff with leave_on_t
 
 test.for(["TERM", "leave"])(
   "drains, waits for the balancer, stops the application and then leaves on %s",
-  async (trigger, { folder: directory, peer, script }) => {
+  async (trigger, { directory, peer, script }) => {
     const go = join(directory, "go");
     const state = join(directory, "state");
     const queriesFile = join(directory, "asked");
@@ -291,7 +288,7 @@ test("treats two SIGINTs in quick succession as one", async ({ script }) => {
 });
 
 test("advertises draining on shutdown even without a balancer", async ({
-  folder: directory,
+  directory,
   peer,
   script,
 }) => {
@@ -312,7 +309,7 @@ test("advertises draining on shutdown even without a balancer", async ({
 });
 
 test("kills the process group when the application ignores the stop signal", async ({
-  folder: directory,
+  directory,
   script,
 }) => {
   const file = join(directory, "pid");
@@ -326,10 +323,7 @@ test("kills the process group when the application ignores the stop signal", asy
   expect(isProcessAlive(Number(readFileSync(file, "utf8")))).toBe(false);
 });
 
-test("terminates leftover processes when the application exits", async ({
-  folder: directory,
-  script,
-}) => {
+test("terminates leftover processes when the application exits", async ({ directory, script }) => {
   const file = join(directory, "pid");
   const proc = script(`sleep 60 & echo $! > ${file}; exit 0`);
   expect(await proc.exited).toBe(0);
@@ -427,7 +421,7 @@ test("stops the application when the initial join fails", async ({ script }) => 
 });
 
 test("terminates the application when the agent is killed with SIGKILL", async ({
-  folder: directory,
+  directory,
   script,
 }) => {
   const file = join(directory, "pid");
@@ -440,7 +434,7 @@ test("terminates the application when the agent is killed with SIGKILL", async (
 });
 
 test("terminates a starting application when the agent is killed, but not an earlier run's daemon", async ({
-  folder: directory,
+  directory,
   run,
 }) => {
   const file = (name: string): string => join(directory, name);

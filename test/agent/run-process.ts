@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
-import { AgentProcess, gossipdBin } from "../../src/kit/agent-process.js";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { AgentProcess, gossipdBin } from "#harness/agent-process.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import {
   Agent,
   type AgentOptions,

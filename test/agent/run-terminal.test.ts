@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { Pty } from "../cli/pty.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -10,7 +10,7 @@ import {
   symlinkSync,
 } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { hostileMembers, membersWithHostileTags, unrelatedMembers } from "./hostile.js";
 import { type ListedMember, Sandbox, type Shell, shells } from "./sandbox.js";
 

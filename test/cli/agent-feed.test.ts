@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { type AgentFeed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";

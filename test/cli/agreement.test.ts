@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest, viewQuery } from "../../src/observe/view/view-query.js";
 import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";

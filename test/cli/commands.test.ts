@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";

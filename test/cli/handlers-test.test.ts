@@ -11,6 +11,7 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import {
   collectHandlerTestWarnings,
@@ -23,7 +24,6 @@ import {
 } from "../../src/cli/handlers/test-runner.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { hasExited } from "../handlers/handler-scripts.js";
 import { FakeTerminal } from "./fake-terminal.js";
 

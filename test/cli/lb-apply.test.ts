@@ -3,8 +3,8 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { gossipdBin } from "#harness/agent-process.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { gossipdBin } from "../../src/kit/agent-process.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";

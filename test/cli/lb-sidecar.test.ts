@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { Sidecar, type SidecarDeps } from "../../src/cli/lb/watch.js";
-import { eventually } from "../../src/kit/waiting.js";
 import type { LbCommand } from "../../src/lb/host.js";
 import type { ClusterView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";

@@ -1,9 +1,9 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { diffMemberLists } from "../../src/cli/members/changes.js";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { eventually } from "#harness/waiting.js";
 
 /**
  * Runs the CLI in a pseudo-terminal created by script(1). The process is killed when the test

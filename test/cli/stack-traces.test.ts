@@ -3,7 +3,7 @@ import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } fr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { packageRoot } from "../../src/kit/agent-process.js";
+import { packageRoot } from "#harness/agent-process.js";
 
 /**
  * A directory with the Docker image's layout (start.cjs next to node_modules/gossipd) and no source

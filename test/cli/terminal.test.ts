@@ -1,9 +1,9 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { renderTable } from "../../src/cli/live/table.js";
 import { parseKeys } from "../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../src/cli/standard-output.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { missingPrograms } from "../support/programs.js";

@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { createSettledCondition } from "../../src/cli/wait-conditions.js";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest } from "../../src/observe/view/view-query.js";

@@ -1,10 +1,6 @@
 import { expect, test } from "vitest";
-import { initialNodes, scriptedSteps } from "../../src/demo/demo.js";
-import {
-  applyChange,
-  type ClusterChange,
-  type ExpectedServers,
-} from "../../src/demo/expectation.js";
+import { initialNodes, scriptedSteps } from "#demo/demo.js";
+import { applyChange, type ClusterChange, type ExpectedServers } from "#demo/expectation.js";
 
 const variants = [
   {

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "#harness/loopback.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { checkServers, type ServerDeps } from "../../src/doctor/servers.js";
-import { freshIp } from "../../src/kit/loopback.js";
 import { getPortState, parseListeningSockets } from "../../src/system/listening-sockets.js";
 import { parseTestIp } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { EventLog } from "../../src/http/event-log.js";
-import { eventually } from "../../src/kit/waiting.js";
 import { formatGetRequest, RawHttpClient } from "./raw-client.js";
 import { fixedTime, type HttpFixture, startHttpFixture } from "./scripted-host.js";
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
+import { freshIp } from "#harness/loopback.js";
 import { OperatorError, RpcClient } from "../../src/lib/index.js";
 import { Lifecycle } from "../../src/lib/lifecycle.js";
 import { startEmbeddedAgent } from "./embedded-agent.js";

@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
+import { freshIp } from "#harness/loopback.js";
 // Imported eagerly so that the first test that starts an agent does not pay for the lazy import.
 import "../../src/lib/embedded.js";
 import { Agent, type AgentOptions } from "../../src/lib/index.js";

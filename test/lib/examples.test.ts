@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
+import { freshIp } from "#harness/loopback.js";
 import { readCodeBlocks } from "../support/doc-pages.js";
 import { startEmbeddedAgent } from "./embedded-agent.js";
 

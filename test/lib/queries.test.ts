@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import {
   type Agent,
   KeyError,

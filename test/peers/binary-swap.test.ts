@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually, pollUntil } from "../../src/kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually, pollUntil } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
 import {
   ClientMatrix,

@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -1,8 +1,8 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { type AgentKind, gossipdBin } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { type AgentKind, gossipdBin } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent, type CliResult } from "../support/agents.js";
 import { ClientMatrix, longQueryTimeout } from "../support/client-matrix.js";
 import { Observer } from "../support/observer.js";

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { freshIp, freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { freshIp, freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
+import { gossipdBin } from "#harness/agent-process.js";
 import { docPages, readCodeBlocks, root } from "../support/doc-pages.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 

@@ -2,8 +2,8 @@ import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import {
   hostileMembers,
   membersWithHostileTags,

@@ -1,9 +1,9 @@
 import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
-import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import type { ListedMember, Sandbox, ScriptResult } from "../bundled-handlers/sandbox.js";
 
 /**

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { eventually, pause } from "../../src/kit/waiting.js";
+import { eventually, pause } from "#harness/waiting.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { HistoryEntry } from "../../src/observe/event-history.js";
 import { agentTest } from "../agent/agent-process.js";

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { eventually } from "../../src/kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";

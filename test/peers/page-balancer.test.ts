@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freshNet } from "../../src/kit/loopback.js";
+import { freshNet } from "#harness/loopback.js";
 import { Agent, runCli } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";

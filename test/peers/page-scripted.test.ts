@@ -1,6 +1,6 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
 import { createDegradedAgent, fiveMembers, manyMembers } from "../support/page-fixtures.js";

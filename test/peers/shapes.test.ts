@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { eventually } from "../../src/kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent } from "../support/agents.js";

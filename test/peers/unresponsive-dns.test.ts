@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { defaultWaitTimeout, eventually, withDeadline } from "../../src/kit/waiting.js";
+import { gossipdBin } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { defaultWaitTimeout, eventually, withDeadline } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
-import type { AgentKind } from "../../src/kit/agent-process.js";
-import { eventually } from "../../src/kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { Network } from "../traffic/support/network.js";

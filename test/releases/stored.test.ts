@@ -2,7 +2,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../agent/agent-process.js";
 import { runCli } from "../support/agents.js";

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
-import { eventually } from "../../src/kit/waiting.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";

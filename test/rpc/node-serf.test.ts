@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { member } from "./scripted-api.js";
 import { TestRpcServer } from "./test-server.js";
 

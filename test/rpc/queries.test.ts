@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { ok, type PlainValue, type RawRpcClient } from "./raw-client.js";
 import { TestRpcServer } from "./test-server.js";

@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { Session } from "../../src/rpc/session.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { ok, type PlainValue } from "./raw-client.js";
 import { member } from "./scripted-api.js";
 import { TestRpcServer } from "./test-server.js";

@@ -7,6 +7,7 @@ import { SharedSerfState } from "#sim/roster.js";
 import { type NodeConfig, World } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { emptyBytes } from "#wire/plain-bytes.js";
+import type { SerfPushPull } from "#wire/serf-messages.js";
 import { StreamReader } from "#wire/stream.js";
 import { address } from "../support/swim-host.js";
 import { generatePlan } from "./trial/plan.js";

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import type { ReadinessCheck } from "../../src/supervise/checks.js";
 import { runChecks } from "../../src/supervise/run-checks.js";
 import { isProcessAlive } from "../agent/run-process.js";

@@ -1,13 +1,13 @@
-import { toMemberJson } from "../../src/cli/members/list.js";
 import {
   type AgentKind,
   AgentProcess,
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "../../src/kit/agent-process.js";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
-import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
+} from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
+import { toMemberJson } from "../../src/cli/members/list.js";
 import { RpcClient } from "../../src/rpc/client.js";
 
 export interface CliResult {

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
  * file is run manually.
  */
 export function setup(): void {
-  execFileSync("node_modules/.bin/tsc", ["-b", "src/cli", "src/demo", "src/lib"], {
+  execFileSync("node_modules/.bin/tsc", ["-b", "src/cli", "demo", "src/lib"], {
     stdio: "inherit",
   });
 }

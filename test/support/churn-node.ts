@@ -1,6 +1,6 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "../../src/kit/agent-process.js";
+import type { AgentKind } from "#harness/agent-process.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "./agents.js";
 import type { AgentSession, EventLedger } from "./churn-ledger.js";

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
 
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */

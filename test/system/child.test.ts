@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { readProcessEntry } from "../../src/system/processes.js";
 
 const module = new URL("../../dist/system/child.js", import.meta.url);

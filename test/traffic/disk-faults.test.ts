@@ -9,8 +9,8 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";

@@ -1,8 +1,8 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
-import { freshNet } from "../../src/kit/loopback.js";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { freshNet } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
 import { encodeQuery } from "../dns/query-helpers.js";
 import { runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";

@@ -12,10 +12,10 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { packageRoot } from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { timeUntil } from "#harness/waiting.js";
 import type { Millis } from "../../src/base/units.js";
-import { packageRoot } from "../../src/kit/agent-process.js";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
-import { timeUntil } from "../../src/kit/waiting.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";

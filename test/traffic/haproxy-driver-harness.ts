@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { pause } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
-import { pause } from "../../src/kit/waiting.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
 import {

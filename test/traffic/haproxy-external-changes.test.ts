@@ -1,7 +1,7 @@
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { isListening } from "../../src/system/listening-sockets.js";
 import { missingPrograms } from "../support/programs.js";

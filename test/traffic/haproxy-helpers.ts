@@ -1,5 +1,5 @@
 import { expect, onTestFinished } from "vitest";
-import { freshNet } from "../../src/kit/loopback.js";
+import { freshNet } from "#harness/loopback.js";
 import type { TestMember } from "./haproxy-driver-harness.js";
 import { startLoad } from "./start-load.js";
 import { Haproxy, type HaproxyOptions } from "./support/haproxy.js";

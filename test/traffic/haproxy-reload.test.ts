@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { HaproxyDriverHarness, makeDesiredState } from "./haproxy-driver-harness.js";
 import {

@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "../../src/kit/waiting.js";
+import { eventually } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { expectNoLossDuring, print, startHaproxy, startWebServer } from "./haproxy-helpers.js";
 import { InProcessBalancer } from "./in-process-balancer.js";

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshNet } from "../../src/kit/loopback.js";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { freshNet } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
 import { isSuccessReply } from "../../src/lb/haproxy/runtime-perform.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Server } from "../../src/lb/model.js";

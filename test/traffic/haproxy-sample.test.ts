@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../src/kit/agent-process.js";
+import { packageRoot } from "#harness/agent-process.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
+import { freshIp } from "#harness/loopback.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { Haproxy } from "./support/haproxy.js";

@@ -3,10 +3,10 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin, packageRoot } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { gossipdBin, packageRoot } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { timeUntil } from "#harness/waiting.js";
 import { hostileMembers } from "../bundled-handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "../../src/kit/agent-process.js";
-import { freshNet } from "../../src/kit/loopback.js";
-import { ManagedProcess } from "../../src/kit/managed-process.js";
-import { eventually, timeUntil } from "../../src/kit/waiting.js";
+import { agentCommands } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { eventually, timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ClusterAgent } from "./support/cluster-agent.js";

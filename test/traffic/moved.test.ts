@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../src/kit/loopback.js";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { InProcessBalancer, type NamedMember } from "./in-process-balancer.js";
 import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-driver-harness.js";

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { formatLoadReport } from "./support/load-recorder.js";

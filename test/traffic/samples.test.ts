@@ -2,7 +2,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { packageRoot } from "../../src/kit/agent-process.js";
+import { packageRoot } from "#harness/agent-process.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { readFileAndRuntime } from "./support/file-state.js";

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { timeUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";

@@ -1,4 +1,4 @@
-import { eventually, pause } from "#kit/waiting.js";
+import { eventually, pause } from "#harness/waiting.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { Traffic } from "../metric-dump.js";
 import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-dump.js";

@@ -1,6 +1,6 @@
-import type { AgentKind } from "#kit/agent-process.js";
-import { freshNet } from "#kit/loopback.js";
-import { eventually, pause } from "#kit/waiting.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually, pause } from "#harness/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { FakeMembers } from "../fake-members.js";
 import { kinds } from "../kinds.js";

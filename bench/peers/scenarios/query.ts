@@ -1,4 +1,4 @@
-import { pause, pollUntil } from "#kit/waiting.js";
+import { pause, pollUntil } from "#harness/waiting.js";
 import type { RemoteQuery } from "#rpc/client.js";
 import type { ClusterScenario } from "../scenario.js";
 

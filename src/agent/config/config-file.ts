@@ -7,7 +7,7 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { formatTruncatedList } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { readTextFile } from "../../files/read-text.js";
+import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";

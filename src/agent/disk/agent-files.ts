@@ -2,7 +2,7 @@ import { sortedByKey } from "../../base/compare-strings.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { readTextFileIfExists } from "../../files/read-text.js";
+import { readTextFileIfExists } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";

@@ -4,7 +4,7 @@ import { isStringArray } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
-import { readTextFile } from "../../files/read-text.js";
+import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";

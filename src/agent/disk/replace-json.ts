@@ -1,8 +1,8 @@
 import { tryOrUndefined } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json-value.js";
-import { readTextFile } from "../../files/read-text.js";
-import { type Permissions, replaceFile } from "../../files/replace-file.js";
 import { getPathKind } from "../../system/paths.js";
+import { readTextFile } from "../../system/read-text.js";
+import { type Permissions, replaceFile } from "../../system/replace-file.js";
 
 /**
  * Replaces the first JSON value of a file, indented by two spaces, and keeps any trailing data.

@@ -20,7 +20,7 @@ import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
-import { writeFileInPlace } from "../../files/in-place.js";
+import { writeFileInPlace } from "../../system/in-place.js";
 
 /** A file descriptor. */
 export type FileDescriptor = number;

@@ -2,7 +2,6 @@ import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { errnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {
   compactionThresholdBytes,
   compactSnapshot,
@@ -10,6 +9,7 @@ import {
   type SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../serf/snapshot.js";
+import { requiresInPlaceWrite } from "../../system/in-place.js";
 import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";

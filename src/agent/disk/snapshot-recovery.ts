@@ -3,9 +3,6 @@ import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
-import { requiresInPlaceWrite } from "../../files/in-place.js";
-import { quarantinePath } from "../../files/quarantine.js";
-import { stripBom } from "../../files/text-encoding.js";
 import {
   compactSnapshot,
   replaySnapshot,
@@ -13,7 +10,10 @@ import {
   type SnapshotReplay,
   type SnapshotState,
 } from "../../serf/snapshot.js";
+import { requiresInPlaceWrite } from "../../system/in-place.js";
+import { quarantinePath } from "../../system/quarantine.js";
 import { describeOrRethrow } from "../../system/system-errors.js";
+import { stripBom } from "../../system/text-encoding.js";
 import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";

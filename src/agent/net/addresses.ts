@@ -9,8 +9,8 @@ import {
 } from "../../base/address.js";
 import { OperatorError, withPrefix, withPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { parsePortOrService } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
+import { parsePortOrService } from "../../system/port-number.js";
 import { chooseAdvertiseIp, findBindAddress, getInterfaceAddresses } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { keepAliveUntil, lookupPreferIpv4 } from "./lookup.js";

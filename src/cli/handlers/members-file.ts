@@ -4,7 +4,7 @@ import { isObject, isStringArray } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Member } from "../../base/member.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { readTextFile } from "../../files/read-text.js";
+import { readTextFile } from "../../system/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
 

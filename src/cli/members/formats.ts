@@ -5,7 +5,7 @@ import { sortedByKey } from "../../base/compare-strings.js";
 import { errorMessage, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
-import { readTextFile } from "../../files/read-text.js";
+import { readTextFile } from "../../system/read-text.js";
 import type { ParsedArgs } from "../command.js";
 import { escapeControls, escapeJsonCharacter, toSortedObject } from "../output.js";
 

@@ -11,14 +11,14 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { quarantinePath } from "../../files/quarantine.js";
-import { replaceFile } from "../../files/replace-file.js";
-import { stripBom } from "../../files/text-encoding.js";
+import { quarantinePath } from "../../system/quarantine.js";
+import { replaceFile } from "../../system/replace-file.js";
 import {
   DiskErrorTracker,
   describeOrRethrow,
   wrapSystemError,
 } from "../../system/system-errors.js";
+import { stripBom } from "../../system/text-encoding.js";
 import { isNewerJournalFormat, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /**

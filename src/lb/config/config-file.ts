@@ -4,8 +4,8 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { readTextFile } from "../../files/read-text.js";
-import { decodeLossless } from "../../files/text-encoding.js";
+import { readTextFile } from "../../system/read-text.js";
+import { decodeLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerKeys,

@@ -2,8 +2,8 @@ import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-errors.js";
-import { planInPlaceWrites, requiresInPlaceWrite } from "../../files/in-place.js";
-import { decodeLossless, type Encoding, encodeFileText } from "../../files/text-encoding.js";
+import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/in-place.js";
+import { decodeLossless, type Encoding, encodeFileText } from "../../system/text-encoding.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   changeStamp,

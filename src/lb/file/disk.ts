@@ -3,7 +3,7 @@ import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode, formatSystemError } from "../../base/system-errors.js";
-import { decodeLossless } from "../../files/text-encoding.js";
+import { decodeLossless } from "../../system/text-encoding.js";
 
 /**
  * The file system operations in use, injectable so that tests can make each one fail. All are

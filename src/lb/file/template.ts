@@ -7,7 +7,7 @@ import { errorMessage, InvariantError, OperatorError } from "../../base/errors.j
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/phrases.js";
-import { decodeLossless } from "../../files/text-encoding.js";
+import { decodeLossless } from "../../system/text-encoding.js";
 import type { DesiredState, Pool, Server } from "../model.js";
 import {
   filterTemplateTags,

@@ -1,6 +1,6 @@
 import { errorMessage } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { writeFileInPlace } from "../../files/in-place.js";
+import { writeFileInPlace } from "../../system/in-place.js";
 import type { BalancerStatus } from "./status.js";
 
 /**

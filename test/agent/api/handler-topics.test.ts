@@ -1,11 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js";
 import { TopicRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import type { TopicName, Topics } from "../../../src/observe/topics.js";
 import {

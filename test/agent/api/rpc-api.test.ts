@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { createRpcApi } from "../../../src/agent/api/rpc-api.js";
 import { LogRouter } from "../../../src/agent/log/logs.js";
 import { LocalTags } from "../../../src/agent/member/local-tags.js";
@@ -11,7 +12,6 @@ import { TopicRouter } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
 import { makeSerfMember } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";

@@ -3,9 +3,9 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { LogRouter } from "../../../src/agent/log/logs.js";
 import { createLoggerTransport, Syslog } from "../../../src/agent/log/syslog.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
 

@@ -2,8 +2,8 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "../../../src/kit/loopback.js";
-import { eventually } from "../../../src/kit/waiting.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { type LoopbackMember, parseTestIp, startMember, tcpLimits } from "../loopback-member.js";
 

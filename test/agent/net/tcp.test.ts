@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { TcpStreams } from "../../../src/agent/net/tcp.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { parseTestIp, tcpLimits } from "../loopback-member.js";

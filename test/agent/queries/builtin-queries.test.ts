@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { builtinQueryHandler } from "../../../src/agent/queries/builtin-queries.js";
 import type { PeerQueryHandler } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
 import { decodeText, encodeText } from "../../../src/wire/text.js";
 import { RecordedLog } from "../../support/recorded-log.js";

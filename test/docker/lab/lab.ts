@@ -1,4 +1,4 @@
-import { timeUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { LoadGenerator } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
 import { ComposeProject } from "../support/project.js";

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { timeUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 import { findProgram } from "../../support/programs.js";
 import { docker } from "./engine.js";
 

@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { schedule } from "../../../src/system/timers.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";

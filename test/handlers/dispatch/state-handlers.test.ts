@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import type { Member } from "../../../src/base/member.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
@@ -8,7 +9,6 @@ import {
 } from "../../../src/handlers/dispatch/handler-spec.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
 import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/worker-context.js";
-import { eventually } from "../../../src/kit/waiting.js";
 import { createRecordingLog, member } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
 

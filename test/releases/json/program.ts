@@ -20,6 +20,7 @@ export function withProgram<Result>(root: string, use: (program: Program) => Res
     extends: "./tsconfig.base.json",
     compilerOptions: { composite: false, incremental: false, noEmit: true, types: ["node"] },
     include: ["src/**/*.ts"],
+    // Earlier releases kept the demo and the test harness in src.
     exclude: ["src/page", "src/sim/page", "src/demo", "src/kit"],
   });
   // The configuration exists only in memory. `undefined` makes the compiler use the real file system.

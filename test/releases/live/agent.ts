@@ -3,8 +3,8 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freshNet } from "../../../src/kit/loopback.js";
-import { eventually } from "../../../src/kit/waiting.js";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 
 type Environment = Readonly<Record<string, string>>;
 

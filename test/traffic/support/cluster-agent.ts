@@ -4,7 +4,7 @@ import {
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "#kit/agent-process.js";
+} from "#harness/agent-process.js";
 import { RpcClient } from "#rpc/client.js";
 
 export interface AgentOptions extends AgentProcessOptions {

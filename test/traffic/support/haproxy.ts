@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/managed-process.js";
-import { defaultWaitTimeout, timeUntil } from "#kit/waiting.js";
+import { findFreePort } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
 
 /** The address and file paths of a test HAProxy. */
 export interface HaproxyLayout {

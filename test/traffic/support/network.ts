@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { timeUntil } from "#kit/waiting.js";
+import { timeUntil } from "#harness/waiting.js";
 
 /** A simulated host, backed by a network namespace. */
 export interface Host {

@@ -1,8 +1,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/managed-process.js";
+import { findFreePort } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
 
 /** The address and file paths of a test nginx. */
 export interface NginxLayout {

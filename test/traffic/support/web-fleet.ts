@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { packageRoot } from "#kit/agent-process.js";
-import { ManagedProcess } from "#kit/managed-process.js";
+import { packageRoot } from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
 import { type Testbed, webPort } from "./testbed.js";
 
 /**

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { packageRoot } from "#kit/agent-process.js";
-import { findFreePort } from "#kit/loopback.js";
-import { ManagedProcess } from "#kit/managed-process.js";
+import { packageRoot } from "#harness/agent-process.js";
+import { findFreePort } from "#harness/loopback.js";
+import { ManagedProcess } from "#harness/managed-process.js";
 import type { RequestCounts } from "./web-server.js";
 
 export interface WebOptions {

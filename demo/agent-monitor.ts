@@ -1,0 +1,73 @@
+// Reports what the balancer's agent is doing, based on its log and the file that its handler
+// writes.
+import { readFileSync } from "node:fs";
+import type { Millis } from "#base/units.js";
+import { paint, printEvent } from "./screen.js";
+
+const pollInterval: Millis = 100;
+
+const eventLabels: Readonly<Record<string, string>> = {
+  Join: "joined",
+  Leave: "left",
+  Failed: "failed",
+  Update: "was updated",
+  Reap: "was forgotten",
+};
+
+/** Prints a log line of the agent if it reports a member event or a handler error. */
+export function reportLogLine(line: string): void {
+  const event = parseMemberEvent(line);
+  if (event !== undefined) printEvent(event.name, `${event.label}, says the balancer's agent`);
+  const handlerError = parseHandlerError(line);
+  if (handlerError !== undefined) printEvent("handler", handlerError);
+}
+
+/** Parses a member event from a log line, which has the same format in gossipd and Serf. */
+export function parseMemberEvent(line: string): { label: string; name: string } | undefined {
+  const [, kind = "", name = ""] = /serf: EventMember(\w+)(?: \(forced\))?: (\S+)/.exec(line) ?? [];
+  const label = eventLabels[kind];
+  return label === undefined ? undefined : { label, name };
+}
+
+/**
+ * Extracts handler output or a handler failure from a log line. Returns undefined for all other
+ * lines.
+ */
+export function parseHandlerError(line: string): string | undefined {
+  const output = /agent: Event '[^']*' script output: (.+)$/.exec(line)?.[1];
+  if (output !== undefined) return output.replaceAll("\\n", " ").trim() || undefined;
+  const status = /agent: Error invoking script .*: (exit status \d+|signal: \w+)/.exec(line)?.[1];
+  return status === undefined ? undefined : `failed: ${status}`;
+}
+
+/** Returns the trimmed lines that were added and removed. */
+export function diffLines(before: string, current: string) {
+  const trimmedLines = (text: string): string[] => text.match(/\S(.*\S)?/g) ?? [];
+  const [oldLines, newLines] = [trimmedLines(before), trimmedLines(current)];
+  return {
+    added: newLines.filter((line) => !oldLines.includes(line)),
+    removed: oldLines.filter((line) => !newLines.includes(line)),
+  };
+}
+
+/** Polls the file that the handler writes and prints each change until `signal` is aborted. */
+export function watchConfigFile(file: string, signal: AbortSignal): void {
+  let before = readOrEmpty(file);
+  const timer = setInterval(() => {
+    const current = readOrEmpty(file);
+    if (current === before) return;
+    const { added, removed } = diffLines(before, current);
+    for (const line of removed) printEvent("handler", paint(`- ${line}`, "red"));
+    for (const line of added) printEvent("handler", paint(`+ ${line}`, "green"));
+    before = current;
+  }, pollInterval);
+  signal.addEventListener("abort", () => clearInterval(timer));
+}
+
+function readOrEmpty(file: string): string {
+  try {
+    return readFileSync(file, "utf8");
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,118 @@
+import { join } from "node:path";
+import { shellQuote } from "#base/shell-words.js";
+import type { Millis } from "#base/units.js";
+import { AgentProcess, type AgentProcessOptions, packageRoot } from "#harness/agent-process.js";
+import { findFreePort } from "#harness/loopback.js";
+import type { ManagedProcess } from "#harness/managed-process.js";
+import { reportLogLine } from "./agent-monitor.js";
+import { type DemoEnvironment, startServer } from "./environment.js";
+import type { ClusterChange, DemoStep } from "./expectation.js";
+import type { DemoProxy } from "./load-balancer.js";
+import { printEvent } from "./screen.js";
+
+/** The balancer uses host number 10, and each web node that starts gets the next one. */
+const balancerHost = 10;
+
+/** Timeout for an agent to start and join. */
+const agentStartTimeout: Millis = 15_000;
+/** Timeouts for an agent to leave and for a web server to finish its in-flight requests. */
+const agentStopTimeout: Millis = 10_000;
+const serverStopTimeout: Millis = 7_000;
+
+/** Manages the processes of the demo's nodes. */
+export class DemoCluster {
+  /** Web nodes that were stopped and can be restarted, most recent last. */
+  stopped: readonly string[] = [];
+  readonly #environment: DemoEnvironment;
+  readonly #useDistinctIps: boolean;
+  /** The web server and agent of each running node. */
+  readonly #running = new Map<string, { server: ManagedProcess; agent: ManagedProcess }>();
+  /** Gossip address of the balancer's agent, which all other agents join. */
+  #seed = "";
+  #nextHost = balancerHost;
+
+  constructor(environment: DemoEnvironment, useDistinctIps: boolean) {
+    this.#environment = environment;
+    this.#useDistinctIps = useDistinctIps;
+  }
+
+  /** Names of the running web nodes in natural order (web2 before web10). */
+  get running(): string[] {
+    const names = [...this.#running.keys()];
+    return names.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+  }
+
+  async startBalancerAgent({ env, handler }: DemoProxy): Promise<void> {
+    const script = shellQuote(join(packageRoot, handler));
+    const agent = await this.#startAgent({
+      name: "balancer",
+      ip: this.#nextIp(),
+      tags: { role: "balancer" },
+      args: ["-event-handler", `*=${script}`, "-log-level", "debug"],
+      env,
+      onLine: reportLogLine,
+    });
+    this.#seed = agent.gossip;
+  }
+
+  /** Turns a step into a change, allocating a new address if the step starts a node. */
+  async plan(step: DemoStep): Promise<ClusterChange> {
+    if (step.kind === "stop" || step.kind === "kill") return step;
+    const ip = this.#nextIp();
+    return { ...step, address: `${ip}:${await findFreePort(ip)}` };
+  }
+
+  apply({ address, kind, name }: ClusterChange): Promise<void> {
+    if (address !== undefined) return this.#start(name, address);
+    return kind === "kill" ? this.#kill(name) : this.#leave(name);
+  }
+
+  async #start(name: string, address: string): Promise<void> {
+    const [ip = "", port = ""] = address.split(":");
+    // Start the web server first, so that the node can serve as soon as it joins.
+    const server = await startServer(`web server ${name}`, ["web-server", name, ip, port]);
+    const tags = { role: "web", port };
+    const agent = await this.#startAgent({ name, ip, tags, join: [this.#seed] });
+    this.#running.set(name, { server, agent });
+    this.stopped = this.stopped.filter((stoppedName) => stoppedName !== name);
+  }
+
+  /**
+   * Kills a node as if its host had lost power. With Serf, its name cannot be reused at another
+   * address for a while.
+   */
+  async #kill(name: string): Promise<void> {
+    const node = this.#running.get(name);
+    this.#running.delete(name);
+    printEvent(name, "its agent and its web server get a SIGKILL");
+    await Promise.all([node?.agent.kill(), node?.server.kill()]);
+    if (this.#environment.usesGossipd) this.stopped = [...this.stopped, name];
+  }
+
+  async #leave(name: string): Promise<void> {
+    printEvent(name, "its agent leaves; its web server still answers");
+    const signal = this.#environment.usesGossipd ? "SIGTERM" : "SIGINT";
+    await this.#running.get(name)?.agent.stop(agentStopTimeout, signal);
+  }
+
+  /** Stops a node's web server after its leave, once the balancer no longer sends it requests. */
+  async stopServer(name: string): Promise<void> {
+    const node = this.#running.get(name);
+    this.#running.delete(name);
+    this.stopped = [...this.stopped, name];
+    await node?.server.stop(serverStopTimeout);
+    printEvent(name, "its web server has stopped");
+  }
+
+  #nextIp(): string {
+    return `127.0.0.${this.#useDistinctIps ? this.#nextHost++ : 1}`;
+  }
+
+  async #startAgent(options: AgentProcessOptions): Promise<AgentProcess> {
+    const { gossipd, path } = this.#environment;
+    const [port, rpcPort] = [await findFreePort(options.ip), await findFreePort(options.ip)];
+    const env = { PATH: path, SERF_RPC_ADDR: `${options.ip}:${rpcPort}`, ...options.env };
+    const agentOptions = { ...options, port, rpcPort, env, detached: true };
+    return new AgentProcess([gossipd, "agent"], agentOptions).waitUntilStarted(agentStartTimeout);
+  }
+}

@@ -1,0 +1,146 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { OperatorError } from "#base/errors.js";
+import type { Millis } from "#base/units.js";
+import { findFreePort, hasFullLoopbackRange } from "#harness/loopback.js";
+import { watchConfigFile } from "./agent-monitor.js";
+import { startBuiltin } from "./builtin.js";
+import { DemoCluster } from "./cluster.js";
+import type { DemoEnvironment } from "./environment.js";
+import type { DemoStep } from "./expectation.js";
+import { startHaproxy } from "./haproxy.js";
+import { InteractiveSession } from "./interactive.js";
+import { type RequestOutcome, startLoad } from "./load.js";
+import type { DemoProxy, ListenConfig } from "./load-balancer.js";
+import { startNginx } from "./nginx.js";
+import type { DemoOptions, ProxyName } from "./options.js";
+import { evaluateRun, formatSummary } from "./report.js";
+import { paint, paintName, printEvent, printLine, startStatusLine } from "./screen.js";
+import { formatStepTitle, StepRunner } from "./step-runner.js";
+
+/** Key hints for the status line. Each key is the first letter of its label. */
+const keyLabels = ["add", "stop", "kill", "return", "help", "quit"] as const;
+
+/** Combined width of the traffic bars, in characters. */
+const totalBarWidth = 16;
+
+/**
+ * Twelve clients send a few hundred requests per second: enough to reveal errors, but a light load.
+ */
+const clients = { fresh: 6, kept: 6, pause: 30 } as const;
+
+/**
+ * How long the balancer is observed after each change, to verify that its backends stay correct.
+ */
+const observeTime: Millis = 2_500;
+
+/** The web nodes that run when the demo starts. */
+export const initialNodes = ["web1", "web2", "web3"] as const;
+
+/**
+ * Runs the demo and resolves with its exit code. Throws `OperatorError` if a process fails to
+ * start. `signal` is aborted when the demo ends for any reason.
+ */
+export async function runDemo(
+  options: DemoOptions,
+  environment: DemoEnvironment,
+  signal: AbortSignal,
+): Promise<number> {
+  const useDistinctIps = await hasFullLoopbackRange();
+  if (!useDistinctIps) printEvent("demo", "only 127.0.0.1 here: nodes differ by their ports");
+  const ip = "127.0.0.1";
+  const listen = { ip, port: await findFreePort(ip), statusPort: await findFreePort(ip) };
+  const proxy = await startLoadBalancer(options.proxy, environment, listen);
+  printEvent("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
+  watchConfigFile(proxy.configFile, signal);
+  const cluster = new DemoCluster(environment, useDistinctIps);
+  await cluster.startBalancerAgent(proxy);
+  const runner = new StepRunner(cluster, proxy, signal);
+  await runner.start(initialNodes);
+  const onOutcome = (outcome: RequestOutcome) => runner.handleOutcome(outcome);
+  const stopLoad = startLoad({ ...listen, ...clients, onOutcome });
+  signal.addEventListener("abort", stopLoad);
+
+  const scripted = options.script || !process.stdin.isTTY;
+  if (scripted && !options.script) {
+    printEvent("demo", "no terminal to press keys on: this is what --script shows");
+  }
+  const interactive = scripted ? undefined : new InteractiveSession(cluster, runner);
+  const clearStatus = startStatusLine(() => formatStatusLine(cluster, runner, interactive));
+  signal.addEventListener("abort", clearStatus);
+  if (interactive) await interactive.run(process.stdin, signal);
+  else await runScript(runner, scriptedSteps(environment.usesGossipd));
+  clearStatus();
+  await stopLoad();
+
+  const { passed, lines } = evaluateRun(runner.phases);
+  for (const line of ["", ...formatSummary(runner.phases), ""]) printLine(line);
+  for (const line of lines) printLine(paint(line, passed ? "green" : "red"));
+  return passed || !scripted ? 0 : 1;
+}
+
+/** Starts the named proxy. Throws `OperatorError` if it is not installed or fails to start. */
+async function startLoadBalancer(
+  name: ProxyName,
+  environment: DemoEnvironment,
+  listen: ListenConfig,
+): Promise<DemoProxy> {
+  for (const [kind, start] of Object.entries({ haproxy: startHaproxy, nginx: startNginx })) {
+    const program = name === kind || name === "auto" ? environment.find(kind) : undefined;
+    if (program !== undefined) return start(program, environment, listen);
+    if (name === kind) throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
+  }
+  if (name === "auto")
+    printEvent("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+  return startBuiltin(environment, listen);
+}
+
+/**
+ * Returns the status line segments, most important first: each node's share of responses since the
+ * last call, the total of failed requests, and the key hints. `interactive` is undefined in
+ * scripted mode.
+ */
+function formatStatusLine(
+  cluster: DemoCluster,
+  runner: StepRunner,
+  interactive: InteractiveSession | undefined,
+): string[] {
+  const recent = runner.takeRecent();
+  const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
+  const parts = [...names].map((name) => {
+    const share = (recent.answeredBy.get(name) ?? 0) / Math.max(1, recent.answered);
+    const title = name === interactive?.selected ? paint(name, "inverse") : name;
+    return `${title} ${paintName(name, "█".repeat(Math.round(share * totalBarWidth)))} `;
+  });
+  const lost = runner.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
+  const losses = paint(`lost ${lost}`, lost > 0 ? "red" : "green");
+  if (interactive === undefined) return [...parts, ` ${losses}`];
+  const keys = keyLabels.map((word) => paint(word[0] ?? "", "bold") + word.slice(1));
+  return [...parts, ` ${losses}  `, keys.join(" ")];
+}
+
+/**
+ * Returns the steps of a scripted run. The killed node is restarted only with gossipd agents,
+ * because Serf does not accept its name at a new address until it has forgotten the old one, about
+ * a minute later.
+ */
+export function scriptedSteps(restartKilled: boolean): readonly DemoStep[] {
+  const steps: DemoStep[] = [
+    { kind: "add", name: "web4" },
+    { kind: "stop", name: "web2" },
+    { kind: "kill", name: "web3" },
+    { kind: "return", name: "web2" },
+  ];
+  return restartKilled ? [...steps, { kind: "return", name: "web3" }] : steps;
+}
+
+/** Runs `steps` in order, and stops early if the balancer fails to converge. */
+async function runScript(runner: StepRunner, steps: readonly DemoStep[]): Promise<void> {
+  await sleep(observeTime);
+  for (const step of steps) {
+    if (runner.phases.at(-1)?.checker.settledAfter === undefined) return;
+    printEvent("script", formatStepTitle(step));
+    const { tally } = await runner.perform(step);
+    await sleep(observeTime);
+    printEvent("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+  }
+}

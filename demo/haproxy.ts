@@ -1,0 +1,109 @@
+import { execFileSync } from "node:child_process";
+import { existsSync, writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { text as readText } from "node:stream/consumers";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { type DemoEnvironment, startTimeout } from "./environment.js";
+import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
+
+/** Starts HAProxy in master-worker mode with a generated configuration. */
+export async function startHaproxy(
+  program: string,
+  environment: DemoEnvironment,
+  listen: ListenConfig,
+): Promise<DemoProxy> {
+  const config = environment.file("haproxy.cfg");
+  const stats = environment.file("stats.sock");
+  const master = environment.file("master.sock");
+  const pidFile = environment.file("haproxy.pid");
+  writeFileSync(config, renderHaproxyConfig(listen, stats));
+  // The handler reloads through the master socket if socat is installed, and otherwise by
+  // signalling the master.
+  const socket = environment.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
+  const args = ["-W", "-f", config, "-p", pidFile, ...socket];
+  const child = new ManagedProcess("haproxy", [program, ...args], {
+    env: { PATH: environment.path },
+    detached: true,
+  });
+  await child.waitFor("is ready", () => existsSync(stats) && existsSync(pidFile), startTimeout);
+  const versionOutput = execFileSync(program, ["-v"], { encoding: "utf8" });
+  return {
+    title: `HAProxy ${/version (\d[\d.]*)/.exec(versionOutput)?.[1] ?? ""}`,
+    handler: "handlers/haproxy.sh",
+    env: {
+      HAPROXY_CFG: config,
+      HAPROXY_SERVER_OPTIONS: "check",
+      HAPROXY_MASTER_SOCKET: master,
+      HAPROXY_PID_FILE: pidFile,
+    },
+    configFile: config,
+    served: () =>
+      querySocket(stats, "show servers state web").then(parseServersState, () => undefined),
+  };
+}
+
+/**
+ * Parses the enabled servers from `show servers state`, whose second line names the columns. A
+ * server that fails its health check gets the suffix `(down)`, so it does not count as converged.
+ */
+export function parseServersState(text: string): string[] {
+  const lines = text.split("\n");
+  const names = (lines.find((line) => line.startsWith("# ")) ?? "").slice(2).split(" ");
+  const servers = lines.filter((line) => /^\d+ /.test(line)).map((line) => line.split(" "));
+  return servers.flatMap((cells) => {
+    const cell = (name: string) => cells[names.indexOf(name)] ?? "";
+    const address = `${cell("srv_addr")}:${cell("srv_port")}`;
+    if (cell("srv_admin_state") !== "0") return [];
+    return cell("srv_op_state") === "0" ? [`${address} (down)`] : [address];
+  });
+}
+
+/**
+ * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
+ * the markers.
+ */
+function renderHaproxyConfig({ ip, port }: ListenConfig, stats: string): string {
+  return `global
+  stats socket ${stats} mode 600 level admin expose-fd listeners
+  hard-stop-after 30s
+  maxconn 1000
+
+defaults
+  mode http
+  timeout connect 1s
+  timeout client 30s
+  timeout server 30s
+  timeout queue 5s
+  timeout check 500ms
+  timeout http-request 5s
+  timeout http-keep-alive 10s
+  # A reload closes no connection on which the next request may already be under way.
+  option idle-close-on-response
+  # A request that a dead server never got goes to another one.
+  retries 3
+  retry-on conn-failure empty-response
+  option redispatch 1
+
+frontend users
+  bind ${ip}:${port}
+  # What a server may have begun is repeated only if that does no harm.
+  http-request disable-l7-retry unless METH_GET
+  default_backend web
+
+backend web
+  balance roundrobin
+  option httpchk GET /
+  default-server inter 1s fastinter 250ms downinter 1s fall 2 rise 1 on-marked-down shutdown-sessions
+  # gossipd begin
+  # gossipd end
+`;
+}
+
+/**
+ * Sends a command to the stats socket over a new connection, because an existing one may lead to an
+ * old worker.
+ */
+function querySocket(path: string, command: string): Promise<string> {
+  const socket = connect(path, () => socket.end(`${command}\n`));
+  return readText(socket.setTimeout(statusTimeout, () => socket.destroy()));
+}

@@ -1,0 +1,127 @@
+import type { ReadStream } from "node:tty";
+import { deferred } from "#base/deferred.js";
+import { errorMessage } from "#base/errors.js";
+import type { Millis } from "#base/units.js";
+import { resolvesWithin } from "#system/timers.js";
+import type { DemoCluster } from "./cluster.js";
+import type { DemoStep } from "./expectation.js";
+import { formatSeconds } from "./report.js";
+import { printEvent } from "./screen.js";
+import type { StepRunner } from "./step-runner.js";
+
+/** Nodes are selected by digit, which limits them to nine. */
+const nodeNames = Array.from("123456789", (digit) => `web${digit}`);
+
+type NodeLists = Pick<DemoCluster, "running" | "stopped">;
+
+const keyHelp = [
+  "a  add a web node",
+  "s  stop the chosen one: its agent leaves, then its server stops",
+  "k  kill -9 the chosen one, agent and server",
+  "r  return the one that went last, at another address",
+  "1-9  choose web1 to web9    h  this help    q  quit",
+];
+
+/** Maximum number of queued steps. */
+const maxQueuedSteps = 5;
+
+/** Maximum time to wait for the current step when the user quits. */
+const quitTimeout: Millis = 1_000;
+
+/** Runs the steps that the user requests by key, one at a time, until the user quits. */
+export class InteractiveSession {
+  #selected: string | undefined;
+  /** The current step, followed by the queued ones. */
+  readonly #queue: DemoStep[] = [];
+  #steps: Promise<void> = Promise.resolve();
+  readonly #cluster: NodeLists;
+  readonly #runner: Pick<StepRunner, "perform">;
+
+  constructor(cluster: NodeLists, runner: Pick<StepRunner, "perform">) {
+    this.#cluster = cluster;
+    this.#runner = runner;
+  }
+
+  /** The node that the next stop or kill applies to. */
+  get selected(): string | undefined {
+    const { running } = this.#cluster;
+    return running.find((name) => name === this.#selected) ?? running[0];
+  }
+
+  /**
+   * Resolves when the user quits with q, Ctrl-C or Ctrl-D. Restores the terminal when `signal` is
+   * aborted.
+   */
+  async run(input: ReadStream, signal: AbortSignal): Promise<void> {
+    showKeys();
+    const quit = deferred();
+    input.setRawMode(true).setEncoding("utf8").resume();
+    signal.addEventListener("abort", () => input.pause().setRawMode(false));
+    input.on("data", (text: string) => {
+      for (const key of text) {
+        if (["q", "\x03", "\x04"].includes(key)) quit.resolve();
+        else this.handleKey(key);
+      }
+    });
+    await quit.promise;
+    await resolvesWithin(quitTimeout, this.#steps);
+  }
+
+  /** Handles one key press, or prints why its action is not possible. Unknown keys are ignored. */
+  handleKey(key: string): void {
+    const { running, stopped } = this.#cluster;
+    if (key === "h" || key === "?") showKeys();
+    else if (key === "a") {
+      const queuedNames = this.#queue.filter(({ kind }) => kind === "add").map(({ name }) => name);
+      const free = nodeNames.find(
+        (name) => ![...running, ...stopped, ...queuedNames].includes(name),
+      );
+      this.#enqueue("add", free, "no number is free: return a node that is gone");
+    } else if (key === "r") {
+      this.#enqueue("return", stopped.at(-1), "nobody is gone who could return: stop a node first");
+    } else if (key === "s" || key === "k") {
+      const reason = "one must remain: without any, there is nothing to show";
+      this.#enqueue(
+        key === "s" ? "stop" : "kill",
+        running.length < 2 ? undefined : this.selected,
+        reason,
+      );
+    } else if (running.includes(`web${key}`)) this.#selected = `web${key}`;
+    else if (nodeNames.includes(`web${key}`)) printEvent("you", `cannot: web${key} does not run`);
+  }
+
+  /**
+   * Queues a step. If `name` is undefined there is no suitable node, and `reason` is printed
+   * instead.
+   */
+  #enqueue(kind: DemoStep["kind"], name: string | undefined, reason: string): void {
+    if (name === undefined) printEvent("you", `cannot: ${reason}`);
+    if (name === undefined || this.#queue.length >= maxQueuedSteps) return;
+    const step = { kind, name };
+    this.#queue.push(step);
+    printEvent("you", `${kind} ${name}`);
+    this.#steps = this.#steps.then(async () => {
+      await this.#perform(step);
+      this.#queue.shift();
+    });
+  }
+
+  async #perform(step: DemoStep): Promise<void> {
+    // A queued step may refer to a node whose state has changed since the key was pressed.
+    const { running, stopped } = this.#cluster;
+    const from = step.kind === "return" ? stopped : running;
+    if (step.kind !== "add" && !from.includes(step.name)) return;
+    try {
+      const phase = await this.#runner.perform(step);
+      const { answered, lost } = phase.tally;
+      const settled = `settled after ${formatSeconds(phase.checker.settledAfter)}`;
+      printEvent("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
+    } catch (error) {
+      printEvent(step.name, errorMessage(error));
+    }
+  }
+}
+
+function showKeys(): void {
+  for (const line of keyHelp) printEvent("keys", line);
+}

@@ -1,0 +1,94 @@
+import type { Millis } from "#base/units.js";
+import type { ConvergenceChecker } from "./expectation.js";
+import { type RequestOutcome, RequestTally } from "./load.js";
+
+/** One change and its outcome: how the balancer converged and how the requests fared. */
+export class Phase {
+  readonly title: string;
+  /** Whether the change is graceful, in which case no request may fail. */
+  readonly planned: boolean;
+  readonly checker: ConvergenceChecker;
+  readonly tally = new RequestTally();
+  /** Number of failed requests that started after the balancer had converged. */
+  lostAfterSettling = 0;
+
+  constructor(title: string, planned: boolean, checker: ConvergenceChecker) {
+    this.title = title;
+    this.planned = planned;
+    this.checker = checker;
+  }
+
+  add(outcome: RequestOutcome): void {
+    this.tally.add(outcome);
+    const { settledAt } = this.checker;
+    const late = settledAt !== undefined && outcome.began > settledAt;
+    if (outcome.kind === "lost" && late) this.lostAfterSettling += 1;
+  }
+
+  /** Returns the error messages for this phase, or an empty list if it passed. */
+  getErrors(): string[] {
+    const { lost, lostByReason } = this.tally;
+    const errors = [...this.checker.errors];
+    if (this.checker.settledAfter === undefined)
+      errors.push("the balancer never served what it should");
+    if (this.planned && lost > 0) {
+      const reasons = [...lostByReason].map(([reason, count]) => `${count} x ${reason}`).join(", ");
+      errors.push(`a planned change lost ${lost} requests: ${reasons}`);
+    } else if (this.lostAfterSettling > 0) {
+      errors.push(`${this.lostAfterSettling} requests were lost after the balancer had settled`);
+    }
+    return errors;
+  }
+}
+
+/**
+ * Returns the phase in which a request started, except that a request in flight during a crash
+ * belongs to the crash. `phases` must be in order. Returns undefined if there are none.
+ */
+export function findPhase(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
+  const ended = outcome.began + outcome.took;
+  const startIndex = phases.findLastIndex((phase) => phase.checker.startedAt <= outcome.began);
+  const first = Math.max(0, startIndex);
+  const overlapsCrash = (phase: Phase) => !phase.planned && phase.checker.startedAt <= ended;
+  return phases.slice(first).find(overlapsCrash) ?? phases[first];
+}
+
+/** Formats a duration such as `3.4 s`, or a dash if it is undefined. */
+export function formatSeconds(time: Millis | undefined): string {
+  return time === undefined ? "-" : `${(time / 1_000).toFixed(1)} s`;
+}
+
+/** Formats the result table, with one row per phase and one column per web node. */
+export function formatSummary(phases: readonly Phase[]): string[] {
+  const names = [...new Set(phases.flatMap((phase) => [...phase.tally.answeredBy.keys()]))].sort();
+  const head = ["", "settled", "answered", ...names, "slowest", "lost"];
+  const rows = phases.map((phase) => [
+    phase.title,
+    formatSeconds(phase.checker.settledAfter),
+    String(phase.tally.answered),
+    ...names.map((name) => String(phase.tally.answeredBy.get(name) ?? "-")),
+    `${Math.round(phase.tally.slowest)} ms`,
+    String(phase.tally.lost),
+  ]);
+  const lines = [head, ...rows];
+  const width = (column: number) => Math.max(...lines.map((line) => line[column]?.length ?? 0));
+  const padded = (cell: string, column: number) =>
+    column === 0 ? cell.padEnd(width(column)) : cell.padStart(width(column));
+  return lines.map((line) => line.map(padded).join("   "));
+}
+
+/** Returns whether the run passed, with its errors by phase or a success message. */
+export function evaluateRun(phases: readonly Phase[]): { passed: boolean; lines: string[] } {
+  const errors = phases.flatMap((phase) =>
+    phase.getErrors().map((text) => `${phase.title}: ${text}`),
+  );
+  if (errors.length > 0) return { passed: false, lines: errors };
+  const crashes = phases.filter((phase) => !phase.planned);
+  const lost = crashes.reduce((sum, phase) => sum + phase.tally.lost, 0);
+  const lines = [
+    "The balancer was right whenever it had settled; no planned change lost a request.",
+  ];
+  if (crashes.length > 0)
+    lines.push(`Requests lost to kill -9: ${lost}, none once the balancer was rewired.`);
+  return { passed: true, lines };
+}

@@ -1,0 +1,16 @@
+#!/bin/sh
+# Entry point of `npm run demo`. Prints an introduction before the slow steps, then builds and
+# starts the demo.
+set -eu
+cat <<'TEXT'
+This demo runs three web servers and a load balancer, each with an agent, and counts failed requests.
+Once it starts, use the keyboard to stop or kill servers and watch the load balancer react.
+TEXT
+if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
+  echo "Installing build dependencies (first run only, about a minute) ..."
+fi
+npm run --silent packages
+echo "Building (about 10 seconds) ..."
+node_modules/.bin/tsc -b demo src/lib
+node scripts/build/main.js
+exec node dist/demo/main.js "$@"

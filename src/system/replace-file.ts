@@ -1,0 +1,75 @@
+import {
+  fchmodSync,
+  fchownSync,
+  fstatSync,
+  fsyncSync,
+  lstatSync,
+  openSync,
+  readlinkSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  type Stats,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, resolve } from "node:path";
+import { errnoCode } from "../base/system-errors.js";
+import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
+import { trySyscall } from "./paths.js";
+import { withFileDescriptor } from "./read-text.js";
+
+/**
+ * The mode of a replaced file: always 0600 (`owner`), or that of the existing file if there is one
+ * (`as before`).
+ */
+export type Permissions = "owner" | "as before";
+
+/**
+ * Atomically replaces a file, following symlinks and preserving its owner. After a crash or a full
+ * disk, the file has either the old or the new content. Throws system errors unchanged.
+ */
+export function replaceFile(path: string, text: string, permissions: Permissions): void {
+  const target = resolveTarget(path);
+  const existing = statSync(target, { throwIfNoEntry: false });
+  const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
+  const tempPath = `${target}.${process.pid}.tmp`;
+  try {
+    rmSync(tempPath, { force: true });
+    withFileDescriptor(openSync(tempPath, "wx", 0o600), (fd) =>
+      writeAndSync(fd, text, mode, existing),
+    );
+    renameSync(tempPath, target);
+  } catch (error) {
+    rmSync(tempPath, { force: true });
+    if (existing === undefined || !requiresInPlaceWrite(errnoCode(error))) throw error;
+    writeFileInPlace(target, Buffer.from(text));
+    return;
+  }
+  // Sync the directory to make the rename durable. This is best effort, because not all file
+  // systems support it.
+  trySyscall(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
+}
+
+/**
+ * Resolves symlinks, including a dangling one, so that the target is replaced instead of the link.
+ */
+function resolveTarget(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch (error) {
+    if (errnoCode(error) !== "ENOENT") throw error;
+    const entry = lstatSync(path, { throwIfNoEntry: false });
+    return entry?.isSymbolicLink() ? resolve(dirname(path), readlinkSync(path)) : path;
+  }
+}
+
+function writeAndSync(fd: number, text: string, mode: number, owner: Stats | undefined): void {
+  writeFileSync(fd, text);
+  const current = fstatSync(fd);
+  if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid)) {
+    fchownSync(fd, owner.uid, owner.gid);
+  }
+  fchmodSync(fd, mode);
+  fsyncSync(fd);
+}

@@ -1,0 +1,94 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { OperatorError } from "../../src/base/errors.js";
+import {
+  decodeFileText,
+  decodeLossless,
+  encodeFileText,
+  stripBom,
+} from "../../src/system/text-encoding.js";
+
+const text = '{"node_name": "Zürich 日本 🚦"}\r\n';
+const utf16 = Buffer.from(text, "utf16le");
+
+describe("decodeFileText", () => {
+  test.for([
+    { saved: "UTF-8", bytes: Buffer.from(text) },
+    { saved: "UTF-8 with a mark", bytes: Buffer.from(`\ufeff${text}`) },
+    { saved: "UTF-16LE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
+    { saved: "UTF-16BE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le").swap16() },
+  ])("decodes a file saved as $saved", ({ bytes }) => {
+    expect(decodeFileText(bytes)).toBe(text);
+  });
+
+  test.for([
+    {
+      saved: "Latin-1",
+      bytes: Buffer.from('{\n"node_name":\n"Zürich"}', "latin1"),
+      says: /^line 3 is not UTF-8, it may be Windows-1252 or Latin-1; save the file as UTF-8$/,
+    },
+    {
+      saved: "UTF-16LE without a mark",
+      bytes: utf16,
+      says: /UTF-16 without a .* save it as UTF-8/,
+    },
+    {
+      saved: "UTF-16BE without a mark",
+      bytes: Buffer.from(utf16).swap16(),
+      says: /UTF-16 without a byte-order mark/,
+    },
+    { saved: "a program", bytes: Buffer.from("\x7fELF\0\0\0"), says: /holds NUL characters/ },
+    {
+      saved: "UTF-16 that ends in the middle of a character",
+      bytes: Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1),
+      says: /NUL/,
+    },
+  ])("rejects $saved with a remedy and without quoting the content", ({ bytes, says }) => {
+    const decode = () => decodeFileText(bytes);
+    expect(decode).toThrow(OperatorError);
+    expect(decode).toThrow(says);
+    expect(decode).not.toThrow(/rich|node/);
+  });
+
+  test("returns text or throws OperatorError for arbitrary bytes", () => {
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
+        try {
+          decodeFileText(Buffer.from(bytes));
+        } catch (error) {
+          expect(error).toBeInstanceOf(OperatorError);
+        }
+      }),
+    );
+  });
+});
+
+describe("decodeLossless and encodeFileText", () => {
+  const boms = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
+
+  test("round-trips arbitrary bytes exactly", () => {
+    fc.assert(
+      fc.property(boms, fc.uint8Array({ maxLength: 60 }), (bom, rest) => {
+        const bytes = Buffer.from([...bom, ...rest]);
+        expect(encodeFileText(decodeLossless(bytes))).toEqual(bytes);
+      }),
+    );
+  });
+
+  test("keeps the original encoding when the text is edited", () => {
+    const file = decodeLossless(Buffer.from("\ufeffold", "utf16le"));
+    const changed = encodeFileText({ ...file, text: `${file.text} and new` });
+    expect(changed).toEqual(Buffer.from("\ufeffold and new", "utf16le"));
+  });
+
+  test("switches to UTF-8 when the new text does not fit in Latin-1", () => {
+    const { encoding } = decodeLossless(Buffer.from("Zürich", "latin1"));
+    expect(encodeFileText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
+  });
+});
+
+test("stripBom converts a file with a BOM to UTF-8 and leaves truncated UTF-8 unchanged", () => {
+  expect(stripBom(Buffer.from("\ufeffleave\n", "utf16le"))).toEqual(Buffer.from("leave\n"));
+  const truncated = Buffer.from([0xf0, 0x9f, 0x9a]);
+  expect(stripBom(truncated)).toBe(truncated);
+});
