@@ -28,14 +28,14 @@ const components: Readonly<
   metrics: { of: Metrics.prototype, calls: ["close"] },
   poll: { of: MetricsPoller.prototype, calls: ["stop"] },
   snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
-  standing: { of: SelfStatus.prototype, calls: ["begin", "stop"] },
+  standing: { of: SelfStatus.prototype, calls: ["start", "stop"] },
   hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
   journal: { of: HandlerJournal.prototype, calls: ["close"] },
   balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
-  address: { of: AddressMonitor.prototype, calls: ["begin", "stop"] },
+  address: { of: AddressMonitor.prototype, calls: ["start", "stop"] },
   rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
   http: { of: HttpServer.prototype, calls: ["listen", "close"] },
-  drain: { of: Drain.prototype, calls: ["begin", "stop"] },
+  drain: { of: Drain.prototype, calls: ["start", "stop"] },
   settings: { of: LiveSettings.prototype, calls: ["reload"] },
 };
 
@@ -102,7 +102,7 @@ async function startAgent(
 /** Creates a fake application that exits as soon as it is stopped. */
 function createFakeApp(): SupervisedApp {
   return {
-    start: () => calls.push("companion.begin"),
+    start: () => calls.push("companion.start"),
     signal: () => {},
     stop: async () => void calls.push("companion.end"),
     kill: () => calls.push("companion.kill"),
@@ -118,12 +118,12 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
     "hub.setHandlers
     balancing.open
     serf.start
-    standing.begin
+    standing.start
     balancing.start
-    address.begin
+    address.start
     rpc.listen
     http.listen
-    companion.begin"
+    companion.start"
   `);
   process.emit("SIGHUP");
   expect(takeCalls()).toMatchInlineSnapshot(`
@@ -134,7 +134,7 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
   process.emit("SIGTERM");
   expect(await code).toBe(7);
   expect(takeCalls()).toMatchInlineSnapshot(`
-    "drain.begin
+    "drain.start
     address.stop
     balancing.stop
     companion.end
@@ -159,7 +159,7 @@ test("does not start the application if SIGTERM arrives during startup", async (
     if (text.includes("agent RPC...")) process.emit("SIGTERM");
   });
   await code;
-  expect(takeCalls()).not.toContain("companion.begin");
+  expect(takeCalls()).not.toContain("companion.start");
 });
 
 test("skips the leave broadcast on a second signal", async () => {
@@ -169,7 +169,7 @@ test("skips the leave broadcast on a second signal", async () => {
   process.emit("SIGTERM");
   expect(await code).toBe(1);
   expect(takeCalls()).toMatchInlineSnapshot(`
-    "drain.begin
+    "drain.start
     address.stop
     balancing.stop
     drain.stop

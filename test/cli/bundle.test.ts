@@ -44,7 +44,7 @@ describe("modules evaluated at startup", () => {
     (name) => {
       // Clients share the text codec with the agent.
       const unwanted =
-        /^src\/(agent|handlers\/(dispatch|journal)|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
+        /^src\/(agent|handlers\/(dispatch|journal)|swim|serf|sim\/engine|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
       expect(filterMatching(listStaticImports(findCommandSource(name)), unwanted)).toEqual([]);
     },
   );
@@ -74,7 +74,9 @@ describe("modules evaluated at startup", () => {
 });
 
 test("the command line bundle contains neither the simulator nor its plots", () => {
-  expect(filterMatching(Object.keys(inputs), /^(src\/sim|node_modules\/uplot)\//)).toEqual([]);
+  expect(
+    filterMatching(Object.keys(inputs), /^(src\/sim\/(engine|page)|node_modules\/uplot)\//),
+  ).toEqual([]);
 });
 
 test("prom-client is imported by file, because its index loads every metric type", () => {

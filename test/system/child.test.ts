@@ -7,7 +7,7 @@ const module = new URL("../../dist/system/child.js", import.meta.url);
 
 /** A program that spawns a 60-second child, prints its PID and exits. */
 const program = `import { Child } from "${module}";
-const child = new Child(["sleep", "60"], { output() {}, env: process.env, isBound: true });
+const child = new Child(["sleep", "60"], { onOutput() {}, env: process.env, killOnExit: true });
 process.stdout.write(String(child.pid), () => process.exit());`;
 
 test("kills a killOnExit child when the parent exits", async () => {

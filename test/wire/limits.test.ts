@@ -137,7 +137,7 @@ describe("stream limits", () => {
     writer.bytes(compress(new Uint8Array(maxStreamBytes + 1)));
     const bomb = writer.finish();
     expect(() => new StreamReader(secrets).feed(bomb)).toThrow(
-      expect.objectContaining({ reason: "limit", answered: true }),
+      expect.objectContaining({ reason: "limit", notifyPeer: true }),
     );
   });
 

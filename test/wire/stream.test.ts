@@ -320,7 +320,7 @@ describe("invalid streams", () => {
         caught = error;
       }
       expect(caught).toBeInstanceOf(DecodeError);
-      expect(caught).toMatchObject({ reason, answered: peerError !== undefined });
+      expect(caught).toMatchObject({ reason, notifyPeer: peerError !== undefined });
       if (peerError !== undefined) expect((caught as Error).message).toBe(peerError);
       if (reason === "encryption") expect(caught).toBeInstanceOf(AuthenticationError);
       expect(reader.feed(unhex("0080"))).toBeUndefined();
