@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
@@ -53,6 +53,16 @@ async function fakeAgent(
   await once(server, "listening");
   onTestFinished(() => void server.close());
   return (server.address() as { port: number }).port;
+}
+
+/** Runs `setup` with the client's timeouts suspended, so that a slow machine cannot trigger them. */
+async function withoutTimeouts<T>(setup: () => Promise<T>): Promise<T> {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  try {
+    return await setup();
+  } finally {
+    vi.useRealTimers();
+  }
 }
 
 test("sends each command to the agent and returns its result", async () => {
@@ -335,7 +345,8 @@ test.for<{ command: string; call: (client: RpcClient) => Promise<unknown>; timeo
   { command: "get-coordinate", call: (client) => client.coordinate("a"), timeout: "0.5" },
 ])("times out if the agent never responds to $command", async ({ call, timeout }) => {
   const port = await fakeAgent(() => {});
-  const client = await connect(port, { timeouts: { ...shortTimeouts, answer: 500, cluster: 60 } });
+  const timeouts = { ...shortTimeouts, answer: 500, cluster: 60 };
+  const client = await withoutTimeouts(() => connect(port, { timeouts }));
   await expect(call(client)).rejects.toThrow(`no answer from the agent within ${timeout} s`);
 });
 
@@ -358,12 +369,14 @@ test("throws UnknownTopicError if the agent responds to ask with Unsupported com
 });
 
 test("closes the connection if the agent stalls in the middle of a record", async () => {
+  let agentSocket: Socket | undefined;
   const port = await fakeAgent((socket) => {
+    agentSocket = socket;
     socket.write(packValues({ Error: "", Seq: 2 }));
-    socket.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
   });
-  const client = await connect(port, { timeouts: shortTimeouts });
-  await client.monitor("info", () => {});
+  const client = await withoutTimeouts(() => connect(port, { timeouts: shortTimeouts }));
+  await withoutTimeouts(() => client.monitor("info", () => {}));
+  agentSocket?.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
   expect(await client.closed).toBe("the agent stopped in the middle of an answer");
   await expect(client.members()).rejects.toThrow("the agent stopped in the middle of an answer");
 });
