@@ -7,7 +7,7 @@ export const root = fileURLToPath(new URL("../../", import.meta.url));
 /** Paths of the user documentation relative to the repository root, README first. */
 export const docPages: readonly string[] = [
   "README.md",
-  ...readdirSync(`${root}docs`, { encoding: "utf8" })
+  ...readdirSync(`${root}docs`, { encoding: "utf8", recursive: true })
     .filter((name) => name.endsWith(".md"))
     .map((name) => `docs/${name}`),
   "handlers/lb/README.md",
