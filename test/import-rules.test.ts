@@ -4,7 +4,7 @@
 //    with a tsconfig.json, at any depth, and a file belongs to the nearest one above it.
 // 2. The entries of a directory do not import each other in a cycle. Each file directly in the directory is
 //    one node, and each subdirectory is one node that stands for everything below it. A subdirectory may
-//    therefore import a file next to it (`net/` imports `part.ts`) and be imported by another one
+//    therefore import a file next to it (`services/` imports `component.ts`) and be imported by another one
 //    (`agent.ts` imports `net/`), as long as no path leads back. This also rules out all cycles between files.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
