@@ -1,29 +1,38 @@
 import { Command as HelpPage, Option } from "commander";
 import type { Command, OptionSpec } from "./command.js";
+import { formatExamples } from "./examples.js";
 import { formatColumns } from "./output.js";
 
 const width = 80;
 
+/** Renders the `-h` page of a command. */
+export function formatCommandHelp(program: string, command: Command): string {
+  return formatPage(program, command, [formatExamples(program, command.name), command.epilogue]);
+}
+
 /**
- * Renders the `-h` page of a command.
+ * Renders the usage line, description, flags and subcommands, followed by `extraSections`.
  *
  * Commander is used only for layout. It cannot parse Go-style flags, because it supports neither
  * `-flag=value` nor switches with an optional `=value`, and it reads `-abc` as three flags. It is
  * imported only here, where startup time does not matter.
  */
-export function formatCommandHelp(program: string, command: Command): string {
+function formatPage(
+  program: string,
+  command: Command,
+  extraSections: readonly (string | undefined)[],
+): string {
   const page = new HelpPage(`${program} ${command.name}`)
     .usage(command.usage)
     .description(command.description)
     .helpOption(false)
     .configureHelp({ helpWidth: width, optionTerm });
   for (const option of command.options) page.addOption(toCommanderOption(option));
-  const { epilogue, subcommands = [] } = command;
-  const parts = [page.helpInformation().trimEnd()];
-  const rows = subcommands.map(({ name, summary }) => ["", name, summary]);
-  if (rows.length > 0) parts.push(`Commands:\n${formatColumns(rows)}`);
-  if (epilogue !== undefined) parts.push(epilogue.trimEnd());
-  return `${parts.join("\n\n")}\n`;
+  const sections = [page.helpInformation()];
+  const rows = (command.subcommands ?? []).map(({ name, summary }) => ["", name, summary]);
+  if (rows.length > 0) sections.push(`Commands:\n${formatColumns(rows)}`);
+  sections.push(...extraSections.filter((section) => section !== undefined));
+  return `${sections.map((section) => section.trimEnd()).join("\n\n")}\n`;
 }
 
 /**
@@ -34,12 +43,10 @@ export function formatShortHelp(program: string, command: Command, errorText: st
   const mentioned = new Set(
     Array.from(errorText.matchAll(/(?<![\w-])-([a-z-]+)/g), ([, flag]) => flag),
   );
-  return formatCommandHelp(program, {
-    ...command,
-    description: "",
-    options: command.options.filter(({ flag }) => mentioned.has(flag)),
-    epilogue: `More: ${program} ${command.name} -h`,
-  });
+  const options = command.options.filter(({ flag }) => mentioned.has(flag));
+  return formatPage(program, { ...command, description: "", options }, [
+    `More: ${program} ${command.name} -h`,
+  ]);
 }
 
 function toCommanderOption(option: OptionSpec): Option {

@@ -1,5 +1,6 @@
 import type { OptionSpec, Subcommand } from "./command.js";
 import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
+import { getExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
@@ -29,7 +30,14 @@ function renderCommandSection({ command, summary }: Subcommand): string {
 ${escapeRoff(`${summary}.`)}
 .PP
 ${escapeRoff(description)}
-${options.map(renderOption).join("")}${epilogueSection}`;
+${options.map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
+}
+
+function renderExamples(commandName: string): string {
+  const entries = getExamples(commandName).map(
+    ({ title, args }) => `.TP\n${escapeRoff(title)}:\n\\fBgossipd ${escapeRoff(args)}\\fR\n`,
+  );
+  return `.PP\nExamples:\n${entries.join("")}`;
 }
 
 function renderOption(option: OptionSpec): string {

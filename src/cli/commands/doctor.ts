@@ -67,16 +67,6 @@ export const doctorCommand: Command = {
   description:
     "Looks for what keeps the cluster and its load balancers from working, and says for each fault the cause and the remedy; the likeliest root comes first. It asks the agent at -rpc-addr, and checks the configuration that an agent would have with these flags and files: ports, members to join, keys, handlers, load balancer. Nothing is changed. The exit code is 0 if no fault was found, 1 if one was, and 2 if that cannot be told.",
   options: [...doctorFlags, ...agentOptions],
-  epilogue: `Examples:
-
-  The agent on this machine, and all that it has to do with:
-    gossipd doctor
-  Before it is started:
-    gossipd doctor -config-file agent.json
-  Clients get 503 from an HAProxy:
-    gossipd doctor -proxy-config /etc/haproxy/haproxy.cfg
-  A service does not start:
-    gossipd doctor -service '/opt/app/bin/server --config /etc/app.yaml'`,
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
     const { env } = terminal;
