@@ -62,8 +62,8 @@ export function evaluateDnsEligibility(
     return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
   if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
   const notes = [
-    ...(suspected ? ["suspected, after all others"] : []),
-    ...(port === undefined ? ["no tag port, not in SRV"] : []),
+    ...(suspected ? ["suspect, listed last"] : []),
+    ...(port === undefined ? ["no port tag, omitted from SRV records"] : []),
   ];
   const target = getTargetName(member, ip);
   const dnsTarget = {

@@ -50,7 +50,7 @@ export function createCommandProxy(
       if (confirmError === undefined) return observation;
       // The program restarted or serves a different configuration. This is not an error; it
       // triggers a reload.
-      deps.log.debug({ reason: confirmError.message }, "not confirmed");
+      deps.log.debug({ reason: confirmError.message }, "confirm command failed");
       return { ...observation, process: "", servers: [] };
     },
 
@@ -60,7 +60,9 @@ export function createCommandProxy(
       );
       if (template !== undefined) return renderTemplate({ template, desired, lines });
       if (current === undefined) {
-        throw new OperatorError(`there is no file ${file}: make one with markers, or set template`);
+        throw new OperatorError(
+          `${file} does not exist; create it with gossipd marker lines, or set "template"`,
+        );
       }
       return replaceBlocks(current, lines, { file });
     },
@@ -81,7 +83,9 @@ export function createCommandProxy(
 
     plan(_now, _desired, text, observed) {
       const isLoaded = observed.process === shortHash(text);
-      const reason = isLoaded ? undefined : "the program was not told of this content";
+      const reason = isLoaded
+        ? undefined
+        : "the current config has not been loaded by the reload command";
       return { steps: [], reload: reason, waits: [], recheckAfter: undefined };
     },
 

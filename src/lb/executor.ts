@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { formatDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
@@ -45,7 +46,12 @@ export class ReloadQueue {
   }
 
   run(reload: () => Promise<void>): Promise<void> {
-    const previous = withTimeout(this.#last, reloadQueueTimeout, "another reload", this.#host);
+    const previous = withTimeout(
+      this.#last,
+      reloadQueueTimeout,
+      "waiting for another reload",
+      this.#host,
+    );
     const result = previous.catch(() => {}).then(reload);
     this.#last = result.catch(() => {});
     return result;
@@ -76,7 +82,7 @@ export function createExecutor(
     Pick<TaskHandlers, "observe" | "read" | "render" | "probe"> = {
     observe: async (only) => {
       try {
-        return await withTimeout(proxy.observe(only), proxyTimeout, "asking the proxy", host);
+        return await withTimeout(proxy.observe(only), proxyTimeout, "proxy status query", host);
       } catch (error) {
         return failedObservation(formatErrorLine(error));
       }
@@ -92,7 +98,7 @@ export function createExecutor(
       | undefined;
     const pending =
       handler?.(...task.args) ??
-      Promise.reject(new OperatorError(`${config.file} is only looked at`));
+      Promise.reject(new OperatorError(`cannot modify ${config.file} in read-only mode`));
     const checkpoint = (): void => host.checkpoint?.(`${config.name}: ${task.do}`);
     pending.finally(checkpoint).then(
       (value) => done({ value }),
@@ -110,12 +116,10 @@ function createWriteHandlers(
   return {
     perform: async (steps) =>
       proxy.perform &&
-      (await withTimeout(proxy.perform(steps), proxyTimeout, "a change of the proxy", host)),
+      (await withTimeout(proxy.perform(steps), proxyTimeout, "runtime update", host)),
     reload: async (desired, text) => {
       const timeout = 2 * reloadTimeout + proxyTimeout;
-      await reloads.run(() =>
-        withTimeout(proxy.reload(desired, text), timeout, "the reload", host),
-      );
+      await reloads.run(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));
     },
     read: async () => await store.read(),
     stage: async (text) => await store.stage(text),
@@ -124,7 +128,7 @@ function createWriteHandlers(
       // loaded them yet.
       const live = store.lastGood() ?? current;
       const timeout = 2 * checkTimeout + validationSlack;
-      await withTimeout(proxy.check(staged, text, live), timeout, "the check", host);
+      await withTimeout(proxy.check(staged, text, live), timeout, "config validation", host);
     },
     discard: async () => await store.discard().catch(() => {}),
     write: async () => await store.commit(),
@@ -141,7 +145,8 @@ function createWriteHandlers(
           copyBlocks(current, lastGood, names, { file })
         );
       });
-      if (text === undefined) throw new OperatorError("there is no earlier file to restore");
+      if (text === undefined)
+        throw new OperatorError("no backup of the config file is available to restore");
       return { text, isWhole: good === undefined || text === good };
     },
     keep: async (text) => {
@@ -149,7 +154,7 @@ function createWriteHandlers(
       try {
         await writePrivateFile(realDisk, path, Buffer.from(text));
       } catch (error) {
-        throw toDiskError(`cannot keep a copy in ${path}`, error);
+        throw toDiskError(`cannot save a backup in ${path}`, error);
       }
       return path;
     },
@@ -168,6 +173,7 @@ async function withTimeout<T>(
 ): Promise<T> {
   const wrapped = promise.then((value) => ({ value }));
   const result = await raceTimeout(timeout, wrapped, (delay, run) => host.after(delay, run));
-  if (result === undefined) throw new OperatorError(`${operation} took longer than ${timeout} ms`);
+  if (result === undefined)
+    throw new OperatorError(`${operation} timed out after ${formatDuration(timeout)}`);
   return result.value;
 }

@@ -190,7 +190,7 @@ export class LoadBalancer {
     );
     if (targets.length === 0) {
       const names = this.#balancers.map(({ config }) => config.name).join(", ");
-      throw new OperatorError(`there is no balancer ${execute.balancer}, but ${names}`);
+      throw new OperatorError(`unknown balancer ${execute.balancer} (available: ${names})`);
     }
     const responses = targets.map((balancer) =>
       catchOperatorError(() => balancer.execute(execute)),
@@ -205,14 +205,14 @@ export class LoadBalancer {
   #prefer(node: string | undefined): string {
     if (this.#virtualIp !== undefined) return this.#virtualIp.prefer(node);
     if (this.#trackFile === undefined) {
-      throw new OperatorError(
-        "neither virtual_ip nor track_file is configured: no address is shared",
-      );
+      throw new OperatorError("no virtual IP is configured; set virtual_ip or track_file");
     }
     this.#preferred = node;
     this.#updateTrackFile();
-    if (node === undefined) return "nobody is preferred as the holder of the address";
-    return node === this.#view?.self ? "takes the address" : `leaves the address to ${node}`;
+    if (node === undefined) return "virtual IP preference cleared";
+    return node === this.#view?.self
+      ? "taking over the virtual IP"
+      : `yielding the virtual IP to ${node}`;
   }
 
   #onStatusChange(): void {
@@ -263,7 +263,7 @@ export class LoadBalancer {
       // A full disk must not block shutdown. The next process ignores a lock whose owner has
       // exited.
       const fields = { folder: this.#stateDir.path, error: errorMessage(error) };
-      this.#host.log.warn(fields, "lock not released");
+      this.#host.log.warn(fields, "failed to release state directory lock");
     }
   }
 }
@@ -297,7 +297,10 @@ async function openBalancerResources(
   const proxy = host.proxies?.(config, deps) ?? (await openProxy(config, deps));
   const store = reloads && (await ConfigStore.open({ file, directory, backups }));
   if (store?.recovered !== undefined) {
-    host.log.warn({ balancer: config.name, recovered: store.recovered }, "file was repaired");
+    host.log.warn(
+      { balancer: config.name, recovered: store.recovered },
+      "repaired partially written config file",
+    );
   }
   const writeAccess = reloads && store && { store, directory, reloads };
   return { proxy, stateStore, execute: createExecutor(config, proxy, writeAccess, host) };

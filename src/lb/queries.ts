@@ -154,7 +154,7 @@ export function isOverrideValue(value: unknown): value is AdminState | "none" {
 /** Parses a {@link WireLbCommand}. Throws OperatorError if it is invalid. */
 export function parseLbCommand(text: string, now: Instant): LbCommand {
   const value = parseObject(text);
-  if (value === undefined) throw new OperatorError("an order is an object of JSON");
+  if (value === undefined) throw new OperatorError("the command must be a JSON object");
   return { ...decodeCommand(value, now), balancer: stringField(value, "balancer") };
 }
 
@@ -198,7 +198,7 @@ function nodeField(value: Readonly<Record<string, unknown>>): string {
 function stringField(value: Readonly<Record<string, unknown>>, key: string): string | undefined {
   const text = getJsonField(value, key);
   if (text === undefined || (typeof text === "string" && text !== "")) return text;
-  throw new OperatorError(`${key} must be a text`);
+  throw new OperatorError(`${key} must be a string`);
 }
 
 /** Parses a response to `lb-drained`, skipping malformed lines. */

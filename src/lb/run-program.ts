@@ -1,5 +1,7 @@
 import { basename } from "node:path";
+import { formatDuration } from "../base/duration.js";
 import { OutputTail } from "../base/output-tail.js";
+import { pluralize } from "../base/phrases.js";
 import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildExit } from "../system/child.js";
@@ -103,20 +105,21 @@ class CappedOutput {
   text(): string {
     const omitted = this.#tail.total - outputLimitBytes;
     const parts = [this.#head, this.#tail].map((part) => Buffer.from(part.bytes()).toString());
-    return parts.join(omitted > 0 ? `\n[${omitted} bytes left out]\n` : "");
+    return parts.join(omitted > 0 ? `\n[${pluralize(omitted, "byte")} omitted]\n` : "");
   }
 }
 
 function describeFailure(program: string, timeout: Millis, result: Omit<ProgramResult, "failure">) {
   if (result.code === 0 && !result.timedOut) return undefined;
   const name = oneLine(basename(program), 60);
-  if (result.missing) return `there is no program ${oneLine(program)}`;
+  if (result.missing) return `command not found: ${oneLine(program)}`;
   const summary = summarizeOutput(result.output);
   const suffix = summary === "" ? "" : `: ${summary}`;
-  if (result.timedOut) return `${name} did not end within ${timeout} ms and was killed${suffix}`;
-  if (result.signal !== undefined) return `${name} was ended by ${result.signal}${suffix}`;
+  if (result.timedOut)
+    return `${name} timed out after ${formatDuration(timeout)} and was killed${suffix}`;
+  if (result.signal !== undefined) return `${name} was killed by ${result.signal}${suffix}`;
   if (result.code === undefined) return `${name} could not be started${suffix}`;
-  return `${name} ended with status ${result.code}${suffix}`;
+  return `${name} exited with status ${result.code}${suffix}`;
 }
 
 /** Joins the lines that look like errors into one line, or all lines if none does. */

@@ -54,12 +54,13 @@ class SelectorParser {
   parse(): Selector {
     this.#advance(0);
     if (this.#consume("*")) {
-      if (this.#position < this.#text.length) this.#fail('"*" means every member and stands alone');
+      if (this.#position < this.#text.length)
+        this.#fail('"*" matches every member and cannot be combined with other terms');
       return { terms: [], text: this.#text };
     }
     const terms = [this.#parseTerm()];
     while (this.#position < this.#text.length) {
-      if (!this.#consume(",")) this.#fail('expected "," between two terms');
+      if (!this.#consume(",")) this.#fail('expected "," between terms');
       terms.push(this.#parseTerm());
     }
     return { terms, text: this.#text };
@@ -67,7 +68,7 @@ class SelectorParser {
 
   #parseTerm(): SelectorTerm {
     const negated = this.#consume("!");
-    const tag = this.#match(tagPattern)?.[0] ?? this.#fail("expected the name of a tag");
+    const tag = this.#match(tagPattern)?.[0] ?? this.#fail("expected a tag name");
     if (this.#consume("!=")) return { tag, values: this.#parseSingleValue(), negated: !negated };
     if (this.#consume("=")) return { tag, values: this.#parseSingleValue(), negated };
     if (this.#match(/in(?=[\s(]|$)/y) !== undefined)
@@ -78,7 +79,7 @@ class SelectorParser {
   #parseSingleValue(): ReadonlySet<string> {
     const value = this.#parseValue();
     if (this.#text[this.#position] === "|")
-      this.#fail('several values are written "tag in (one|another)"');
+      this.#fail('use "tag in (a|b)" to match several values');
     return new Set([value]);
   }
 
@@ -98,7 +99,7 @@ class SelectorParser {
     return (
       quoted ??
       this.#match(bareValuePattern)?.[0] ??
-      this.#fail('expected a value; one that is empty or holds blanks or ,|()"=! stands in quotes')
+      this.#fail('expected a value (quote it if it is empty or contains spaces or any of ,|()"=!)')
     );
   }
 
@@ -123,9 +124,9 @@ class SelectorParser {
 
   #fail(problem: string): never {
     const rest = this.#text.slice(this.#position, this.#position + 20);
-    const found = rest === "" ? "the end" : JSON.stringify(rest);
+    const found = rest === "" ? "end of input" : JSON.stringify(rest);
     throw new OperatorError(
-      `selector ${JSON.stringify(this.#text)}, column ${this.#position + 1}: ${problem}, found ${found}; a selector looks like role=web,zone in (a|b),!lb=off`,
+      `invalid selector ${JSON.stringify(this.#text)} at column ${this.#position + 1}: ${problem}, found ${found} (example: role=web,zone in (a|b),!lb=off)`,
     );
   }
 }

@@ -22,11 +22,11 @@ export const missingValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 export function validateNodeName(text: string): Validated<string> {
   if (nodeNamePattern.test(text)) {
     if (missingValuePattern.test(text))
-      return { error: `the name ${quoteUntrusted(text)} stands for no value` };
+      return { error: `name ${quoteUntrusted(text)} looks like an unset variable` };
     return { error: undefined, value: text };
   }
   return {
-    error: `the name ${quoteUntrusted(text)} must be 1 to 128 letters, digits, ".", "_", ":" or "-"`,
+    error: `name ${quoteUntrusted(text)} must be 1 to 128 letters, digits, ".", "_", ":" or "-"`,
   };
 }
 
@@ -41,7 +41,7 @@ export function validateIp(text: string): Validated<string> {
   const [first = 0] = bytes;
   const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
   if (multicast || bytes.every((byte) => byte === 0)) {
-    return { error: `${value} is not the address of one host` };
+    return { error: `${value} is not a unicast host address` };
   }
   return { error: undefined, value };
 }
@@ -71,7 +71,7 @@ export function parseServerValues(values: Readonly<Record<string, unknown>>) {
 function validateInteger(text: string, label: string, min: number, max: number): Validated<number> {
   const value = /^(0|[1-9]\d{0,5})$/.test(text) ? Number(text) : Number.NaN;
   if (value >= min && value <= max) return { error: undefined, value };
-  return { error: `the ${label} ${quoteUntrusted(text)} must be a number from ${min} to ${max}` };
+  return { error: `${label} ${quoteUntrusted(text)} must be a number from ${min} to ${max}` };
 }
 
 /**
@@ -89,13 +89,13 @@ const maxTagLength = 256;
  */
 export function validateTagValue(text: string): Validated<string> {
   if (text.length > maxTagLength) {
-    return { error: `the value ${quoteUntrusted(text)} is longer than ${maxTagLength} characters` };
+    return { error: `value ${quoteUntrusted(text)} is longer than ${maxTagLength} characters` };
   }
   if (missingValuePattern.test(text))
-    return { error: `the value ${quoteUntrusted(text)} stands for no value` };
+    return { error: `value ${quoteUntrusted(text)} looks like an unset variable` };
   const [found] = unsafeCharacter.exec(text) ?? [];
   if (found === undefined) return { error: undefined, value: text };
-  return { error: `the value ${quoteUntrusted(text)} must not contain ${quoteUntrusted(found)}` };
+  return { error: `value ${quoteUntrusted(text)} must not contain ${quoteUntrusted(found)}` };
 }
 
 /** Tag names that a template can reference. */

@@ -125,7 +125,7 @@ describe("lb render and lb diff", () => {
     expect(stdout).toContain(`--- ${fixture.file}`);
     expect(stdout).toContain("\n+    server web1 10.0.0.1:80\n");
     expect(stdout).toMatch(/^edge: reload: /m);
-    expect(stdout).toMatch(/^edge: refused: web: web2: .*port/m);
+    expect(stdout).toMatch(/^edge: rejected: web: web2: .*port/m);
     expect(fixture.text).toBe(initialConfig);
   });
 
@@ -170,7 +170,7 @@ describe("lb render and lb diff", () => {
     expect(await diffWithAgentFile(fixture.config)).toEqual({ code: 0, stdout: "", stderr: "" });
     expect(await diffWithAgentFile(null)).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/configured in no file. Give -lb/),
+      stderr: expect.stringMatching(/not configured from a file. Specify one with -lb/),
     });
   });
 
@@ -180,7 +180,7 @@ describe("lb render and lb diff", () => {
     expect(await fixture.runLb("render", "-balancer=other")).toEqual({
       code: 1,
       stdout: "",
-      stderr: `${fixture.config} has no balancer other, but edge\n`,
+      stderr: `${fixture.config} has no balancer named other (available: edge)\n`,
     });
   });
 });
@@ -190,16 +190,12 @@ describe("lb apply", () => {
     const fixture = await LbFixture.create(web1, web2);
     const first = await fixture.runLb("apply");
     expect(first).toMatchObject({ code: 0, stderr: "" });
-    expect(first.stdout).toMatch(
-      /^edge: confirmed, by a reload, [\d.]+m?s, version [\da-f]{12}\n$/,
-    );
+    expect(first.stdout).toMatch(/^edge: confirmed, via reload, [\d.]+m?s, version [\da-f]{12}\n$/);
     expect(fixture.text).toBe(
       configWithServers("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"),
     );
     expect(await fixture.runLb("diff")).toEqual({ code: 0, stdout: "", stderr: "" });
-    expect((await fixture.runLb("apply")).stdout).toMatch(
-      /^edge: nothing to do, the proxy was left alone/,
-    );
+    expect((await fixture.runLb("apply")).stdout).toMatch(/^edge: nothing to do, proxy unchanged/);
     expect(fixture.reloads).toBe(1);
   });
 
@@ -224,7 +220,7 @@ describe("lb apply", () => {
     await fixture.runLb("apply");
     const { code, stdout } = await fixture.runLb("status");
     expect(code).toBe(0);
-    expect(stdout).toContain("Nobody keeps this in step between passes");
+    expect(stdout).toContain("No balancer is running continuously");
   });
 
   test("waits for the state lock until -timeout expires", async () => {
@@ -270,7 +266,7 @@ describe("lb apply", () => {
     );
     const result = await fixture.runLb("apply");
     expect(result.code).toBe(0);
-    expect(result.stdout.match(/^edge: refused: /gm)?.length).toBe(2);
+    expect(result.stdout.match(/^edge: rejected: /gm)?.length).toBe(2);
     expect(fixture.text).toBe(configWithServers("server web1 10.0.0.1:80"));
   });
 });

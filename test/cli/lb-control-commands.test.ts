@@ -78,7 +78,8 @@ describe("lb control command exit codes", () => {
     expect(await runCliCommand(fakeAgent, "lb", "pause")).toEqual({
       code: 1,
       stdout: "",
-      stderr: "No balancer answered. Members that run one have the tag balancer.\n",
+      stderr:
+        "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".\n",
     });
   });
 
@@ -97,7 +98,7 @@ describe("lb control command exit codes", () => {
     const fakeAgent = await startFakeCluster({ lb1: "paused", lb2: undefined });
     expect(await runCliCommand(fakeAgent, "lb", "pause")).toMatchObject({
       code: 1,
-      stdout: "lb1: paused\nlb2 did not answer\n",
+      stdout: "lb1: paused\nlb2 did not respond\n",
     });
   });
 
@@ -118,14 +119,23 @@ test("escapes a response so that it cannot forge another output line", async () 
 });
 
 test.for([
-  ["forgive", "Say which member.\n\nUsage: gossipd lb forgive "],
-  ["forgive a b", "Say which member.\n\nUsage: gossipd lb forgive "],
-  ["override", "Say which member, and ready, drain, out or none.\n\nUsage: gossipd lb override "],
-  ["override a", "Say which member, and ready, drain, out or none.\n\nUsage: gossipd lb override "],
-  ["override a gone", "There is no state gone, but ready, drain, out and none.\n\nUsage: "],
+  ["forgive", "Specify exactly one member.\n\nUsage: gossipd lb forgive "],
+  ["forgive a b", "Specify exactly one member.\n\nUsage: gossipd lb forgive "],
+  [
+    "override",
+    "Specify a member and a state: ready, drain, out or none.\n\nUsage: gossipd lb override ",
+  ],
+  [
+    "override a",
+    "Specify a member and a state: ready, drain, out or none.\n\nUsage: gossipd lb override ",
+  ],
+  ["override a gone", 'Invalid state "gone": expected ready, drain, out or none.\n\nUsage: '],
   ["", "There is no lb \n\nUsage: gossipd lb COMMAND"],
   ["statsu", "There is no lb statsu, did you mean status?\n\nUsage: gossipd lb COMMAND"],
-  ["apply", "Which load balancer? Give -lb FILE, or set GOSSIPD_LB.\n\nUsage: gossipd lb apply "],
+  [
+    "apply",
+    "No load balancer config specified. Use -lb FILE or set GOSSIPD_LB.\n\nUsage: gossipd lb apply ",
+  ],
 ] as const)("lb %s prints a usage error to stdout", async ([args, start]) => {
   const result = await runCliCommand(await TestRpcServer.start(), "lb", ...args.split(" "));
   expect(result.stdout.slice(0, start.length)).toBe(start);

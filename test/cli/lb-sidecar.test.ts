@@ -190,7 +190,7 @@ describe("balancer tag", () => {
     agent.api.failure = "tags are too long";
     const harness = new SidecarHarness(agent, { pollInterval: 50 });
     await eventually("it is told", () =>
-      harness.log.messagesAt("warn").includes("tag balancer cannot be set"),
+      harness.log.messagesAt("warn").includes("failed to set tag"),
     );
     agent.api.memberList = [lb, web1, web2];
     await harness.waitForView("the other server", () => harness.names.includes("web2"));
@@ -247,7 +247,7 @@ describe("sidecar with an unreachable agent", () => {
     const second = await startFakeAgent(lb);
     harness.agent = second;
     await first.server.close();
-    const warning = "agent knows nobody else, the pools stay";
+    const warning = "agent has no peers; keeping current servers";
     await eventually("it is told", () => harness.log.messagesAt("warn").includes(warning));
     expect(harness.names).toEqual(["lb1", "web1", "web2"]);
     expect(harness.lastView?.health.isolated).toBe(true);

@@ -81,11 +81,11 @@ const hold = {
 
 describe("lb status exit code", () => {
   test.for<[string, Partial<BalancerStatus>, number]>([
-    ["0 in step", {}, 0],
-    ["0 while requests are under way", { condition: "waiting", applied: null }, 0],
-    ["0 while a round is under way", { condition: "working" }, 0],
+    ["0 when in sync", {}, 0],
+    ["0 while requests are in flight", { condition: "waiting", applied: null }, 0],
+    ["0 while a sync is running", { condition: "working" }, 0],
     ["1 if the last round failed", { condition: "failed", ok: false, reason: "no" }, 1],
-    ["1 if the proxy cannot be asked", { ok: false, reason: "no socket" }, 1],
+    ["1 if the proxy is unreachable", { ok: false, reason: "no socket" }, 1],
     ["1 if something is held", { holds: [hold] }, 1],
     ["1 while it is paused", { condition: "paused" }, 1],
     ["1 before there is a view", { condition: "warming up" }, 1],
@@ -104,7 +104,7 @@ describe("lb status exit code", () => {
     );
     expect(result.code).toBe(2);
     expect(result.stdout).toContain(
-      `\nThis may not be so now: process ${2 ** 22 + 1} that kept it is gone; this is 1m30s old.\n`,
+      `\nWarning: this status may be stale: process ${2 ** 22 + 1}, which wrote it 1m30s ago, is no longer running.\n`,
     );
   });
 
@@ -114,22 +114,25 @@ describe("lb status exit code", () => {
     );
     expect(result.code).toBe(0);
     expect(result.stdout).toContain(
-      "\nNobody keeps this in step between passes; the last was 0s ago.\n",
+      '\nNo balancer is running continuously. The last "gossipd lb apply" ran 0s ago.\n',
     );
   });
 
   test.for([
-    { status: "nonsense", fault: "it is none" },
-    { status: null, fault: "it is none" },
-    { status: { balancers: "edge" }, fault: "it is none" },
-    { status: { format: 2 }, fault: "a later release of gossipd wrote it; ask with that" },
+    { status: "nonsense", fault: "not a status file" },
+    { status: null, fault: "not a status file" },
+    { status: { balancers: "edge" }, fault: "not a status file" },
+    {
+      status: { format: 2 },
+      fault: "written by a newer version of gossipd; use that version to read it",
+    },
   ])("exits with 2 when the status file contains $status", async ({ status, fault }) => {
     const directory = createStatusDirectory(status);
     const file = join(directory, "state", "status.json");
     expect(await runStatus(directory)).toEqual({
       code: 2,
       stdout: "",
-      stderr: `No status of a load balancer in ${file}: ${fault}\n`,
+      stderr: `Cannot read load balancer status from ${file}: ${fault}\n`,
     });
   });
 
@@ -157,13 +160,13 @@ test.for([
     pid: 1,
     renewedBy: "2026-01-01T12:00:10Z",
     runs: true,
-    said: "process 1 runs, but has said nothing for 20s",
+    said: "process 1 is running but has not updated it for 20s",
   },
   {
     pid: 1,
     renewedBy: "2026-01-01T12:00:30Z",
     runs: false,
-    said: "process 1 that kept it is gone; this is 20s old",
+    said: "process 1, which wrote it 20s ago, is no longer running",
   },
 ])(
   "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $said",
@@ -262,13 +265,14 @@ describe("status of the agent's own balancers", () => {
     const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")], { self: "lb2" }));
     expect(await runCliCommand(fakeAgent, "lb", "status")).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/is of lb2, not of lb1/),
+      stderr: expect.stringMatching(/belongs to member lb2, not lb1/),
     });
   });
 
   test("lb status exits with 2 when the agent has no balancer", async () => {
     const fakeAgent = await TestRpcServer.start();
-    const text = "The agent has no load balancer. Give -lb FILE for one that it does not run.\n";
+    const text =
+      "The agent is not running a load balancer. For a standalone balancer, specify its config with -lb FILE.\n";
     expect(await runCliCommand(fakeAgent, "lb", "status")).toEqual({
       code: 2,
       stdout: "",
@@ -399,7 +403,7 @@ edge: agree, 2 of 2 on ${version}
       stdout: `lb1  edge  wants ${version}  serves ${version}  ok
 lb1  api   wants ${version}  serves nothing       failed          no\\nsocket
 lb2  edge  wants ${otherVersion}  serves ${otherVersion}  ok      2 held
-lb3 did not answer
+lb3 did not respond
 api: differ, 1 of 1 on none
 edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
 `,
@@ -433,7 +437,8 @@ edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
     expect(await runCliCommand(await startFakeCluster({}), "lb", "status", "-all")).toEqual({
       code: 2,
       stdout: "",
-      stderr: "No balancer answered. Members that run one have the tag balancer.\n",
+      stderr:
+        "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".\n",
     });
   });
 });

@@ -11,7 +11,7 @@ test("the first reconciliation emits an applied event with all served nodes", as
   expect(harness.appliedEvents.at(-1)).toMatchObject({
     kind: "applied",
     balancer: "edge",
-    cause: "the warm-up ended",
+    cause: "warm-up ended",
     nodes: ["web1", "web2"],
     count: 2,
     version: harness.status.version,
@@ -29,7 +29,7 @@ test("an applied event includes the added node, the method, the cause and the ve
       balancer: "edge",
       way: "runtime",
       took: expect.any(Number),
-      cause: "members changed",
+      cause: "membership changed",
       nodes: ["web2"],
       count: 1,
       version: harness.status.applied,

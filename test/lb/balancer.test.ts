@@ -26,7 +26,7 @@ describe("Balancer: membership changes", () => {
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
     expect(harness.status.counters.reloads).toBe(0);
     expect(harness.audit.at(-1)).toMatchObject({
-      cause: "members changed",
+      cause: "membership changed",
       way: "runtime",
       wrote: true,
       result: "confirmed",
@@ -45,9 +45,9 @@ describe("Balancer: membership changes", () => {
     const { condition, waits } = harness.status;
     expect([condition, ...waits]).toEqual([
       "waiting",
-      expect.stringContaining("web2: nothing answers at 10.0.0.2:80 ("),
+      expect.stringContaining("web2: no response from 10.0.0.2:80 ("),
     ]);
-    expect(harness.host.log.messagesAt("info")).toContain("member waits to be served");
+    expect(harness.host.log.messagesAt("info")).toContain("member not yet in rotation");
     harness.unhealthyIps.clear();
     await harness.host.until("web2 is served", () => harness.proxy.ready.includes("web2"), 6_000);
   });
@@ -72,7 +72,9 @@ describe("Balancer: membership changes", () => {
     };
     harness.setMember("web2", { status: "failed" });
     await harness.host.advance(immediateDelay);
-    expect(harness.host.log.messagesAt("warn")).toContain("server not taken out at once");
+    expect(harness.host.log.messagesAt("warn")).toContain(
+      "failed to remove server through the runtime API",
+    );
   });
 
   test("applies 200 changes in 10 s without a reload when the runtime API is available", async () => {
@@ -248,7 +250,7 @@ describe("Balancer: error reporting and recovery", () => {
       condition: "failed",
       ok: false,
       reason: "checker: unknown keyword 'bad line'",
-      next: { what: "try again" },
+      next: { what: "retry" },
     });
     expect(harness.audit.at(-1)).toMatchObject({ result: "failed", wrote: false });
     harness.file.text = harness.file.text?.replace("bad line\n", "");
@@ -276,7 +278,7 @@ describe("Balancer: error reporting and recovery", () => {
     const elapsed = await harness.host.until("repaired", () => harness.proxy.ready.length === 1);
     expect(elapsed).toBeLessThanOrEqual(2_100);
     expect(harness.status.counters.drift).toBe(1);
-    expect(harness.host.log.messagesAt("warn")).toContain("balancer has drifted, it is repaired");
+    expect(harness.host.log.messagesAt("warn")).toContain("drift detected; reconciling");
   });
 
   test("retries failures with backoff and logs the error once", async () => {
@@ -287,7 +289,7 @@ describe("Balancer: error reporting and recovery", () => {
     expect(harness.status.counters.failures).toBeLessThanOrEqual(12);
     const lines = harness.host.log
       .messagesAt("error")
-      .filter((message) => message === "balancer is not in step");
+      .filter((message) => message === "sync failed");
     expect(lines).toHaveLength(1);
   });
 });
@@ -356,14 +358,14 @@ describe("Balancer: operator commands", () => {
   test("leaves the proxy unchanged while paused and catches up on resume", async () => {
     const harness = await createSyncedBalancer(["web1", "web2", "web3"]);
     expect(harness.balancer.execute({ kind: "pause" })).toBe(
-      "edge: paused, the proxy is left as it is",
+      "edge: paused; no changes will be applied until it is resumed",
     );
     harness.setMember("web2", { status: "failed" });
     await harness.host.advance(60_000);
     expect(harness.proxy.ready).toEqual(["web1", "web2", "web3"]);
     expect(harness.status.condition).toBe("paused");
     expect(harness.balancer.execute({ kind: "apply" })).toBe(
-      "edge: a round begins when it is resumed",
+      "edge: sync will start when the balancer is resumed",
     );
     harness.balancer.execute({ kind: "resume" });
     await harness.host.advance(immediateDelay);

@@ -77,14 +77,14 @@ describe("member validation", () => {
   });
 
   test.for<[MemberOverrides, string]>([
-    [{ tags: { port: "0" } }, 'tag port: the port "0" must be a number from 1 to 65535'],
-    [{ tags: { port: "080" } }, 'tag port: the port "080" must be a number from 1 to 65535'],
-    [{ tags: { weight: "257" } }, 'tag weight: the weight "257" must be a number from 0 to 256'],
+    [{ tags: { port: "0" } }, 'tag port: port "0" must be a number from 1 to 65535'],
+    [{ tags: { port: "080" } }, 'tag port: port "080" must be a number from 1 to 65535'],
+    [{ tags: { weight: "257" } }, 'tag weight: weight "257" must be a number from 0 to 256'],
     [{ tags: { lb_addr: "localhost" } }, 'tag lb_addr: "localhost" is not an IP address'],
-    [{ ip: "0.0.0.0" }, "address 0.0.0.0 is not the address of one host"],
+    [{ ip: "0.0.0.0" }, "address 0.0.0.0 is not a unicast host address"],
     [
       { tags: { port: "x", weight: "y" } },
-      'tag port: the port "x" must be a number from 1 to 65535; tag weight: the weight "y" must be a number from 0 to 256',
+      'tag port: port "x" must be a number from 1 to 65535; tag weight: weight "y" must be a number from 0 to 256',
     ],
   ])("rejects a member with %j and lists every error", ([traits, reason]) => {
     expect(formatRejections(candidates([member("web1", traits)]).refused)).toEqual([
@@ -98,7 +98,7 @@ describe("member validation", () => {
     const found = candidates(members, { port: undefined });
     expect(nodes(found)).toEqual(["web2"]);
     expect(formatRejections(found.refused)).toEqual([
-      "web1: it has no tag port, and the pool has no port; give either",
+      "web1: no service port; set the member's port tag or the pool's \"port\"",
     ]);
   });
 
@@ -106,7 +106,7 @@ describe("member validation", () => {
     const found = candidates(webMembers(1_000, { tags: { port: "x" } }));
     expect(found.refused).toHaveLength(101);
     expect(found.refused.at(-1)?.reason).toBe(
-      "900 more members are refused; the first 100 are told one by one",
+      "900 more members rejected; only the first 100 are listed",
     );
   });
 });
@@ -118,7 +118,7 @@ describe("address conflicts", () => {
     const found = candidates([member("web3", same), member("web2", same), member("web4")]);
     expect(nodes(found)).toEqual(["web2", "web4"]);
     expect(formatRejections(found.refused)).toEqual([
-      "web3: 10.0.0.1 port 80 is the server of web2 already; give each member an address or port of its own",
+      "web3: 10.0.0.1 port 80 is already used by web2; give each member a unique address or port",
     ]);
   });
 
@@ -168,8 +168,8 @@ describe("PoolCandidates", () => {
     const found = candidates(members, { maxServers: 3 });
     expect(nodes(found)).toEqual(["web1", "web2", "web3", "web4", "web5"]);
     expect(formatRejections(found.refused)).toEqual([
-      "web6: the pool is full: max_servers is 3, the first by name are in it",
-      "web7: the pool is full: max_servers is 3, the first by name are in it",
+      "web6: the pool is full (max_servers is 3; members are admitted in name order)",
+      "web7: the pool is full (max_servers is 3; members are admitted in name order)",
     ]);
   });
 

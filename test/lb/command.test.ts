@@ -71,7 +71,7 @@ test("reloads once per content and again when the confirm command fails", async 
   const desired = createDesiredState(web1);
   const reason = async (): Promise<string | undefined> =>
     proxy.plan(0, desired, "text", await proxy.observe()).reload;
-  expect(await reason()).toBe("the program was not told of this content");
+  expect(await reason()).toBe("the current config has not been loaded by the reload command");
   await proxy.reload(desired, "text");
   expect(readFileSync(join(directory, "loaded"), "utf8")).toBe("text");
   expect(await reason()).toBeUndefined();
@@ -82,7 +82,7 @@ test("reloads once per content and again when the confirm command fails", async 
     (await createDriver(directory, { confirm: confirmCommand }, stateStore).observe()).process,
   ).not.toBe("");
   writeFileSync(join(directory, "loaded"), "other");
-  expect(await reason()).toBe("the program was not told of this content");
+  expect(await reason()).toBe("the current config has not been loaded by the reload command");
 });
 
 test("requires another reload after a failed one, even if the file is unchanged", async () => {
@@ -96,7 +96,7 @@ test("requires another reload after a failed one, even if the file is unchanged"
     stateStore,
   );
   await expect(failing.reload(createDesiredState(web1), "text")).rejects.toThrow(
-    "sh ended with status 3: no",
+    "sh exited with status 3: no",
   );
   expect(
     working.plan(0, createDesiredState(web1), "text", await working.observe()).reload,
@@ -109,7 +109,7 @@ test("reports the previous servers as live after a rollback", async () => {
   await proxy.reload(createDesiredState(web1), "old");
   writeFileSync(join(directory, "some.conf"), "new");
   await expect(proxy.reload(createDesiredState(), "new")).rejects.toThrow(
-    "grep ended with status 1",
+    "grep exited with status 1",
   );
   writeFileSync(join(directory, "some.conf"), "old");
   await proxy.reload(createDesiredState(), "old");
@@ -120,7 +120,7 @@ test("passes the staged file name to the check command without shell expansion",
   const directory = tempDir();
   const proxy = createDriver(directory, { check: ["test", "%f", "=", "/x/$(id) &"] });
   await proxy.check("/x/$(id) &", "", undefined);
-  await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test ended with status 1");
+  await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test exited with status 1");
 });
 
 test("applies no takeover hold to a file without markers, and fails on render instead", async () => {
@@ -128,6 +128,6 @@ test("applies no takeover hold to a file without markers, and fails on render in
   const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [], awaited: true }] };
   expect(applyTakeoverHolds(desired, "# by hand\n", proxy, createMemoryStore())).toBe(desired);
   await expect(proxy.render("# by hand\n", desired, await proxy.observe())).rejects.toThrow(
-    /has no place for the servers of web/,
+    /has no managed block for web/,
   );
 });

@@ -51,8 +51,10 @@ describe("virtual_ip", () => {
 
   test("rejects an address without a prefix length and a missing port", () => {
     expect(validationErrors(withVirtualIp({ address: "192.0.2.10" }))).toEqual([
-      expect.stringMatching(/^virtual_ip.address: "192.0.2.10" is no IPv4 address with its prefix/),
-      expect.stringMatching(/^virtual_ip.port: is missing/),
+      expect.stringMatching(
+        /^virtual_ip.address: "192.0.2.10" is not an IPv4 address in CIDR notation/,
+      ),
+      expect.stringMatching(/^virtual_ip.port: required key is missing/),
     ]);
   });
 });
@@ -292,134 +294,134 @@ test("decodes a configuration that overrides the defaults of all three proxy kin
 });
 
 test.for<[object, string]>([
-  [configWith({ port: 99_999 }), "balancers[0].pools[0].port: 99999 is no port, 1 to 65535"],
+  [
+    configWith({ port: 99_999 }),
+    "balancers[0].pools[0].port: expected a port from 1 to 65535, got 99999",
+  ],
   [
     configWith({ port: "80" }),
-    'balancers[0].pools[0].port: "80" is no port, 1 to 65535; write it without quotes',
+    'balancers[0].pools[0].port: expected a port from 1 to 65535, got "80"; remove the quotes',
   ],
-  [configWith({ port: 1.5 }), "balancers[0].pools[0].port: 1.5 is no port, 1 to 65535"],
-  [configWith({ weight: -1 }), "balancers[0].pools[0].weight: -1 is no weight, 0 to 256"],
+  [
+    configWith({ port: 1.5 }),
+    "balancers[0].pools[0].port: expected a port from 1 to 65535, got 1.5",
+  ],
+  [
+    configWith({ weight: -1 }),
+    "balancers[0].pools[0].weight: expected a weight from 0 to 256, got -1",
+  ],
   [
     configWith({ members: "" }),
-    'balancers[0].pools[0].members: is empty; a selector such as "role=web" would be right',
+    'balancers[0].pools[0].members: must not be empty (expected a selector such as "role=web")',
   ],
   [
     configWith({ members: null }),
-    'balancers[0].pools[0].members: is missing; a selector such as "role=web" would be right',
+    'balancers[0].pools[0].members: required key is missing (expected a selector such as "role=web")',
   ],
   [
     configWith({ members: ["role=web"] }),
-    'balancers[0].pools[0].members: a list is no string; a selector such as "role=web" would be right',
+    'balancers[0].pools[0].members: expected a string (a selector such as "role=web"), got a list',
   ],
   [
     configWith({ on_suspect: "dran" }),
-    'balancers[0].pools[0].on_suspect: "dran" is none of "drain", "weight", "out", "none"',
+    'balancers[0].pools[0].on_suspect: expected "drain", "weight", "out" or "none", got "dran"',
   ],
   [
     configWith({ max_suspects: 25 }),
-    "balancers[0].pools[0].max_suspects: 25 is no share of the pool, 0 to 1",
+    "balancers[0].pools[0].max_suspects: expected a fraction of the pool from 0 to 1, got 25",
   ],
   [
     configWith({ drain_limit: 10 }),
-    'balancers[0].pools[0].drain_limit: 10 has no unit; "10s" are seconds',
+    'balancers[0].pools[0].drain_limit: duration 10 has no unit; use "10s" for seconds',
   ],
   [
     configWith({ drain_limit: "ten" }),
-    'balancers[0].pools[0].drain_limit: "ten" is no duration, "1.5s" is one',
+    'balancers[0].pools[0].drain_limit: expected a duration such as "1.5s", got "ten"',
   ],
   [
     configWith({ drain_limit: "-1s" }),
-    'balancers[0].pools[0].drain_limit: "-1s" is out of range, 0s to 1h0m0s',
+    'balancers[0].pools[0].drain_limit: "-1s" is out of range (expected 0s to 1h0m0s)',
   ],
   [
     configWith({ include_self: "yes" }),
-    'balancers[0].pools[0].include_self: "yes" is neither true nor false',
+    'balancers[0].pools[0].include_self: expected true or false, got "yes"',
   ],
   [
     configWith({ server_options: "check\nbind :1" }),
-    'balancers[0].pools[0].server_options: "check\\nbind :1" has control characters or line ends in it',
+    'balancers[0].pools[0].server_options: "check\\nbind :1" must not contain control characters or line breaks',
   ],
   [
     configWith({ server_options: "check # fast" }),
-    'balancers[0].pools[0].server_options: "check # fast" has a # in it, which begins a comment',
+    'balancers[0].pools[0].server_options: "check # fast" must not contain "#", which starts a comment',
   ],
   [
     configWith({ name: "../etc" }),
-    'balancers[0].pools[0].name: "../etc" is no name of letters, digits and . _ -, at most 64',
+    'balancers[0].pools[0].name: "../etc" is invalid (expected a name of up to 64 letters, digits, ".", "_" or "-")',
   ],
   [
     configWith({ members: "!role=web" }),
-    'balancers[0].pools[0].name: is missing, and members "!role=web" gives none; a word would be right',
+    'balancers[0].pools[0].name: cannot derive a pool name from the selector "!role=web"; set "name", or use a KEY=VALUE selector such as "role=web"',
   ],
   [
     configWith({ exclusive: { epoch: "x" } }),
-    "balancers[0].pools[0].exclusive.epoch: there is no such key; known are epoch_tag, no_primary",
+    "balancers[0].pools[0].exclusive.epoch: unknown key; valid keys are epoch_tag, no_primary",
   ],
-  [configWith({ probe: true }), "balancers[0].pools[0].probe: true is no object"],
+  [configWith({ probe: true }), "balancers[0].pools[0].probe: expected an object, got true"],
   [
     configWith({ probe: { path: "health" } }),
-    'balancers[0].pools[0].probe.path: "health" is no path of a URL, "/health" is one',
+    'balancers[0].pools[0].probe.path: "health" is not a valid URL path (for example "/health")',
   ],
-  [
-    configWith({ prot: 80 }),
-    'balancers[0].pools[0].prot: there is no such key, did you mean "port"?',
-  ],
-  [
-    configWith({}, { confg: "x" }),
-    'balancers[0].confg: there is no such key, did you mean "config"?',
-  ],
+  [configWith({ prot: 80 }), 'balancers[0].pools[0].prot: unknown key, did you mean "port"?'],
+  [configWith({}, { confg: "x" }), 'balancers[0].confg: unknown key, did you mean "config"?'],
   [
     configWith({}, { generation: "http://x/" }),
-    "balancers[0].generation: is for the kind nginx, this one is haproxy",
+    "balancers[0].generation: only applies to kind nginx, but this balancer's kind is haproxy",
   ],
   [
     configWith({}, { kind: "traefik" }),
-    'balancers[0].kind: "traefik" is none of "haproxy", "nginx", "command"',
+    'balancers[0].kind: expected "haproxy", "nginx" or "command", got "traefik"',
   ],
   [
     configWith({}, { config: "/nowhere/lb.conf" }),
-    'balancers[0].kind: is missing, and "/nowhere/lb.conf" does not tell by name or content; one of "haproxy", "nginx", "command" would be right',
+    'balancers[0].kind: cannot detect the proxy type from the name or content of "/nowhere/lb.conf"; set it to one of "haproxy", "nginx", "command"',
   ],
-  [configWith({}, { pools: [] }), "balancers[0].pools: has 0 items, 1 to 256 would be right"],
+  [configWith({}, { pools: [] }), "balancers[0].pools: expected 1 to 256 items, got 0"],
   [
     configWith({}, { pools: undefined }),
-    "balancers[0].pools: is missing; a list of 1 to 256: an object would be right",
+    "balancers[0].pools: required key is missing (expected a list of 1 to 256 items, each an object)",
   ],
   [
     configWith({}, { config: "/etc/a", reload: "systemctl reload a" }),
-    'balancers[0].reload: "systemctl reload a" is no list; there is no shell, write ["program", "argument"]',
+    'balancers[0].reload: expected a list such as ["program", "argument"], got "systemctl reload a"; commands are not run through a shell',
   ],
   [
     configWith({}, { kind: "nginx", generation: "ftp://x" }),
-    'balancers[0].generation: "ftp://x" is no URL that begins with http://',
+    'balancers[0].generation: "ftp://x" is not a valid http:// URL',
   ],
   [
     configWith({}, { governor: { quiet: "1s" } }),
-    "balancers[0].governor.quiet: is longer than max_delay",
+    "balancers[0].governor.quiet: must not be longer than max_delay",
   ],
   [
     configWith({}, { governor: { retry: ["2s", "1s"] } }),
-    "balancers[0].governor.retry: the first is longer than the second",
+    "balancers[0].governor.retry: the first duration must not be longer than the second",
   ],
   [
     configWith({}, { governor: { retry: ["2s"] } }),
-    "balancers[0].governor.retry: has 1 items, 2 to 2 would be right",
+    "balancers[0].governor.retry: expected 2 items, got 1",
   ],
   [
     configWith({}, { damping: { reuse: 3 } }),
-    "balancers[0].damping.reuse: 3 is not below suppress, 3",
+    "balancers[0].damping.reuse: must be less than suppress (3), got 3",
   ],
   [
     configWith({}, { damping: { ceiling: 2 } }),
-    "balancers[0].damping.suppress: 3 is above ceiling, 2",
+    "balancers[0].damping.suppress: must not exceed ceiling (2), got 3",
   ],
-  [configWith({}, {}, { settle_time: "20s" }), "settle_time: is longer than settle_limit"],
-  [
-    configWith({}, {}, { ballancers: [] }),
-    'ballancers: there is no such key, did you mean "balancers"?',
-  ],
-  [{}, "balancers: is missing; a list of one or more would be right"],
-  [[], 'a list is no object, {"balancers": [...]} is one'],
+  [configWith({}, {}, { settle_time: "20s" }), "settle_time: must not be longer than settle_limit"],
+  [configWith({}, {}, { ballancers: [] }), 'ballancers: unknown key, did you mean "balancers"?'],
+  [{}, "balancers: required key is missing (expected a list of at least one balancer)"],
+  [[], 'expected an object such as {"balancers": [...]}, got a list'],
 ])("rejects %j with: %s", ([value, message]) => {
   expect(validationErrors(value)).toEqual([message]);
 });
@@ -446,7 +448,7 @@ test("reports the first 50 errors and counts the rest", () => {
   const pools = Array.from({ length: 200 }, () => ({ members: "role=web", port: 0 }));
   const errors = validationErrors({ balancers: [{ config: "/haproxy.cfg", pools }] });
   expect(errors.length).toBe(51);
-  expect(errors.at(-1)).toBe("and 150 faults more");
+  expect(errors.at(-1)).toBe("and 150 more errors");
 });
 
 test("rejects duplicate balancer names, config files and pool names", () => {
@@ -457,12 +459,12 @@ test("rejects duplicate balancer names, config files and pool names", () => {
     pools: [{ members: "role=a" }, { members: "tier=a" }],
   };
   expect(validationErrors({ balancers: [same] })).toEqual([
-    'balancers[0].pools[1].name: "a" is that of balancers[0].pools[0] as well',
+    'balancers[0].pools[1].name: "a" is already used by balancers[0].pools[0]',
   ]);
   const singlePool = { ...same, pools: [{ members: "role=a" }] };
   expect(validationErrors({ balancers: [singlePool, singlePool] })).toEqual([
-    'balancers[1].name: "haproxy" is that of balancers[0] as well',
-    'balancers[1].config: "/etc/haproxy.cfg" is that of balancers[0] as well',
+    'balancers[1].name: "haproxy" is already used by balancers[0]',
+    'balancers[1].config: "/etc/haproxy.cfg" is already used by balancers[0]',
   ]);
 });
 
@@ -506,7 +508,7 @@ describe("readLbConfig", () => {
     expect(readLbConfig(file)).toEqual(readLbConfig(write(JSON.stringify(minimal))));
     const invalidFile = write(JSON.stringify({ load_balancer: {} }));
     expect(() => readLbConfig(invalidFile)).toThrow(
-      `${invalidFile}: load_balancer: balancers: is missing`,
+      `${invalidFile}: load_balancer: balancers: required key is missing`,
     );
   });
 
@@ -520,9 +522,7 @@ describe("readLbConfig", () => {
   test("reports a missing file", () => {
     const missing = join(directory, "missing.json");
     expect(() => readLbConfig(missing)).toThrow(
-      new OperatorError(
-        `The load balancer's configuration ${missing} cannot be read: no such file or directory`,
-      ),
+      new OperatorError(`Cannot read load balancer config ${missing}: no such file or directory`),
     );
   });
 });

@@ -163,7 +163,7 @@ test("does not overwrite a file that changed between read and commit", async () 
   await store.read();
   await store.stage("new\n");
   writeFileSync(file, "by hand\n");
-  await expect(store.commit()).rejects.toThrow(/was changed by another program just now/);
+  await expect(store.commit()).rejects.toThrow(/was modified by another process during the update/);
   expect(text()).toBe("by hand\n");
   await replace(store, "new\n");
   expect(text()).toBe("new\n");
@@ -186,7 +186,7 @@ test("preserves bytes that are not valid UTF-8", async () => {
 test("rejects a path that is not a regular file", async () => {
   const root = tempDir();
   const store = await ConfigStore.open({ file: root, directory: join(root, "state"), backups: 1 });
-  await expect(store.read()).rejects.toThrow(`${root} is not an ordinary file`);
+  await expect(store.read()).rejects.toThrow(`${root} is not a regular file`);
 });
 
 /** Replaces and confirms the file, as a reconciliation does. Returns the error, if any. */

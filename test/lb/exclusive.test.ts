@@ -95,7 +95,7 @@ describe("ExclusivePool", () => {
         kind: "no single primary",
         nodes: ["db1", "db2"],
         reason:
-          "2 members claim to be the primary and no highest role_epoch decides it: db2 stays as it was",
+          "2 members claim to be the primary and role_epoch does not break the tie; keeping db2",
         until: undefined,
       },
     ]);
@@ -160,9 +160,9 @@ describe("ExclusivePool", () => {
       "db2 ready alive",
     ]);
     harness.setMembers([replica("db1"), replica("db2")]);
-    expect(harness.execute({ kind: "accept" })).toBe("primary: 1 let go (db2)");
+    expect(harness.execute({ kind: "accept" })).toBe("primary: removing 1 held server (db2)");
     expect(readyNodes(harness.decide(), "primary")).toEqual([]);
-    expect(harness.execute({ kind: "accept" })).toBe("nothing is held");
+    expect(harness.execute({ kind: "accept" })).toBe("no servers are held");
   });
 
   test("keeps a failed primary that passes health checks until another member claims the role", () => {

@@ -63,14 +63,14 @@ test("reports a missing, wrong or unresponsive master socket with a hint", async
   const socket = (path: string, timeout = 5_000): Promise<unknown> =>
     new MasterSocket(path, timeout).state();
   await expect(socket("/no/such.sock")).rejects.toThrow(
-    "master socket /no/such.sock: not there: start HAProxy with -W -S and this path",
+    "master socket /no/such.sock: not found; start HAProxy with -W -S and this path",
   );
   const wrongSocket = await startFakeMaster((client) => client.end("Unknown command\n"));
-  await expect(socket(wrongSocket)).rejects.toThrow(/is no answer of a master's to "show proc"/);
+  await expect(socket(wrongSocket)).rejects.toThrow(/unexpected response to "show proc"/);
   const stuckSocket = await startFakeMaster(
     (client) => void onTestFinished(() => void client.destroy()),
   );
   await expect(socket(stuckSocket, 50)).rejects.toThrow(
-    "no answer within 50 ms: is HAProxy stuck?",
+    "no response within 50ms; HAProxy may be hung",
   );
 });

@@ -184,15 +184,15 @@ test("locates a pool by backend name in a file without markers", () => {
 test.for([
   [
     "frontend users\n# gossipd begin\n# gossipd end\n",
-    'haproxy.cfg, line 2: the markers of the pool web stand in "frontend users": move them into a backend or listen section',
+    'haproxy.cfg, line 2: the markers for pool web are in "frontend users"; move them into a backend or listen section',
   ],
   [
     "# gossipd begin\n# gossipd end\nbackend web\n",
-    "haproxy.cfg, line 1: the markers of the pool web stand before every section: move them into a backend or listen section",
+    "haproxy.cfg, line 1: the markers for pool web are before the first section; move them into a backend or listen section",
   ],
   [
     "backend other\n",
-    'haproxy.cfg has neither markers of the pool web nor a backend of that name: add the lines "# gossipd begin web" and "# gossipd end web" around its servers',
+    'haproxy.cfg has no markers or backend for pool web; add the lines "# gossipd begin web" and "# gossipd end web" around its servers',
   ],
 ] as const)("reports a pool that is not in a backend: %j", ([text, message]) => {
   expect(() =>

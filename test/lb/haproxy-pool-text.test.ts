@@ -19,7 +19,7 @@ function checkBackends(text: string): void {
 
 test("rejects two slot pools in one backend and suggests a fix", () => {
   expect(() => checkBackends(`backend all\n${markers("web")}${markers("api")}`)).toThrow(
-    'proxy.cfg: the pools web and api stand in "backend all": give each a backend of its own, or set mode to "dynamic"',
+    'proxy.cfg: pools web and api are both in "backend all"; use a separate backend for each, or set "mode" to "dynamic"',
   );
   checkBackends(`backend one\n${markers("web")}backend two\n${markers("api")}`);
 });

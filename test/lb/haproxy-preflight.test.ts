@@ -56,10 +56,10 @@ describe("bind directives", () => {
     const live = withBinds(":80", ":81").binds;
     expect(() => rejectBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
     expect(() => rejectBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
-      `${file}, line 4: "bind :82 ssl" is new: bind lines are not changed unless "allow_bind_changes" is true`,
+      `${file}, line 4: "bind :82 ssl" was added; set "allow_bind_changes" to true to reload with changed bind lines`,
     );
     expect(() => rejectBindChanges(withBinds(":80").binds, live, file)).toThrow(
-      `"bind :81" is gone`,
+      `"bind :81" was removed`,
     );
   });
 
@@ -81,10 +81,10 @@ describe("bind directives", () => {
     const port = typeof address === "string" ? 0 : address.port;
     const { binds } = withBinds(`127.0.0.1:${port}`);
     await expect(testNewBinds(binds, [], file)).rejects.toThrow(
-      `${file}, line 2: cannot listen on 127.0.0.1:${port}: another program has it`,
+      `${file}, line 2: cannot listen on 127.0.0.1:${port}: address already in use`,
     );
     await expect(testNewBinds(withBinds("192.0.2.1:80").binds, [], file)).rejects.toThrow(
-      "cannot listen on 192.0.2.1:80: this machine has no such address",
+      "cannot listen on 192.0.2.1:80: address not available on this host",
     );
     // An address that HAProxy itself holds is fine, because the new process shares it.
     await testNewBinds(binds, withBinds(`:${port}`).binds, file);
@@ -121,7 +121,7 @@ describe("file descriptor estimate", () => {
     expect(() => checkDescriptors(2_000, 2_000, file)).not.toThrow();
     expect(() => checkDescriptors(2_000, undefined, file)).not.toThrow();
     expect(() => checkDescriptors(2_001, 2_000, file)).toThrow(
-      `${file} needs about 2001 file descriptors (2 for each of maxconn, 1 for each server that is checked), and HAProxy may have 2000: lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart it`,
+      `${file} needs about 2001 file descriptors (2 per connection in maxconn, 1 per health-checked server), but HAProxy's limit is 2000; lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart HAProxy`,
     );
   });
 
@@ -142,7 +142,7 @@ test("summarizeAlerts keeps the alert lines and substitutes the real file name",
   expect(summarizeAlerts(output, "/etc/haproxy/.staged", file)).toBe(
     `parsing [${file}:20] : unknown keyword 'garbage' in 'backend' section`,
   );
-  expect(summarizeAlerts("", "x", file)).toBe("it says nothing");
+  expect(summarizeAlerts("", "x", file)).toBe("no output");
   expect(summarizeAlerts("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
   const many = Array.from({ length: 9 }, (_, index) => `[ALERT] (1) : config : fault ${index}`);
   expect(summarizeAlerts(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");

@@ -65,8 +65,10 @@ test("reports a rejected command after running the rest, and aborts if the proce
   const { asked: batches, socket } = createFakeHaproxy("3.2.26", 0);
   const rejectedStep = step("nobody", "weight 1");
   await expect(performSteps(socket, [rejectedStep, removal])).rejects.toThrow(
-    'refused "set server web/nobody weight 1": No such server.',
+    'rejected "set server web/nobody weight 1": No such server.',
   );
   expect(batches.at(-1)).toContain(removal.commands[0]);
-  await expect(performSteps(socket, [removal], "7@8")).rejects.toThrow("process 7@9, before 7@8");
+  await expect(performSteps(socket, [removal], "7@8")).rejects.toThrow(
+    "process 7@9, previously 7@8",
+  );
 });

@@ -185,7 +185,7 @@ describe("planSlots: draining", () => {
   test("waits for in-flight requests and rechecks after 20 ms", () => {
     const { steps, waits, recheckAfter } = plan(draining);
     expect(steps).toEqual([]);
-    expect(waits).toEqual(["web/s01: 3 requests under way"]);
+    expect(waits).toEqual(["web/s01: 3 requests in flight"]);
     expect(recheckAfter).toBe(20);
   });
 
@@ -218,7 +218,7 @@ describe("planSlots: draining", () => {
     expect(second.steps).toEqual([]);
     const third = plan({ ...stuck, drains: second.drains, now: 1_000 });
     expect(third.steps.map(({ description }) => description)).toEqual([
-      "web/s01: end sessions (web1, 2 requests under way)",
+      "web/s01: close sessions (web1, 2 requests in flight)",
     ]);
     expect(plan({ ...stuck, drains: third.drains, now: 1_020 }).steps).toEqual([]);
     expect(plan({ ...stuck, drains: third.drains, now: 2_000 }).steps).toHaveLength(1);
@@ -235,7 +235,7 @@ describe("planSlots: step order", () => {
   test("adds servers before removing others", () => {
     expect(plan(swap).steps.map(({ description }) => description)).toEqual([
       "web/s02: ready (web2, alive)",
-      "web/s01: drain (web1, gone)",
+      "web/s01: drain (web1, removed)",
     ]);
   });
 
@@ -299,20 +299,20 @@ describe("planSlots: reloads", () => {
       lines: [web1, web2],
       served: ["s01 127.0.0.1 maint"],
     });
-    expect(reload).toBe("web: no slot in the running process for 1 server");
+    expect(reload).toBe("web: the running HAProxy has no free slot for 1 server");
     expect(steps).toHaveLength(1);
   });
 
   test("requires a reload when the running process lacks free slots from the file", () => {
     const { reload } = plan({ ...serving, lines: [web1, "server s02 127.0.0.1:1 disabled"] });
-    expect(reload).toBe("web: 1 of 2 slots of the file are not in the running process");
+    expect(reload).toBe("web: the running HAProxy lacks 1 of the 2 slots in the config file");
   });
 
   test("requires a reload when the only ready server must change its address", () => {
     const { reload, steps, waits } = plan({ ...serving, served: ["s01 10.0.0.9 ready 1"] });
-    expect(reload).toBe("web: the only servers that are ready must change their addresses");
+    expect(reload).toBe("web: a reload is needed to change the addresses of all ready servers");
     expect(steps).toEqual([]);
-    expect(waits).toEqual(["web/s01: drains once another server is ready"]);
+    expect(waits).toEqual(["web/s01: will drain once another server is ready"]);
   });
 
   test("does not drain the last server while its replacement has no live slot", () => {
@@ -322,7 +322,7 @@ describe("planSlots: reloads", () => {
       served: ["s01 10.0.0.1 ready 1"],
     });
     expect(steps).toEqual([]);
-    expect(reload).toContain("no slot");
+    expect(reload).toContain("no free slot");
   });
 
   test("requires no reload when the live state matches", () => {
@@ -562,7 +562,7 @@ describe("planSlots: dynamic servers", () => {
     for (const defaults of ["init-addr none", "resolvers dns", 'check-sni "a;b"']) {
       const { steps, reload } = dynamicPlan(joining, defaults);
       expect(steps).toEqual([]);
-      expect(reload).toMatch(/^web: only the file can give a server the option/);
+      expect(reload).toMatch(/^web: server option ".+" cannot be set through the runtime API/);
     }
   });
 

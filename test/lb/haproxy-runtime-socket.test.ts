@@ -87,7 +87,7 @@ describe("RuntimeSocket: errors", () => {
     const path = createSocketPath();
     await expect(sendBatch(path)).rejects.toThrow(
       new OperatorError(
-        `runtime socket ${path}: not there: start HAProxy, or give the path of its "stats socket" line`,
+        `runtime socket ${path}: not found; start HAProxy, or set "socket" to the path in its "stats socket" line`,
       ),
     );
   });
@@ -102,26 +102,26 @@ describe("RuntimeSocket: errors", () => {
     linkSync(path, `${path}.left`);
     await new Promise((resolve) => server.close(resolve));
     await expect(sendBatch(`${path}.left`)).rejects.toThrow(
-      "nobody listens there: has HAProxy stopped?",
+      "connection refused; check that HAProxy is running",
     );
   });
 
   test("times out when the socket never responds", async () => {
     const path = await startServer(() => {});
     await expect(sendBatch(path, 50)).rejects.toThrow(
-      `runtime socket ${path}: only 0 of 2 answers within 50 ms: is HAProxy stuck?`,
+      `runtime socket ${path}: only 0 of 2 responses within 50ms; HAProxy may be hung`,
     );
   });
 
   test("times out when the socket stalls in the middle of a response", async () => {
     const path = await startServer((client) => client.write("\n> Pid: 7\n\n> half an ans"));
-    await expect(sendBatch(path, 50)).rejects.toThrow("only 1 of 2 answers within 50 ms");
+    await expect(sendBatch(path, 50)).rejects.toThrow("only 1 of 2 responses within 50ms");
   });
 
   test("rejects when the socket closes before all responses have arrived", async () => {
     const path = await startServer((client) => client.end("\n> Pid: 7\n\n> "));
     await expect(sendBatch(path)).rejects.toThrow(
-      "closed after 1 of 2 answers: did HAProxy stop or reload?",
+      "connection closed after 1 of 2 responses; HAProxy may have stopped or reloaded",
     );
   });
 
@@ -132,7 +132,7 @@ describe("RuntimeSocket: errors", () => {
 
   test("rejects without hanging when the peer is not HAProxy", async () => {
     const path = await startServer((client) => client.end("HTTP/1.1 400 Bad Request\r\n\r\n"));
-    await expect(sendBatch(path)).rejects.toThrow("closed after 0 of 2 answers");
+    await expect(sendBatch(path)).rejects.toThrow("closed after 0 of 2 responses");
   });
 });
 

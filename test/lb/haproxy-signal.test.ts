@@ -17,6 +17,6 @@ test("delays SIGUSR2 while the master ignores it, as after a failed reload", asy
   });
   const [, signal] = await once(master, "exit");
   now = 1_000;
-  await expect(reload).rejects.toThrow("has not been seen to load");
+  await expect(reload).rejects.toThrow("cannot confirm that HAProxy loaded");
   expect(signal).toBe("SIGUSR2");
 });

@@ -294,13 +294,13 @@ test("names the member that lacks a tag used by the template, unless required_ta
     }),
   );
   await expect(render(config, "", decideDesiredState(config, view))).rejects.toThrow(
-    /line 1: undefined variable: s\.tags\.zone: web1 and 1 more has no tag zone that can be printed; "required_tags": \["zone"\] in the pool refuses such members/,
+    /line 1: undefined variable: s\.tags\.zone: tag zone is missing or unsafe to print on web1 and 1 more; add "required_tags": \["zone"\] to the pool to reject such members/,
   );
   const strict = createConfig("nginx", directory, { template });
   const desired = decideDesiredState(strict, view);
   expect(desired.refused.map(({ node, reason }) => `${node}: ${reason}`)).toEqual([
-    'web1: tag zone: the value "b;c" must not contain ";"',
-    "web2: it has no tag zone, and the pool requires it",
+    'web1: tag zone: value "b;c" must not contain ";"',
+    "web2: required tag zone is missing",
   ]);
   expect(await render(strict, "", desired)).toBe("# a\n");
 });

@@ -25,5 +25,5 @@ test.for([
   { address: "192.0.2.1/24", step: "remove", says: "192.0.2.1 could not be removed" },
 ] as const)('rejects with "$says" when ip has no effect', async ({ address, step, says }) => {
   const interfaceAddress = new InterfaceAddress({ address } as VirtualIpConfig, new RecordedLog());
-  await expect(interfaceAddress[step]()).rejects.toThrow(`${says}: it had no effect`);
+  await expect(interfaceAddress[step]()).rejects.toThrow(`${says}: the ip command had no effect`);
 });

@@ -63,7 +63,7 @@ describe("unnamed markers", () => {
   });
   test("rejects unnamed markers when there are two pools", () => {
     expect(() => findBlocks(unnamedMarkers, ["web", "api"])).toThrow(
-      "no place for the servers of web, api",
+      "no managed block for web, api",
     );
   });
 });
@@ -72,35 +72,34 @@ test.for([
   {
     text: "global\n",
     error:
-      'f.cfg has no place for the servers of web: add the lines "# gossipd begin web" and "# gossipd end web" where they belong',
+      'f.cfg has no managed block for web; add the lines "# gossipd begin web" and "# gossipd end web" where the servers should go',
   },
   {
     text: "x\n# gossipd begin web\n",
-    error: 'f.cfg, line 2: "# gossipd begin web" without "# gossipd end web" after it',
+    error: 'f.cfg, line 2: "# gossipd begin web" has no matching "# gossipd end web"',
   },
   {
     text: "# gossipd end web\n# gossipd begin web\n",
-    error: 'f.cfg, line 1: "# gossipd end web" without "# gossipd begin web" before it',
+    error: 'f.cfg, line 1: "# gossipd end web" has no matching "# gossipd begin web"',
   },
   {
     text: "# gossipd begin web\n# gossipd begin api\n# gossipd end api\n# gossipd end web\n",
     error:
-      'f.cfg, line 2: "# gossipd begin api" stands inside the block that began on line 1: "# gossipd end web" must come before it',
+      'f.cfg, line 2: "# gossipd begin api" is nested inside the block that starts on line 1; add "# gossipd end web" before it',
   },
   {
     text: "# gossipd begin web\n# gossipd end\n",
-    error:
-      'f.cfg, line 2: "# gossipd end" does not end the block that began on line 1 with "# gossipd begin web"',
+    error: 'f.cfg, line 2: "# gossipd end" does not match "# gossipd begin web" on line 1',
   },
   {
     text: "# gossipd begin web\n# gossipd end web\n# gossipd begin web\n# gossipd end web\n",
     error:
-      'f.cfg, line 3: a second "# gossipd begin web", the first is on line 1: remove one of the blocks',
+      'f.cfg, line 3: duplicate "# gossipd begin web" (first on line 1); remove one of the blocks',
   },
   {
     text: "# gossipd begin web\n# gossipd end web\n# gossipd begin\n# gossipd end\n",
     error:
-      "f.cfg has two blocks for the pool web, on the lines 1 and 3, one of them without its name: remove one",
+      "f.cfg has two managed blocks for pool web, a named one on line 1 and an unnamed one on line 3; remove one",
   },
 ])("rejects invalid markers with: $error", ({ text, error }) => {
   expect(() => findBlocks(text, ["web"], { file: "f.cfg" })).toThrow(new OperatorError(error));
@@ -109,7 +108,7 @@ test.for([
 test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
   "rejects the block line %j, which contains a newline or a marker",
   (line) => {
-    expect(() => replaceBlocks(file, new Map([["web", [line]]]))).toThrow("must each be one line");
+    expect(() => replaceBlocks(file, new Map([["web", [line]]]))).toThrow("must be a single line");
   },
 );
 

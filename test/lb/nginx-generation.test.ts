@@ -40,9 +40,9 @@ test("confirms a generation after five consecutive matching responses", async ()
 });
 
 test.for([
-  [older, `answers "${older}", which is not the generation of the file`],
-  ["", 'answers "", which is not the generation of the file'],
-  ["x".repeat(100_000), 'answers "xxxx'],
+  [older, `did not return the new config generation (last result: "${older}")`],
+  ["", 'did not return the new config generation (last result: "")'],
+  ["x".repeat(100_000), 'did not return the new config generation (last result: "xxxx'],
 ])("rejects a response that is not the file's generation: %s", async ([body, message]) => {
   const { url } = await startGenerationServer([body as string]);
   await expect(confirmGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
@@ -50,5 +50,7 @@ test.for([
 
 test("reports the connection error when nothing listens", async () => {
   const refused = confirmGeneration("http://127.0.0.1:1/", text, 50);
-  await expect(refused).rejects.toThrow("http://127.0.0.1:1/ answers connect ECONNREFUSED");
+  await expect(refused).rejects.toThrow(
+    "http://127.0.0.1:1/ did not return the new config generation (last result: connect ECONNREFUSED",
+  );
 });

@@ -33,6 +33,6 @@ test("throws OperatorError for an unreadable included file", async () => {
   const checked = validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
   await expect(checked).rejects.toThrow(OperatorError);
   await expect(checked).rejects.toThrow(
-    `cannot check ${file}: too many levels of symbolic links (${loop})`,
+    `cannot validate ${file}: too many levels of symbolic links (${loop})`,
   );
 });

@@ -513,7 +513,7 @@ describe("Policy: panic threshold", () => {
 
   test("rejects accept for an unknown pool", () => {
     expect(() => new PolicyHarness().execute({ kind: "accept", pool: "wbe" })).toThrow(
-      "there is no pool wbe; there are: web",
+      "unknown pool wbe (available: web)",
     );
   });
 });
@@ -879,11 +879,11 @@ describe("Policy: flap damping", () => {
   test("clears a penalty on forgive", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     flap(harness, 4);
-    expect(harness.execute({ kind: "forgive", node: "web1" })).toBe(
-      "web1: the penalty is forgiven",
-    );
+    expect(harness.execute({ kind: "forgive", node: "web1" })).toBe("web1: flap penalty cleared");
     expect(readyNodes(harness.decide())).toContain("web1");
-    expect(harness.execute({ kind: "forgive", node: "web1" })).toBe("web1: there is no penalty");
+    expect(harness.execute({ kind: "forgive", node: "web1" })).toBe(
+      "web1: no flap penalty to clear",
+    );
   });
 
   test("keeps penalties across an agent restart", () => {
@@ -939,7 +939,7 @@ describe("Policy: overrides", () => {
   test("keeps an override across a restart until it is cleared", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(2));
     expect(harness.execute({ kind: "override", node: "web1", admission: "out" })).toBe(
-      "web1: out, until it is taken back",
+      "web1: set to out until the override is removed",
     );
     expect(readyNodes(harness.decide())).toEqual(["web2"]);
     harness.restart();

@@ -127,14 +127,14 @@ describe("lb-order", () => {
   });
 
   test.for([
-    { text: "", fault: "an order is an object of JSON" },
-    { text: "[]", fault: "an order is an object of JSON" },
+    { text: "", fault: "the command must be a JSON object" },
+    { text: "[]", fault: "the command must be a JSON object" },
     {
       text: '{"kind":"destroy"}',
       fault: "kind must be accept, apply, forgive, override, pause, prefer or resume",
     },
     { text: '{"kind":"forgive"}', fault: "node is missing" },
-    { text: '{"kind":"forgive","node":1}', fault: "node must be a text" },
+    { text: '{"kind":"forgive","node":1}', fault: "node must be a string" },
     {
       text: '{"kind":"override","node":"a","admission":"gone"}',
       fault: "admission must be ready, drain, out or none",

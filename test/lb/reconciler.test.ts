@@ -96,7 +96,7 @@ class ReconcilerHarness {
     void this.start(state).then((outcome) => {
       result = outcome;
     });
-    await this.host.until("the end of the round", () => result !== undefined, 200_000);
+    await this.host.until("finish the current sync", () => result !== undefined, 200_000);
     return result as unknown as ReconcileResult;
   }
 }
@@ -159,7 +159,7 @@ describe("Reconciler", () => {
     const result = await harness.reconcile(twoServers);
     expect(result).toEqual({
       kind: "dry run",
-      action: ["write the file", "web web2 10.0.0.2 80: add 100"],
+      action: ["write the config file", "web web2 10.0.0.2 80: add 100"],
     });
     expect(harness.file.history).toEqual([]);
     expect(harness.proxy.ready).toEqual(["web1"]);
@@ -171,7 +171,7 @@ describe("Reconciler", () => {
     expect(await harness.reconcile(sampleDesiredState({ web1: "ready" }))).toMatchObject({
       kind: "waiting",
       action: "reload: the file is another",
-      reason: "gap between reloads",
+      reason: "the minimum reload interval",
     });
     await harness.host.advance(2_500);
     expect(await harness.reconcile()).toMatchObject({ kind: "confirmed" });
@@ -280,7 +280,9 @@ describe("Reconciler: failure recovery", () => {
     const harness = await createSyncedHarness();
     harness.file.failures.add("confirm");
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
-    expect(harness.host.log.messagesAt("warn")).toContain("last good file not kept");
+    expect(harness.host.log.messagesAt("warn")).toContain(
+      "failed to back up last known-good config",
+    );
   });
 
   test("reports a rejected runtime command and recovers", async () => {
@@ -298,7 +300,7 @@ describe("Reconciler: failure recovery", () => {
   test("fails when the proxy accepts commands without applying them", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.perform = async () => {};
-    const reason = "the proxy does not take it: web web2 10.0.0.2 80: add 100";
+    const reason = "the proxy did not apply these changes: web web2 10.0.0.2 80: add 100";
     expect(await harness.reconcile(twoServers)).toEqual({ kind: "failed", reason });
   });
 
@@ -318,7 +320,7 @@ describe("Reconciler: failure recovery", () => {
     const harness = await createSyncedHarness();
     harness.file.text = `${harness.file.text}foreign two\n`;
     harness.proxy.delays.set("check", Number.POSITIVE_INFINITY);
-    const reason = "the check took longer than 25000 ms";
+    const reason = "config validation timed out after 25s";
     expect(await harness.reconcile(twoServers)).toEqual({ kind: "failed", reason });
     harness.proxy.delays.clear();
     await harness.host.advance(60_000);
@@ -373,7 +375,7 @@ describe("Reconciler: failed reloads", () => {
     const harness = await createSyncedHarness({}, false);
     harness.file.failures.add("restore");
     expect(await harness.reconcile(unloadable)).toEqual({ kind: "failed", reason });
-    expect(harness.host.log.messagesAt("error")).toContain("roll-back failed");
+    expect(harness.host.log.messagesAt("error")).toContain("rollback failed");
     harness.file.failures.clear();
     harness.proxy.failures.set("reload", "still broken");
     expect(await harness.reconcile()).toEqual({ kind: "failed", reason: "still broken" });
@@ -493,7 +495,7 @@ describe("Reconciler: drift", () => {
   test("detects a changed server state, counts it once and repairs it", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.server("web1").state = "drain";
-    const drift = "the proxy was changed: web web1 10.0.0.1 80: ready is to be done";
+    const drift = "live state differs from desired state: web web1 10.0.0.1 80: ready";
     expect(await harness.reconciler.detectDrift()).toBe(drift);
     expect(await harness.reconciler.detectDrift()).toBe(drift);
     await harness.reconcile();
@@ -505,7 +507,9 @@ describe("Reconciler: drift", () => {
   test("detects and repairs an external proxy restart", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.restart("global one\n");
-    expect(await harness.reconciler.detectDrift()).toBe("another process of the proxy serves");
+    expect(await harness.reconciler.detectDrift()).toBe(
+      "the proxy was restarted or reloaded externally",
+    );
     await harness.reconcile();
     expect(harness.proxy.ready).toEqual(["web1"]);
     expect(harness.counters.drift).toBe(1);
@@ -530,7 +534,7 @@ describe("Reconciler: drift", () => {
   test("detects and repairs an edit to the managed block", async () => {
     const harness = await createSyncedHarness();
     harness.file.text = "global one\n";
-    expect(await harness.reconciler.detectDrift()).toBe("the file was edited by hand");
+    expect(await harness.reconciler.detectDrift()).toBe("the config file was edited externally");
     await harness.reconcile();
     expect(harness.file.text).toBe(initialConfig);
     expect(harness.counters.drift).toBe(1);
@@ -539,7 +543,7 @@ describe("Reconciler: drift", () => {
   test("detects a deleted file", async () => {
     const harness = await createSyncedHarness();
     harness.file.text = undefined;
-    expect(await harness.reconciler.detectDrift()).toBe("the file is gone");
+    expect(await harness.reconciler.detectDrift()).toBe("the config file is missing");
   });
 
   test("keeps and loads unmanaged edits without counting drift", async () => {
@@ -580,7 +584,7 @@ describe("Reconciler: drift", () => {
     const harness = await createSyncedHarness({ template: "/etc/proxy.liquid" });
     const edited = initialConfig.replace("100", "7");
     harness.file.text = edited;
-    expect(await harness.reconciler.detectDrift()).toBe("the file was edited by hand");
+    expect(await harness.reconciler.detectDrift()).toBe("the config file was edited externally");
     await harness.reconcile();
     expect(harness.copies).toEqual([edited]);
     expect(harness.file.text).toBe(initialConfig);

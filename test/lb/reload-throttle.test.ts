@@ -111,7 +111,7 @@ describe("ReloadThrottle: reloads", () => {
     const throttle = createThrottle();
     expect(throttle.reloadDelay(0, 2)).toBeUndefined();
     const delay = throttle.reloadDelay(100, 3);
-    expect(delay).toEqual({ at: 600, reason: "3 old workers still serve" });
+    expect(delay).toEqual({ at: 600, reason: "3 old workers to exit" });
     expect(throttle.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
@@ -122,7 +122,7 @@ describe("ReloadThrottle: reloads", () => {
     throttle.onReloadStart(100);
     throttle.onReloadEnd(true);
     expect(throttle.reloadDelay(200, 99, true)).toMatchObject({
-      reason: "gap between reloads",
+      reason: "the minimum reload interval",
     });
   });
 

@@ -25,7 +25,7 @@ test("returns the exit code and error output, and provides an empty stdin", asyn
   const argv = sh("cat; echo '[emerg] no such thing' >&2; echo more; exit 3");
   const result = await runProgram(argv, options);
   expect(result.code).toBe(3);
-  expect(result.failure).toBe("sh ended with status 3: [emerg] no such thing");
+  expect(result.failure).toBe("sh exited with status 3: [emerg] no such thing");
 });
 
 test("uses the given environment and working directory", async () => {
@@ -36,7 +36,7 @@ test("uses the given environment and working directory", async () => {
 });
 
 test.for([
-  [["/no/such/program"], true, "there is no program /no/such/program"],
+  [["/no/such/program"], true, "command not found: /no/such/program"],
   [["/etc/passwd"], false, "passwd could not be started: permission denied"],
   [["printf", "a\0b"], false, "printf could not be started"],
 ] as const)("reports a spawn failure for %j", async ([argv, missing, message]) => {
@@ -51,7 +51,7 @@ test("kills the whole process group on timeout", async () => {
   const running = runProgram(argv, { timeout: 1_500 });
   const result = await running;
   expect(result).toMatchObject({ timedOut: true, signal: "SIGKILL", output: "begun\n" });
-  expect(result.failure).toBe("sh did not end within 1500 ms and was killed: begun");
+  expect(result.failure).toBe("sh timed out after 1.5s and was killed: begun");
   const child = readFileSync(pidFile, "utf8").trim();
   await eventually("the child is gone", () => hasExited(Number(child)));
 });
@@ -68,6 +68,6 @@ test("neither kills nor waits for a background process after a normal exit", asy
 test("keeps the head and the tail of long output", async () => {
   const script = "echo first; head -c 1000000 /dev/zero | tr '\\0' x; echo; echo last";
   const { output } = await runProgram(sh(script), options);
-  expect(output).toMatch(/^first\nx{8186}\n\[\d+ bytes left out\]\nx+\nlast\n$/);
+  expect(output).toMatch(/^first\nx{8186}\n\[\d+ bytes omitted\]\nx+\nlast\n$/);
   expect(output.length).toBeLessThan(16 * 1024 + 40);
 });

@@ -35,16 +35,16 @@ describe("selectors", () => {
   });
 
   test.for([
-    ["", 1, "expected the name of a tag"],
+    ["", 1, "expected a tag name"],
     ["role=", 6, "expected a value"],
-    ["role=web,", 10, "expected the name of a tag"],
+    ["role=web,", 10, "expected a tag name"],
     ["role=web zone=a", 10, 'expected ","'],
-    ["role=a|b", 7, '"tag in (one|another)"'],
+    ["role=a|b", 7, '"tag in (a|b)"'],
     ["zone in a", 9, 'expected "(" after "in"'],
     ["zone in (a", 11, 'expected "|" or ")"'],
     ["zone in ()", 10, "expected a value"],
     ['note="open', 6, "expected a value"],
-    ["*,role=web", 2, "stands alone"],
+    ["*,role=web", 2, "cannot be combined with other terms"],
     ["rôle=web", 2, 'expected ","'],
   ] as const)("rejects %o at column %i", ([text, column, problem]) => {
     expect(() => parseSelector(text)).toThrow(`column ${column}: `);

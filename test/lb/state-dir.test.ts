@@ -19,7 +19,7 @@ test("creates the directory with mode 0700 and allows one owner at a time", asyn
   const first = await open(path);
   expect(statSync(path).mode & 0o777).toBe(0o700);
   await expect(open(path)).rejects.toThrow(
-    `${path} is in use by process ${process.pid}: give each process a state_dir of its own`,
+    `${path} is in use by process ${process.pid}; use a separate state_dir for each process`,
   );
   await first.close();
   await open(path);
@@ -94,7 +94,7 @@ test("reports the path and reason when the directory cannot be created", async (
   const path = join(tempDir({ file: "" }), "file", "state");
   const error = (await open(path).catch((cause: unknown) => cause)) as OperatorError;
   expect(error.message).toBe(
-    `cannot use the folder ${path} (state_dir): not a directory; name another one in the configuration`,
+    `cannot use state directory ${path}: not a directory; set "state_dir" to a writable directory`,
   );
 });
 
@@ -109,7 +109,7 @@ test("only logs a warning when the state cannot be written", async () => {
   store.write("a", 1);
   await dir.close();
   expect(store.read("a")).toBe(1);
-  expect(JSON.stringify(log)).toContain("notes are not kept");
+  expect(JSON.stringify(log)).toContain("failed to save balancer state");
 });
 
 test("writes the state file as versioned JSON with mode 0600", async () => {

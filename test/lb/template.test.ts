@@ -85,7 +85,7 @@ test("the servers tag outputs a managed block with the tag's indentation", async
   # gossipd end web
 `);
   expect(await renderError('{% servers "shop" %}')).toBe(
-    "t.liquid, line 1: there is no pool shop: web, api",
+    "t.liquid, line 1: unknown pool shop (available: web, api)",
   );
 });
 
@@ -115,8 +115,11 @@ describe("template errors", () => {
     ["{% nonsense %}", 't.liquid, line 1: tag "nonsense" not found'],
     ["\n{% if version %}", "t.liquid, line 2: tag {% if version %} not closed"],
     ["{{ version", 't.liquid, line 1: output "{{ version" not closed'],
-    ["{{ pools | quote }}", "t.liquid, line 1: quote stands behind one printable word, not behind"],
-    ["{{ version | host_port }}", "t.liquid, line 1: host_port stands behind a server"],
+    [
+      "{{ pools | quote }}",
+      "t.liquid, line 1: the quote filter expects a single printable word, got",
+    ],
+    ["{{ version | host_port }}", "t.liquid, line 1: the host_port filter expects a server"],
     // Rendering must be deterministic.
     ['{{ "now" | date: "%s" }}', "t.liquid, line 1: undefined filter: date"],
     ["{{ pools | sample }}", "t.liquid, line 1: undefined filter: sample"],
@@ -147,17 +150,17 @@ describe("output validation", () => {
   test.for([
     ["server web1 :80\n", "a server without an address"],
     ["server web1\n", "a server without an address"],
-    ["x\nserver ;\n", "line 2: a server without an address"],
+    ["x\nserver ;\n", "line 2 of the output contains a server without an address"],
     ["server :80 weight=1;\n", "a server without an address"],
-    ["server web1 10.0.0.1:\n", "a port that is none"],
-    ["server web1 10.0.0.1:0\n", "a port that is none"],
-    ["server 10.0.0.1:99999;\n", "a port that is none"],
-    ["server web1 10.0.0.256:80\n", "an address that is none"],
-    ["server web1 [::1::2]:80\n", "an address that is none"],
-    ["server 0.0.0.0:80;\n", "an address that is none"],
-    ["server a,b:80;\n", "an address that is none"],
-    ["server undefined:80;\n", "a value that is not there"],
-    ["timeout [object Object]\n", "a value that is not there"],
+    ["server web1 10.0.0.1:\n", "an invalid port"],
+    ["server web1 10.0.0.1:0\n", "an invalid port"],
+    ["server 10.0.0.1:99999;\n", "an invalid port"],
+    ["server web1 10.0.0.256:80\n", "an invalid address"],
+    ["server web1 [::1::2]:80\n", "an invalid address"],
+    ["server 0.0.0.0:80;\n", "an invalid address"],
+    ["server a,b:80;\n", "an invalid address"],
+    ["server undefined:80;\n", "an undefined value"],
+    ["timeout [object Object]\n", "an undefined value"],
     ["a\u0000b\n", "a control character"],
     ["a\u001b[2Jb\n", "a control character"],
     ["a\u2028b\n", "a control character"],
@@ -189,15 +192,18 @@ test("rejects a world-writable or missing template", async () => {
   const template = join(directory, "t.liquid");
   chmodSync(template, 0o666);
   const rendered = renderTemplate({ template, desired: desired(), lines });
-  await expect(rendered).rejects.toThrow(`everybody may write to the template ${template}`);
+  await expect(rendered).rejects.toThrow(`template ${template} is world-writable`);
   const missing = renderTemplate({ template: `${template}2`, desired: desired(), lines });
-  await expect(missing).rejects.toThrow(`there is no template ${template}2`);
+  await expect(missing).rejects.toThrow(`template ${template}2 does not exist`);
 });
 
 test.for([
-  { text: "x".repeat(1_048_577), fault: /exceeds 1 MiB$/ },
+  { text: "x".repeat(1_048_577), fault: /is larger than 1 MiB$/ },
   { text: "{{ version }}".repeat(10_001), fault: /has more than 10000 tags and outputs$/ },
-  { text: "{% if true %}".repeat(9_000), fault: /line 1: it is nested too deeply, or in itself$/ },
+  {
+    text: "{% if true %}".repeat(9_000),
+    fault: /line 1: the template is recursive or nested too deeply$/,
+  },
   { text: "{% render 't.liquid' %}", fault: /nested too deeply|render limit exceeded/ },
 ])(
   "rejects an oversized or deeply nested template with $fault",

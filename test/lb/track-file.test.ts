@@ -47,7 +47,7 @@ test("writes only changed values and retries after a failure", () => {
   const path = join(directory, "run", "address");
   const file = new TrackFile(path, log);
   for (let count = 0; count < 3; count += 1) file.set(0);
-  expect(log.lines.map(({ message }) => message)).toEqual(["track file cannot be written"]);
+  expect(log.lines.map(({ message }) => message)).toEqual(["failed to write track file"]);
   mkdirSync(join(directory, "run"));
   for (const value of [0, 0, -254]) file.set(value);
   expect(readFileSync(path, "utf8")).toBe("-254\n");

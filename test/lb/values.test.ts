@@ -41,7 +41,7 @@ describe("validateNodeName", () => {
   ];
   test.for(invalidNames)("rejects %j with a short one-line error", (name) => {
     const { error } = validateNodeName(name);
-    expect(error).toMatch(/^the name ".*" must be 1 to 128/);
+    expect(error).toMatch(/^name ".*" must be 1 to 128/);
     expect(error?.length).toBeLessThan(200);
     expect(error).not.toMatch(/[\p{Cc}]/u);
   });
@@ -50,8 +50,8 @@ describe("validateNodeName", () => {
 test.for(["undefined", "web.NaN", "undefined-1"])(
   "rejects %s as a node name and as a tag value",
   (value) => {
-    expect(validateNodeName(value).error).toMatch(/stands for no value$/);
-    expect(validateTagValue(value).error).toMatch(/stands for no value$/);
+    expect(validateNodeName(value).error).toMatch(/looks like an unset variable$/);
+    expect(validateTagValue(value).error).toMatch(/looks like an unset variable$/);
   },
 );
 
@@ -118,7 +118,7 @@ test("accepts only single printable tokens as template tag values", () => {
   const characters = ["\n", "\r", "\t", " ", "\0", '"', "'", "`", "#", ";", "\\", "{", "}", "$"];
   for (const bad of [...characters, "\u2028", "\u0085", "\u202e", "\ud800", "\u00a0"]) {
     expect(validateTagValue(`a${bad}b`).error, JSON.stringify(bad)).toMatch(
-      /^the value .* must not contain/,
+      /^value .* must not contain/,
     );
   }
   expect(validateTagValue("a".repeat(257)).error).toContain("longer than 256");

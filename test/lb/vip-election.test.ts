@@ -53,7 +53,7 @@ test("a planned handover overlaps both holders and causes no downtime", async ()
     ["lb1", "lb2"],
   ] as const) {
     cluster.machine(from).virtualIp?.prefer(to);
-    expect(cluster.machine(to).virtualIp?.prefer(to)).toMatch(/^takes /);
+    expect(cluster.machine(to).virtualIp?.prefer(to)).toMatch(/^taking over /);
     expect(await cluster.downtime(3_000)).toBe(0);
     expect(cluster.holders).toBe(to);
     expect(cluster.machine(from).virtualIp?.status().state).toBe("ready");
@@ -98,7 +98,9 @@ test("does not fail over when the holder's agent exits but the address is still 
   cluster.killAgent("lb1");
   expect(await cluster.downtime(30_000)).toBe(0);
   expect(cluster.holders).toBe("lb1");
-  expect(cluster.machine("lb2").virtualIp?.status().reason).toBe("lb1 is failed, but it answers");
+  expect(cluster.machine("lb2").virtualIp?.status().reason).toBe(
+    "lb1 is failed, but the address still responds",
+  );
   cluster.machine("lb2").unreachableSince.clear();
   cluster.start("lb1");
   await cluster.advance(10_000);
@@ -159,7 +161,7 @@ test("does not take an address that a host without a claim is serving", async ()
   await cluster.advance(20_000);
   expect(cluster.holders).toBe("web1");
   expect(cluster.machine("lb1").virtualIp?.status().reason).toBe(
-    "it answers, but no member has it",
+    "the address responds, but no member claims it",
   );
 });
 
@@ -193,7 +195,7 @@ test.for([2, 3])(
 test("publishes no claim after stopping in the middle of a takeover", async () => {
   const cluster = await createStableCluster();
   const { virtualIp } = cluster.machine("lb2");
-  expect(virtualIp?.prefer("lb2")).toBe("takes 192.0.2.100");
+  expect(virtualIp?.prefer("lb2")).toBe("taking over 192.0.2.100");
   // Simulate an agent that reloads a configuration without a virtual IP.
   const reload = async (): Promise<void> => {
     await virtualIp?.stop();

@@ -52,7 +52,7 @@ describe.skipIf(!canMount())("ConfigStore with disk faults", () => {
     const filler = fillDisk(disk);
     const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await expect(replaceConfig(store, long)).rejects.toThrow(
-      `cannot write ${file}: no space left on device; it stays as it is`,
+      `cannot write ${file}: no space left on device; the file is unchanged`,
     );
     expect(readdirSync(disk).sort()).toEqual(["filler", "proxy.cfg"]);
     expect(readFileSync(file, "utf8")).toBe(short);
@@ -73,7 +73,7 @@ describe.skipIf(!canMount())("ConfigStore with disk faults", () => {
     expect(readFileSync(source, "utf8")).toBe("second\n");
     const filler = fillDisk(disk);
     await expect(replaceConfig(store, long)).rejects.toThrow(
-      `cannot replace ${file}: no space left on device; it stays as it is`,
+      `cannot replace ${file}: no space left on device; the file is unchanged`,
     );
     expect(readFileSync(file, "utf8")).toBe("second\n");
     rmSync(filler);
@@ -89,7 +89,7 @@ describe.skipIf(!canMount())("ConfigStore with disk faults", () => {
     remount(disk, "ro");
     const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await expect(replaceConfig(store, long)).rejects.toThrow(
-      `cannot replace ${file}: read-only file system; it stays as it is`,
+      `cannot replace ${file}: read-only file system; the file is unchanged`,
     );
     remount(disk, "rw");
     await replaceConfig(store, long);
@@ -214,7 +214,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
         line: "echo '[emerg] not today' >&2; exit 1",
         words: "[emerg] not today",
       },
-      { fault: "is broken", line: "kill -9 $$", words: "was ended by SIGKILL" },
+      { fault: "is broken", line: "kill -9 $$", words: "was killed by SIGKILL" },
     ])(
       "keeps the last good pool while config validation $fault",
       async ({ fault: kind, line, words: expectedError }) => {
@@ -250,7 +250,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       const fixture = await startNginxWithInclude(directory, { binary });
       writeFileSync(fixture.file, `# by hand\n${readFileSync(fixture.file, "utf8")}`);
       rmSync(binary);
-      await expectFailureUntilRepaired(fixture, `there is no program ${binary}`, write);
+      await expectFailureUntilRepaired(fixture, `command not found: ${binary}`, write);
     });
 
     test("restores manually edited managed lines and preserves all other lines", async () => {

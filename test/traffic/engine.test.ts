@@ -188,7 +188,7 @@ const faults: readonly ConfigFault[] = [
       editConfig(haproxy, (text) =>
         text.replace("frontend users\n", `frontend users\n    bind ${usedAddress}\n`),
       ),
-    expectedError: /another program has it/,
+    expectedError: /address already in use/,
     balancer: { allow_bind_changes: true },
     repair: (haproxy) =>
       editConfig(haproxy, (text) =>
@@ -201,7 +201,7 @@ const faults: readonly ConfigFault[] = [
       editConfig(haproxy, (text) =>
         text.replace("frontend users\n", `frontend users\n    bind ${haproxy.layout.ip}:1\n`),
       ),
-    expectedError: /bind lines are not changed unless/,
+    expectedError: /set "allow_bind_changes" to true/,
     repair: (haproxy) =>
       editConfig(haproxy, (text) => text.replace(`    bind ${haproxy.layout.ip}:1\n`, "")),
   },
@@ -509,7 +509,7 @@ testWithHaproxy.for([
   await balancer.waitForSync();
   // Wait until the balancer is idle. A reconciliation in progress would correct the drift without
   // counting it.
-  await timeUntil("calm", () => balancer.status.next?.waitsFor === "the steady interval");
+  await timeUntil("calm", () => balancer.status.next?.waitsFor === "the sync interval");
   const { drift } = balancer.status.counters;
   await act(haproxy, old);
   const startedAt = performance.now();
@@ -622,7 +622,7 @@ testWithHaproxy(
       `agreed after ${Math.round(elapsed)} ms; reloads ${first.length} and ${second.length}, at least ${Math.round(minGap)} ms apart`,
     );
     const deferred = fixtures.map(({ waits }) =>
-      [...waits].join().includes("other balancers go before"),
+      [...waits].join().includes("other balancers to reload first"),
     );
     expect(deferred).toEqual([false, true]);
   },

@@ -95,7 +95,7 @@ testWithHaproxy("rejects steps that were planned for a previous HAProxy process"
   expect(steps).not.toEqual([]);
   await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
   await expect(harness.proxy.perform(steps)).rejects.toThrow(
-    /was started or reloaded by another program/,
+    /was restarted or reloaded externally/,
   );
   await harness.converge(desired);
   expect((await harness.observe()).servers.filter(({ state }) => state === "ready")).toHaveLength(
@@ -117,7 +117,7 @@ testWithHaproxy("reloads once after a manual edit outside the managed block", as
   );
   await expectNoLossDuring(haproxy, async () => {
     expect(await harness.converge(desired)).toEqual([
-      "reload: the file has changed by more than its servers since it was loaded",
+      "reload: the config file has changes that cannot be applied through the runtime API",
     ]);
   });
   expect(await harness.converge(desired)).toEqual([]);
@@ -168,9 +168,9 @@ testWithHaproxy(
     process.kill((await haproxy.master()).worker, "SIGKILL");
     await haproxy.child.ended;
     const afterKill = await harness.observe();
-    expect(afterKill.error).toMatch(/runtime socket .*: (nobody listens|not there)/);
+    expect(afterKill.error).toMatch(/runtime socket .*: (connection refused|not found)/);
     await expect(harness.proxy.reload(desired, harness.configText)).rejects.toThrow(
-      /master socket .*: nobody listens/,
+      /master socket .*: connection refused/,
     );
     await waitPastConfigMtime(haproxy.layout);
     await haproxy.run();
@@ -264,7 +264,9 @@ testWithHaproxy(
     );
     const good = harness.configText;
     harness.write(bad);
-    await expect(harness.proxy.reload(desired, bad)).rejects.toThrow(/goes on with the old one/);
+    await expect(harness.proxy.reload(desired, bad)).rejects.toThrow(
+      /is still running the old config/,
+    );
     harness.write(good);
     await harness.proxy.reload(desired, good);
     await eventually("the master is back and well", async () =>
@@ -288,22 +290,22 @@ testWithHaproxy(
     );
     const desired = makeDesiredState([toTestMember(web)]);
     await expect(harness.proxy.reload(desired, harness.configText)).rejects.toThrow(
-      `${layout.pidFile} names process ${haproxy.child.pid}, which is no master with workers`,
+      `${layout.pidFile} refers to process ${haproxy.child.pid}, which is not in master-worker mode`,
     );
     writeFileSync(layout.pidFile, `${web.child.pid}\n`);
     await expect(harness.proxy.reload(desired, harness.configText)).rejects.toThrow(
-      new RegExp(`names process ${web.child.pid}, which is no HAProxy but "`),
+      new RegExp(`refers to process ${web.child.pid}, which is ".+", not HAProxy`),
     );
     writeFileSync(layout.pidFile, "all\n");
     await expect(harness.proxy.reload(desired, harness.configText)).rejects.toThrow(
-      /must hold one process id/,
+      /must contain only the PID/,
     );
     const bare = new HaproxyDriverHarness(
       layout,
       makeBalancerConfig(layout, { master_socket: undefined }),
     );
     await expect(bare.proxy.reload(desired, harness.configText)).rejects.toThrow(
-      `HAProxy runs as process ${haproxy.child.pid}, which is no master with workers`,
+      `HAProxy runs as process ${haproxy.child.pid}, which is not in master-worker mode`,
     );
     expect(haproxy.child.isRunning && web.child.isRunning).toBe(true);
   },
@@ -356,7 +358,7 @@ testWithHaproxy(
     await harness.converge(both);
     await harness.proxy.reload(both, harness.configText);
     const releaseWhenDraining = async (): Promise<void> => {
-      await eventually("the drain waits", () => harness.waits.has("web/s01: 1 request under way"));
+      await eventually("the drain waits", () => harness.waits.has("web/s01: 1 request in flight"));
       await web1.release();
     };
     await Promise.all([
@@ -400,7 +402,9 @@ testWithHaproxy(
     const [, server] = await haproxy.servers();
     await haproxy.command(`set server web/${server?.name} weight 3`);
     expect(await harness.converge(desired)).toEqual([
-      expect.stringMatching(/reload: web\/web2-\w+ has the weight 3 in HAProxy, 100 in the file/),
+      expect.stringMatching(
+        /reload: web\/web2-\w+ has weight 3 in HAProxy but 100 in the config file/,
+      ),
     ]);
     expect(await harness.converge(desired)).toEqual([]);
     expect(harness.steps).toBe(0);

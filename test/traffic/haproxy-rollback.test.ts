@@ -36,7 +36,7 @@ testWithHaproxy(
     await expectNoLossDuring(haproxy, async () => {
       const line = "bind unix@/no/such/folder/x";
       insertFrontendLine(layout, line);
-      const expectedError = /did not load .*haproxy\.cfg: /;
+      const expectedError = /failed to load .*haproxy\.cfg: /;
       await eventually("it has failed", () => expectedError.test(balancer.status.reason ?? ""), {
         last: () => balancer.status,
       });

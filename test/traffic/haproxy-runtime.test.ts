@@ -166,7 +166,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     process.kill(worker, "SIGSTOP");
     try {
       const socket = new RuntimeSocket(haproxy.layout.statsSocket, 200);
-      await expect(socket.send(["show info"])).rejects.toThrow("within 200 ms");
+      await expect(socket.send(["show info"])).rejects.toThrow("within 200ms");
     } finally {
       process.kill(worker, "SIGCONT");
     }
@@ -292,7 +292,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     await runner.converge([desiredServer(web2)]);
     const report = await held.report;
     expect(
-      runner.completedSteps.filter((description) => description.includes("at the limit")),
+      runner.completedSteps.filter((description) => description.includes("drain timed out")),
     ).toHaveLength(1);
     expect(report.lost.map(({ failure, server }) => `${failure} ${server}`)).toEqual([
       "cut web1",
@@ -329,7 +329,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     const all = [web1, ...stableServers].map((web) => desiredServer(web));
     const { steps, reload } = await runner.reconcile(all);
     expect(steps).toHaveLength(4);
-    expect(reload).toBe("web: no slot in the running process for 1 server");
+    expect(reload).toBe("web: the running HAProxy has no free slot for 1 server");
     await runner.converge(all);
     expect(runner.reloads).toBe(2);
     await timeUntil("all answer", () => load.servedBy(0).length === 6);

@@ -68,7 +68,7 @@ testWithHaproxy.for<{ title: string } & Pick<HaproxyOptions, "start" | "renderCo
       const actions = await harness.converge(
         makeDesiredState([toTestMember(web1), toTestMember(web2)]),
       );
-      expect(actions.join()).toMatch(/reload: the file has changed/);
+      expect(actions.join()).toMatch(/reload: the config file has changes/);
     });
     expect(/^Pid: \d+/m.exec(await haproxy.command("show info"))).not.toEqual(
       /^Pid: \d+/m.exec(before),

@@ -32,7 +32,7 @@ testWithHaproxy.for<{
     title: "a directive that does not exist",
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    garbage here\n"),
     expectedError:
-      /refuses .*haproxy\.cfg \(status 1\): parsing \[.*haproxy\.cfg:\d+\] : unknown keyword 'garbage'/,
+      /rejected .*haproxy\.cfg \(status 1\): parsing \[.*haproxy\.cfg:\d+\] : unknown keyword 'garbage'/,
   },
   {
     title: "two servers of one name",
@@ -52,25 +52,24 @@ testWithHaproxy.for<{
   {
     title: "a bind line unasked",
     break: (text) => text.replace("frontend users\n", "frontend users\n    bind 127.0.0.1:1\n"),
-    expectedError:
-      /"bind 127\.0\.0\.1:1" is new: bind lines are not changed unless "allow_bind_changes"/,
+    expectedError: /"bind 127\.0\.0\.1:1" was added; set "allow_bind_changes"/,
   },
   {
     title: "more connections than file descriptors",
     break: (text) => text.replace(/maxconn \d+/, "maxconn 600000000"),
-    expectedError: /needs about \d+ file descriptors .*, and HAProxy may have \d+/,
+    expectedError: /needs about \d+ file descriptors .*, but HAProxy's limit is \d+/,
   },
   {
     title: "no checker",
     config: { binary: "/no/such/haproxy" },
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
-    expectedError: /there is no program \/no\/such\/haproxy/,
+    expectedError: /\/no\/such\/haproxy not found/,
   },
   {
     title: "a checker that hangs",
     config: { binary: "HANGS", check_timeout: "300ms" },
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
-    expectedError: /did not end within 300 ms/,
+    expectedError: /timed out after 300ms/,
   },
 ])(
   "rejects $title without losing requests",
@@ -113,12 +112,12 @@ testWithHaproxy("rejects a bind address that is in use even with allow_bind_chan
   const before = harness.configText;
   const bind = `    bind ${web.address}\n`;
   const text = before.replace("frontend users\n", `frontend users\n${bind}`);
-  const reason = `cannot listen on ${web.address}: another program has it`;
+  const reason = `cannot listen on ${web.address}: address already in use`;
   await expectNoLossDuring(haproxy, async () => {
     await expect(harness.validateAndCommit(text)).rejects.toThrow(reason);
     // The reload is also rejected if an operator has already written the change to disk.
     harness.write(text);
-    expect((await harness.plan(desired)).reload).toMatch(/the file has changed/);
+    expect((await harness.plan(desired)).reload).toMatch(/the config file has changes/);
     await expect(harness.proxy.reload(desired, text)).rejects.toThrow(reason);
   });
   expect((await haproxy.master()).failed).toBe(0);
@@ -154,7 +153,7 @@ testWithHaproxy(
       harness.write(bad);
       await expect(harness.proxy.reload(desired, bad)).rejects.toThrow(
         new RegExp(
-          `^HAProxy did not load .*haproxy\\.cfg: process ${worker} goes on with the old one \\(1 failed in a row\\), and if it ended now, so would the master`,
+          `^HAProxy failed to load .*haproxy\\.cfg: worker ${worker} is still running the old config \\(1 consecutive failed reload\\), and master \\d+ will exit if that worker does`,
         ),
       );
       expect(await haproxy.master()).toMatchObject({ worker, failed: 1 });

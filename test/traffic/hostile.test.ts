@@ -359,7 +359,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       // A rejection is logged again if its reason changes, at most once a minute.
       const maxLines = 1 + Math.floor((performance.now() - startedAt) / 60_000);
       expect(log).not.toMatch(unprintable);
-      const lines = log.split("\n").filter((line) => line.includes("member is refused"));
+      const lines = log.split("\n").filter((line) => line.includes("member rejected from pool"));
       for (let index = 0; index < count; index += 1) {
         for (const balancer of ["edge", "inner"]) {
           const memberLines = lines.filter(

@@ -84,7 +84,7 @@ class SerfFixture {
   /** Starts `gossipd lb watch` against the agent at `ip`. */
   async watch({ ip }: ClusterAgent): Promise<ManagedProcess> {
     const child = this.lb("watch", `-rpc-addr=${ip}:7373`, "-log-level=debug");
-    await child.waitFor("follows", () => child.combinedOutput.includes("following agent"));
+    await child.waitFor("follows", () => child.combinedOutput.includes("connected to agent"));
     return child;
   }
 
@@ -252,14 +252,12 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     await fixture.waitForNodes(web1, web2);
     const traffic = startTraffic(fixture);
     await edge.kill();
-    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent out of reach"));
+    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent unreachable"));
     // The balancer misses this leave because its agent is down.
     web2.agent.signalLeave();
     await web2.agent.ended;
     const restarted = await fixture.startEdge();
-    await sidecar.waitFor("waits", () =>
-      sidecar.combinedOutput.includes("agent knows nobody else"),
-    );
+    await sidecar.waitFor("waits", () => sidecar.combinedOutput.includes("agent has no peers"));
     await fixture.waitForNodes(web1, web2);
     await restarted.join(web1.agent.gossip);
     await fixture.waitForNodes(web1);
@@ -279,7 +277,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const sidecar = await fixture.watch(edge);
     await fixture.waitForNodes(web1, web2);
     edge.freeze();
-    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent out of reach"));
+    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent unreachable"));
     await fixture.waitForNodes(web1, web2);
     const web3 = await fixture.startNode("web3", web1.agent);
     edge.thaw();

@@ -157,14 +157,14 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     if (web === undefined) throw new Error("no web server");
     const managed = await InProcessBalancer.open({ config: nginx.layout.config, kind: "nginx" });
     managed.setMembers([{ name: "web1", ip, port: web.port }]);
-    await managed.waitForFailure("nginx does not run: there is no process id in");
+    await managed.waitForFailure("nginx is not running: no PID found in");
     await nginx.run();
     await managed.waitForSync();
     const load = startLoad({ target: nginx.target, clients: { fresh: 2 }, rate: 100 });
     await load.waitForRequests(20);
     expect((await load.stop()).losses).toEqual({});
     await nginx.child.stop();
-    await managed.waitForFailure("nginx does not run");
+    await managed.waitForFailure("nginx is not running");
     await nginx.run();
     await managed.waitForSync();
   });

@@ -108,7 +108,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a stag
     const staged = (text: string): string => (isMain ? renderMainConfig(tempDir(), text) : text);
     await validate(withUpstream(good), file, staged(good));
     await expect(validate(withUpstream(good), file, staged(bad))).rejects.toThrow(
-      /^nginx refuses the file: nginx ended with status 1: \[emerg\] invalid parameter "wait=1" in \/.*\.conf:\d+/,
+      /^nginx rejected the config: nginx exited with status 1: \[emerg\] invalid parameter "wait=1" in \/.*\.conf:\d+/,
     );
     // An invalid live file does not affect the result.
     await validate(
@@ -135,7 +135,9 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a stag
       b: "include a;",
       "web.conf": good,
     });
-    await expect(validate(files, "web.conf", good)).rejects.toThrow("include each other");
+    await expect(validate(files, "web.conf", good)).rejects.toThrow(
+      "nested more than 10 levels deep",
+    );
   });
 
   test("accepts the sample nginx.conf", async () => {
@@ -156,8 +158,8 @@ test("kills a validation that hangs and reports a missing binary", async () => {
   const options = { file, mainFile: file, staged };
   await expect(
     validateNginxConfig({ ...options, binary: join(directory, "hangs"), timeout: 300 }),
-  ).rejects.toThrow("nginx refuses the file: hangs did not end within 300 ms and was killed");
+  ).rejects.toThrow("nginx rejected the config: hangs timed out after 300ms and was killed");
   await expect(validateNginxConfig({ ...options, binary: "/no/nginx", timeout })).rejects.toThrow(
-    "there is no program /no/nginx",
+    "command not found: /no/nginx",
   );
 });

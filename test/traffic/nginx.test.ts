@@ -101,7 +101,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     // The file might have been changed before the reload and changed back afterwards.
     writeFileSync(harness.nginx.layout.config, harness.configText);
     expect(await harness.getReloadReason([])).toBe(
-      "another program reloaded nginx, and it is not known what it loaded",
+      "nginx was reloaded externally, so its running config is unknown",
     );
     await harness.apply([]);
     expect(await harness.getReloadReason([])).toBeUndefined();
@@ -149,7 +149,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       text.replace("http {", `http {\n    server { listen ${ip}:${taken}; }`),
     );
     await expect(harness.apply([])).rejects.toThrow(
-      `goes on as before: bind() to ${ip}:${taken} failed (98: Address already in use)`,
+      `is still running the old config: bind() to ${ip}:${taken} failed (98: Address already in use)`,
     );
     expect((await harness.proxy.observe()).servers).toMatchObject([{ node: "web1" }]);
     await harness.store.restore();
@@ -210,7 +210,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       overrides: { reload_timeout: "5s", generation: `http://${ip}:${stalePort}/` },
     });
     await expect(harness.apply([makeServer("web1", ip, port)])).rejects.toThrow(
-      `http://${ip}:${stalePort}/ answers "0123456789ab", which is not the generation of the file`,
+      `http://${ip}:${stalePort}/ did not return the new config generation (last result: "0123456789ab")`,
     );
   });
 });

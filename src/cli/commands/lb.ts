@@ -6,11 +6,19 @@ import { statusCommand } from "../lb/status.js";
 import { watchCommand } from "../lb/watch.js";
 
 const subcommands: readonly Subcommand[] = [
-  { name: "apply", summary: "Bring proxies in step with the members once", command: applyCommand },
-  { name: "diff", summary: "Show what a pass would change", command: diffCommand },
-  { name: "render", summary: "Print what the proxy's file should hold", command: renderCommand },
-  { name: "status", summary: "Show what is wanted and what is served", command: statusCommand },
-  { name: "watch", summary: "Keep proxies in step, beside any agent", command: watchCommand },
+  { name: "apply", summary: "Sync the proxies with the member list once", command: applyCommand },
+  { name: "diff", summary: "Show what a sync would change", command: diffCommand },
+  { name: "render", summary: "Print the generated proxy config", command: renderCommand },
+  {
+    name: "status",
+    summary: "Show the desired and live state of each balancer",
+    command: statusCommand,
+  },
+  {
+    name: "watch",
+    summary: "Keep the proxies in sync alongside a running agent",
+    command: watchCommand,
+  },
   ...controlSubcommands,
 ];
 
@@ -18,11 +26,11 @@ export const lbCommand: Command = {
   name: "lb",
   usage: "COMMAND [options]",
   description:
-    "Keeps load balancers in step with the members of the cluster. An agent does that by itself with the section load_balancer in its configuration; these commands do it beside an agent, and show and steer what is done.",
+    "Keep HAProxy, nginx or another proxy in sync with the cluster's members. An agent does this itself when its configuration has a load_balancer section. Use these commands to inspect and control balancers, or to run one outside the agent.",
   options: [],
   subcommands,
   run: async ({ positionals: [subcommand] }) => {
-    if (subcommand === undefined) throw new UsageError("Say what to do.");
+    if (subcommand === undefined) throw new UsageError("Specify a subcommand.");
     throw await createUnknownSubcommandError(lbCommand, subcommand);
   },
 };

@@ -30,49 +30,50 @@ interface ControlCommandSpec extends Pick<Command, "name" | "description"> {
 const controlCommands: readonly ControlCommandSpec[] = [
   {
     name: "accept",
-    summary: "Have balancers take out what they hold",
+    summary: "Confirm a mass failure and remove the held servers",
     description:
-      "Tells balancers that a mass loss is real: the servers that are held after many failures at once are taken out.",
-    options: defineFlags({ "-pool NAME": "Only in this pool." }),
+      "Confirm that a mass failure is real. Balancers remove the servers that they kept because too many members failed at the same time.",
+    options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
   {
     name: "forgive",
-    summary: "Have balancers forget that a member flapped",
+    summary: "Clear a member's flap penalty",
     operands: "MEMBER",
     description:
-      "Takes the penalty off a member that is held out because it came and went too often.",
+      "Clear the flap penalty of a member that was taken out of rotation for failing repeatedly.",
     parse: (args) => ({ kind: "forgive", node: parseSingleMember(args) }),
   },
   {
     name: "override",
-    summary: "Decide by hand whether a member is served",
+    summary: "Force a member in or out of rotation",
     operands: "MEMBER ready|drain|out|none",
     description:
-      "Puts a member's servers into a state whatever the cluster says of it: ready, drain (no new requests) or out; none takes that back. For the member itself to be drained everywhere, use drain or maint instead.",
+      'Force a member\'s servers to ready, drain (no new requests) or out, regardless of its status in the cluster. Use none to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
     options: defineFlags({
-      "-for DURATION": "How long it holds; until it is taken back by default.",
+      "-for DURATION": "Remove the override after this time (default: never).",
     }),
     parse: (args) => {
       const [node, admission] = args.positionals;
       const duration = args.duration("for");
       if (node === undefined || args.positionals.length !== 2) {
-        throw new UsageError("Say which member, and ready, drain, out or none.");
+        throw new UsageError("Specify a member and a state: ready, drain, out or none.");
       }
       if (!isOverrideValue(admission)) {
-        throw new UsageError(`There is no state ${admission}, but ready, drain, out and none.`);
+        throw new UsageError(`Invalid state "${admission}": expected ready, drain, out or none.`);
       }
-      if (duration !== undefined && duration <= 0) throw new OperatorError("-for must be above 0");
+      if (duration !== undefined && duration <= 0)
+        throw new OperatorError("-for must be greater than 0");
       const command = { kind: "override", node, admission } as const;
       return duration === undefined ? command : { ...command, for: formatDuration(duration) };
     },
   },
   {
     name: "prefer",
-    summary: "Have a balancer take the shared address over",
+    summary: "Move the virtual IP to a member",
     operands: "MEMBER|none",
     description:
-      "Names the member that should hold the address which balancers share by virtual_ip or by keepalived (track_file): it takes the address at once, with virtual_ip before the other lets it go. none prefers nobody any more, and the address stays where it is.",
+      "Choose the member that should hold the virtual IP, whether it is managed by virtual_ip or by keepalived (track_file). The member takes over immediately; with virtual_ip, it adds the address before the previous holder releases it. Use none to clear the preference without moving the address.",
     parse: (args) => {
       const node = parseSingleMember(args);
       return { kind: "prefer", node: node === "none" ? undefined : node };
@@ -80,14 +81,15 @@ const controlCommands: readonly ControlCommandSpec[] = [
   },
   {
     name: "pause",
-    summary: "Have balancers leave files and proxies alone",
-    description: "Has balancers write and apply nothing until they are resumed.",
+    summary: "Stop balancers from applying changes",
+    description:
+      'Stop balancers from changing config files and proxies until you run "gossipd lb resume".',
     parse: () => ({ kind: "pause" }),
   },
   {
     name: "resume",
-    summary: "Have paused balancers go on",
-    description: "Ends a pause; what is not in step is brought there at once.",
+    summary: "Resume paused balancers",
+    description: "Resume paused balancers and apply any pending changes immediately.",
     parse: () => ({ kind: "resume" }),
   },
 ];
@@ -102,7 +104,7 @@ export const controlSubcommands: readonly Subcommand[] = controlCommands.map((sp
     name: `lb ${name}`,
     usage: operands === undefined ? "[options]" : `[options] ${operands}`,
     ...(operands !== undefined && { positionals: "member" }),
-    description: `${description} All balancers of the cluster are told unless -node or -balancer says which. The exit code is 1 if none answers or one refuses.`,
+    description: `${description} The command is sent to every balancer in the cluster unless you specify -node or -balancer. Exits with 1 if a balancer does not respond or returns an error.`,
     options: [...options, ...balancerOptions, ...balancerQueryOptions, ...rpcOptions],
     run: async (args, terminal) => {
       const request = { ...parse(args), balancer: args.string("balancer") };
@@ -116,7 +118,7 @@ export const controlSubcommands: readonly Subcommand[] = controlCommands.map((sp
 });
 
 function parseSingleMember({ positionals: [node, ...extra] }: ParsedArgs): string {
-  if (node === undefined || extra.length > 0) throw new UsageError("Say which member.");
+  if (node === undefined || extra.length > 0) throw new UsageError("Specify exactly one member.");
   return node;
 }
 
@@ -138,7 +140,7 @@ async function sendControlCommand(
   if (responses.length === 0) throw noResponseError;
   // With `-balancer`, members that do not run that balancer are not expected to respond.
   if (request.balancer === undefined) {
-    for (const member of unresponsive) terminal.out(`${escapeField(member)} did not answer\n`);
+    for (const member of unresponsive) terminal.out(`${escapeField(member)} did not respond\n`);
     if (unresponsive.length > 0) code = 1;
   }
   return code;

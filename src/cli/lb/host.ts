@@ -46,7 +46,7 @@ export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
 /** Returns the node name from the agent's stats, where both Serf and gossipd report it. */
 export function getNodeName(stats: Stats): string {
   const name = stats.get("agent")?.get("name");
-  if (name === undefined) throw new OperatorError("the agent does not say what its name is");
+  if (name === undefined) throw new OperatorError("the agent did not report its node name");
   return name;
 }
 

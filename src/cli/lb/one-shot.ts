@@ -19,6 +19,7 @@ import {
   noBalancerError,
   withErrorExitCode,
 } from "./options.js";
+import { formatCondition } from "./status-format.js";
 
 // Commands that reconcile the proxies once (`lb apply`) or preview the result (`lb render` and `lb
 // diff`).
@@ -29,15 +30,15 @@ export const applyCommand: Command = {
   name: "lb apply",
   usage: "[options]",
   description:
-    "Brings the proxies in step with the members that the agent knows, once, and says what was done. It is meant for event handlers: it gives heed to no event but reads all members, so that an event that was lost or came twice does no harm, and passes at the same time follow each other. The exit code is 0 if the proxies confirmed that they serve what they should.",
+    "Sync the proxies with the agent's member list once and print the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs wait for each other. Exits with 0 if every proxy is confirmed to be in sync.",
   options: [
     ...lbOptions,
     ...defineClientFlags({
-      "-timeout DURATION": `How long it may take, with the waiting for other passes; ${formatDuration(defaultTimeout)} by default.`,
-      "-q": "Say nothing unless something is wrong.",
+      "-timeout DURATION": `Maximum time to run, including waiting for concurrent runs (default ${formatDuration(defaultTimeout)}).`,
+      "-q": "Print only warnings and errors.",
     }),
   ],
-  epilogue: `Behind an agent of Serf's or ours:
+  epilogue: `To run it as an event handler of a gossipd or Serf agent:
 
   -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb.json'`,
   run: withErrorExitCode(1, async (args, terminal) => {
@@ -70,11 +71,12 @@ export const renderCommand: Command = {
   name: "lb render",
   usage: "[options]",
   description:
-    "Prints what the proxy's configuration file should hold for the members that the agent knows. Nothing is written. With several balancers say which.",
+    "Print the proxy config file for the current member list without writing it. If several balancers are configured, select one with -balancer.",
   options: [...lbOptions, ...balancerOptions, ...rpcOptions],
   run: withErrorExitCode(1, async (args, terminal) => {
     const [preview, ...extra] = await loadPreviews(args, terminal);
-    if (extra.length > 0) throw new UsageError("Which balancer? Give -balancer NAME.");
+    if (extra.length > 0)
+      throw new UsageError("Several balancers are configured. Select one with -balancer NAME.");
     terminal.out(preview?.after ?? "");
     return 0;
   }),
@@ -84,7 +86,7 @@ export const diffCommand: Command = {
   name: "lb diff",
   usage: "[options]",
   description:
-    "Shows what a pass would change, and changes nothing: the configuration file as a unified diff, then what the proxy would be told, which members are refused and which are held. The exit code is 0 if there is nothing to do, 1 if there is, and 2 if that cannot be told.",
+    "Show what a sync would change without applying it: a unified diff of the config file, followed by runtime API steps, reloads, held servers and rejected members. Exits with 0 if there are no changes, 1 if there are changes, and 2 on error.",
   options: [...lbOptions, ...balancerOptions, ...rpcOptions],
   run: withErrorExitCode(2, async (args, terminal) => {
     const previews = await loadPreviews(args, terminal);
@@ -119,7 +121,9 @@ async function fetchAgentLbFile(agent: RpcClient): Promise<string> {
   if (readAgentLbStatus(await agent.stats()) === undefined) throw noBalancerError;
   const { lbFile: file } = await agent.ask("setup", {});
   if (file !== null) return file;
-  throw new OperatorError("The agent's load balancer is configured in no file. Give -lb FILE.");
+  throw new OperatorError(
+    "The agent's load balancer was not configured from a file. Specify one with -lb FILE.",
+  );
 }
 
 /** Whether reconciling would change the config file or the running proxy. */
@@ -136,7 +140,8 @@ async function formatPreview(preview: ReconcilePreview): Promise<string> {
   const lines = [
     ...(observation.error === undefined ? [] : [`proxy: ${observation.error}`]),
     ...plan.steps.map(
-      ({ description, urgent }) => `step: ${description}${urgent ? " (before the file)" : ""}`,
+      ({ description, urgent }) =>
+        `step: ${description}${urgent ? " (before writing the config file)" : ""}`,
     ),
     ...(plan.reload === undefined ? [] : [`reload: ${plan.reload}`]),
   ];
@@ -150,15 +155,15 @@ async function formatFileDiff({ file, before, after }: ReconcilePreview): Promis
   // Imported lazily because only `lb diff` needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
   const oldName = before === undefined ? "/dev/null" : file;
-  return createTwoFilesPatch(oldName, file, before ?? "", after, "now", "wanted", {
+  return createTwoFilesPatch(oldName, file, before ?? "", after, "current", "desired", {
     headerOptions: FILE_HEADERS_ONLY,
   });
 }
 
 const applyMethodDescriptions = {
-  none: "the proxy was left alone",
-  runtime: "by the runtime socket",
-  reload: "by a reload",
+  none: "proxy unchanged",
+  runtime: "via runtime API",
+  reload: "via reload",
 };
 
 /**
@@ -169,7 +174,7 @@ function formatApplyResult(status: BalancerStatus): string {
   const outcome =
     last &&
     `${last.result}, ${applyMethodDescriptions[last.way]}, ${formatDuration(last.tookMillis)}`;
-  const lines = [`${outcome ?? condition}, version ${version ?? "unknown"}`];
+  const lines = [`${outcome ?? formatCondition(condition)}, version ${version ?? "unknown"}`];
   if (reason !== null) lines.push(`failed: ${reason}`);
   return formatWithUnresolved(name, lines, status);
 }
@@ -188,13 +193,13 @@ function formatWithUnresolved(
   summary: readonly string[],
   unresolved: UnresolvedChanges,
 ): string {
-  const lines = [...summary, ...unresolved.waits.map((wait) => `waits: ${wait}`)];
+  const lines = [...summary, ...unresolved.waits.map((wait) => `waiting: ${wait}`)];
   for (const { pool, kind, nodes, reason } of unresolved.holds) {
     const nodeList = nodes.length === 0 ? "" : ` (${nodes.join(", ")})`;
     lines.push(`held: ${pool}: ${kind}${nodeList}: ${reason}`);
   }
   lines.push(
-    ...unresolved.refused.map(({ pool, node, reason }) => `refused: ${pool}: ${node}: ${reason}`),
+    ...unresolved.refused.map(({ pool, node, reason }) => `rejected: ${pool}: ${node}: ${reason}`),
   );
   return lines.map((line) => `${escapeField(name)}: ${escapeControls(line)}\n`).join("");
 }

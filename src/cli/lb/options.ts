@@ -6,13 +6,15 @@ import { getErrorHint } from "../rpc-options.js";
 
 export const lbOptions = defineFlags({
   "-lb FILE":
-    "The configuration of the load balancer, or an agent's file with the section load_balancer. Otherwise GOSSIPD_LB counts; status, diff and render then ask the agent for its own.",
+    "Load balancer config file, or an agent config file with a load_balancer section (default: $GOSSIPD_LB). If neither is set, status, diff and render use the running agent's configuration.",
 });
 
-export const balancerOptions = defineFlags({ "-balancer NAME": "Only the balancer of this name." });
+export const balancerOptions = defineFlags({
+  "-balancer NAME": "Select a single balancer by name.",
+});
 
 export const noBalancerError = new OperatorError(
-  "The agent has no load balancer. Give -lb FILE for one that it does not run.",
+  "The agent is not running a load balancer. For a standalone balancer, specify its config with -lb FILE.",
 );
 
 /** Returns the configuration path from `-lb` or GOSSIPD_LB, or undefined if neither is set. */
@@ -30,7 +32,7 @@ export async function loadLbConfig(
   file = getLbConfigPath(args, terminal),
 ): Promise<LbConfig> {
   if (file === undefined)
-    throw new UsageError("Which load balancer? Give -lb FILE, or set GOSSIPD_LB.");
+    throw new UsageError("No load balancer config specified. Use -lb FILE or set GOSSIPD_LB.");
   const { readLbConfig } = await import("../../lb/config/config-file.js");
   const config = readLbConfig(file, (warning) => terminal.err(`${warning}\n`));
   const name = args.string("balancer");
@@ -38,7 +40,7 @@ export async function loadLbConfig(
   const balancers = config.balancers.filter((balancer) => balancer.name === name);
   if (balancers.length > 0) return { ...config, balancers };
   const names = config.balancers.map((balancer) => balancer.name).join(", ");
-  throw new OperatorError(`${file} has no balancer ${name}, but ${names}`);
+  throw new OperatorError(`${file} has no balancer named ${name} (available: ${names})`);
 }
 
 /**

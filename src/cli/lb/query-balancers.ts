@@ -9,9 +9,8 @@ import { defineFlags, type ParsedArgs } from "../command.js";
 import { fetchMembers, getAliveNames } from "../rpc-requests.js";
 
 export const balancerQueryOptions = defineFlags({
-  "-node NAME...": { value: "member", help: "Ask only the balancers of this member." },
-  "-timeout DURATION":
-    "How long answers are taken, if not all come at once. By default as long as a cluster of that size needs.",
+  "-node NAME...": { value: "member", help: "Query only the balancers on this member." },
+  "-timeout DURATION": "Maximum time to wait for responses (default: based on the cluster size).",
 });
 
 /** The result of querying the cluster's balancers. */
@@ -53,5 +52,5 @@ export async function queryBalancers(
 }
 
 export const noResponseError = new OperatorError(
-  "No balancer answered. Members that run one have the tag balancer.",
+  "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".",
 );

@@ -1,7 +1,7 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControls } from "../../base/escape-controls.js";
-import { formatTruncatedList } from "../../base/phrases.js";
+import { formatTruncatedList, pluralize } from "../../base/phrases.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
@@ -21,7 +21,7 @@ import { sortUnhealthyFirst } from "../output.js";
  * their addresses allow.
  */
 export function formatLbStatus(status: LbStatus, now: string, width: number): string {
-  if (status.balancers.length === 0) return "There are no balancers.\n";
+  if (status.balancers.length === 0) return "No balancers are configured.\n";
   const balancers = sortUnhealthyFirst(status.balancers, isBalancerHealthy).map((balancer) =>
     formatBalancer(balancer, now, width),
   );
@@ -30,16 +30,33 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   return [...(virtualIp ? [formatVirtualIp(virtualIp, now)] : []), ...balancers].join("\n");
 }
 
+/** Returns the label for a condition. The JSON value `in step` is kept for compatibility. */
+export function formatCondition(condition: BalancerStatus["condition"]): string {
+  return condition === "in step" ? "in sync" : condition;
+}
+
+const virtualIpStateLabels = new Map([
+  ["holds", "active"],
+  ["yields", "handing over"],
+  ["taking", "taking over"],
+  ["dropping", "releasing"],
+]);
+
+/** Returns the label for a virtual IP state, which may come from another version of gossipd. */
+export function formatVirtualIpState(state: string): string {
+  return virtualIpStateLabels.get(state) ?? state;
+}
+
 function formatVirtualIp(status: VirtualIpStatus, now: string): string {
   const { address, interface: name, state, holder, rivals, term, since, reason, trouble } = status;
   const termNote = term === null ? "" : `, term ${term}`;
   const lines = [
-    `address ${address} on ${name ?? "no interface"}: ${state} for ${formatTimeSpan(since, now)}`,
+    `virtual IP ${address} on ${name ?? "no interface"}: ${formatVirtualIpState(state)} for ${formatTimeSpan(since, now)}`,
     ...formatFields({
       problem: trouble,
-      holder: holder === null ? "nobody" : `${truncateNodeName(holder)}${termNote}`,
-      also: rivals.length === 0 ? null : `${formatNodeNames(rivals)}, and should not`,
-      because: reason,
+      holder: holder === null ? "none" : `${truncateNodeName(holder)}${termNote}`,
+      conflict: rivals.length === 0 ? null : `also held by ${formatNodeNames(rivals)}`,
+      reason,
     }),
   ];
   return `${lines.map(escapeControls).join("\n")}\n`;
@@ -47,30 +64,34 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
 
 function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
-  const title = `${name} (${kind}): ${condition} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
+  const title = `${name} (${kind}): ${formatCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const fields = formatFields({
     problem: reason,
     version: formatVersion(balancer, now),
     file,
-    last: last && formatLastSync(last, now),
+    "last sync": last && formatLastSync(last, now),
     error: last !== null && reason === null ? formatLastError(last, now) : null,
     next: next && formatNextAction(next, now),
-    waits,
+    waiting: waits,
     held: balancer.holds.map((hold) => {
       const nodeList = hold.nodes.length === 0 ? "" : ` [${formatNodeNames(hold.nodes)}]`;
-      const remaining = hold.until === null ? "" : `, for ${formatTimeSpan(now, hold.until)}`;
-      return `${hold.pool}, ${hold.kind}: ${hold.reason}${nodeList}${remaining}`;
+      const remaining = hold.until === null ? "" : `, ${formatTimeSpan(now, hold.until)} left`;
+      return `pool ${hold.pool} (${hold.kind}): ${hold.reason}${nodeList}${remaining}`;
     }),
     damped: balancer.damped.map(({ node, penalty, until }) => {
-      const remaining = until === null ? "" : `, held out for ${formatTimeSpan(now, until)}`;
+      const remaining =
+        until === null ? "" : `, suppressed for another ${formatTimeSpan(now, until)}`;
       return `${node}: penalty ${penalty.toFixed(1)}${remaining}`;
     }),
-    refused: balancer.refused.map(
+    rejected: balancer.refused.map(
       (rejection) =>
         `${truncateNodeName(rejection.node)} in ${rejection.pool}: ${rejection.reason}`,
     ),
-    "old ones": balancer.lingering === 0 ? null : `${balancer.lingering} still serve`,
-    counts: formatCounters(balancer),
+    workers:
+      balancer.lingering === 0
+        ? null
+        : `${pluralize(balancer.lingering, "old worker")} still running`,
+    totals: formatCounters(balancer),
   });
   const pools = balancer.pools.flatMap((pool) => formatPool(pool, now, width));
   return `${[title, ...fields, ...pools].map(escapeControls).join("\n")}\n`;
@@ -87,17 +108,17 @@ function formatVersion(
   { version, applied, appliedAt, written }: BalancerStatus,
   now: string,
 ): string {
-  if (version === null) return "none wanted yet";
+  if (version === null) return "not computed yet";
   if (version === applied) {
-    return `${version}, served${appliedAt === null ? "" : ` for ${formatTimeSpan(appliedAt, now)}`}`;
+    return `${version}, live${appliedAt === null ? "" : ` for ${formatTimeSpan(appliedAt, now)}`}`;
   }
-  return `${version} wanted, ${written ?? "none"} in the file, ${applied ?? "none"} served wholly`;
+  return `${version} desired, ${written ?? "none"} on disk, ${applied ?? "none"} fully applied`;
 }
 
 function formatLastSync(last: LastReconcile, now: string): string {
-  const method = last.way === "none" ? "" : ` by ${last.way}`;
+  const method = { none: "", runtime: " via runtime API", reload: " via reload" }[last.way];
   const duration = formatDuration(last.tookMillis);
-  return `${last.cause}: ${last.result}${method} in ${duration}, ${formatTimeSpan(last.at, now)} ago`;
+  return `${formatTimeSpan(last.at, now)} ago, ${last.result}${method}, took ${duration} (trigger: ${last.cause})`;
 }
 
 function formatLastError(last: LastReconcile, now: string): string | null {
@@ -106,13 +127,20 @@ function formatLastError(last: LastReconcile, now: string): string | null {
 }
 
 function formatNextAction(next: NextAction, now: string): string {
-  const when = next.at === null ? "" : `, in ${formatTimeSpan(now, next.at)}`;
-  return `${next.what}${when}, waits for ${next.waitsFor}`;
+  const when = next.at === null ? "" : `in ${formatTimeSpan(now, next.at)}: `;
+  return `${when}${next.what} (waiting for ${next.waitsFor})`;
 }
 
 function formatCounters({ counters }: BalancerStatus): string {
   const { passes, changes, reloads, failures, rollbacks, drift } = counters;
-  return `${passes} rounds, ${changes} changes, ${reloads} reloads, ${failures} failures, ${rollbacks} rolled back, ${drift} drifts`;
+  return [
+    pluralize(passes, "sync"),
+    pluralize(changes, "change"),
+    pluralize(reloads, "reload"),
+    pluralize(failures, "failure"),
+    pluralize(rollbacks, "rollback"),
+    pluralize(drift, "drift event"),
+  ].join(", ");
 }
 
 interface ServerColumn extends Column {
@@ -148,7 +176,7 @@ const columns: readonly ServerColumn[] = [
 ];
 
 function formatPool({ name, servers, free }: PoolStatus, now: string, width: number): string[] {
-  const title = `  pool ${name}${free === 0 ? "" : `, ${free} free slots`}`;
+  const title = `  pool ${name}${free === 0 ? "" : `, ${pluralize(free, "free slot")}`}`;
   if (servers.length === 0) return [title, "    no servers"];
   const sorted = sortUnhealthyFirst(servers, isServerHealthy);
   const visibleColumns = columns.filter(

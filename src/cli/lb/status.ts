@@ -38,17 +38,17 @@ import {
   noResponseError,
   queryBalancers,
 } from "./query-balancers.js";
-import { formatLbStatus } from "./status-format.js";
+import { formatLbStatus, formatVirtualIpState } from "./status-format.js";
 
 export const statusCommand: Command = {
   name: "lb status",
   usage: "[options]",
   description:
-    "Shows for each balancer what it should serve, what its file says and what it serves, since when, what was done last and what is next. The exit code is 0 if all is in step or on its way, 1 if something failed, is held or paused, and 2 if the state is unknown, or told by a process that is gone.",
+    "Show each balancer's desired, on-disk and live state, its last sync and its next action. Exits with 0 if every balancer is in sync or converging, 1 if one has failed, is paused or is holding servers, and 2 if the status is unavailable or stale.",
   options: [
     ...lbOptions,
     ...defineFlags({
-      "-all": "Ask all balancers of the cluster, in short, and tell whether they agree.",
+      "-all": "Summarise every balancer in the cluster and report whether they agree.",
     }),
     formatOption,
     ...balancerQueryOptions,
@@ -69,10 +69,12 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
     // Truncate only on a TTY. Files and pipes get full names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
     terminal.out(formatLbStatus(status, now.toISOString(), width));
-    if (stale !== undefined) terminal.out(`\nThis may not be so now: ${stale}.\n`);
+    if (stale !== undefined) terminal.out(`\nWarning: this status may be stale: ${stale}.\n`);
     else if (status.keeper === null) {
       const age = formatStatusAge(status.at, now);
-      terminal.out(`\nNobody keeps this in step between passes; the last was ${age} ago.\n`);
+      terminal.out(
+        `\nNo balancer is running continuously. The last "gossipd lb apply" ran ${age} ago.\n`,
+      );
     }
   }
   if (stale !== undefined) return 2;
@@ -166,9 +168,10 @@ function summarizeVirtualIps(responses: BalancerResponses["responses"]): Virtual
 }
 
 function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary): string {
-  const holderNames = holders.length === 0 ? "nobody" : holders.map(escapeField).join(" and ");
+  const holderNames = holders.length === 0 ? "no member" : holders.map(escapeField).join(" and ");
   const rest = others.map(
-    ({ member, state }) => `, ${escapeField(member)} is ${escapeField(state)}`,
+    ({ member, state }) =>
+      `, ${escapeField(member)} is ${escapeField(formatVirtualIpState(state))}`,
   );
   return `${escapeField(address)}: held by ${holderNames}${rest.join("")}\n`;
 }
@@ -187,7 +190,7 @@ function formatClusterStatus(
     holds === 0 ? "" : `${holds} held`,
     escapeControls(reason ?? ""),
   ]);
-  const missing = unresponsive.map((member) => `${escapeField(member)} did not answer\n`).join("");
+  const missing = unresponsive.map((member) => `${escapeField(member)} did not respond\n`).join("");
   const summaries = groups.map(({ balancer, members, serving, agrees }) => {
     const counts = Object.entries(serving).map(
       ([version, count]) => `${count} of ${members} on ${version}`,

@@ -31,15 +31,15 @@ export const watchCommand: Command = {
   name: "lb watch",
   usage: "[options]",
   description:
-    "Keeps the proxies in step with the members that an agent knows, until it is interrupted or terminated; the proxies go on as they are then. The agent may be one of Serf's: this needs nothing but its RPC. While the agent is away all servers stay and it is sought again. Its tag balancer tells the cluster that it may ask here whether a node is drained.",
+    'Keep the proxies in sync with the member list of a running gossipd or Serf agent, using only its RPC interface. The proxies keep running when this command is stopped. If the agent becomes unreachable, all servers are kept while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
   options: [
     ...lbOptions,
     ...defineClientFlags({
       "-poll DURATION":
-        "How often the members are read even without an event, 1s by default: agents tell of changes up to 3s late.",
+        "Interval for polling the member list (default 1s). Agents can delay events by up to 3s.",
       "-log-level LEVEL": {
         value: logLevels,
-        help: "The least level of the log on stdout: trace, debug, info (the default), warn or err.",
+        help: "Minimum level to log to stdout: trace, debug, info, warn or err (default info).",
       },
     }),
   ],
@@ -50,7 +50,7 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   const config = await loadLbConfig(args, terminal);
   const log = createLineLogger(parseLogLevel(args), (line) => terminal.out(line));
   const poll = args.duration("poll") ?? defaultPollInterval;
-  if (poll < 50) throw new OperatorError("-poll must be 50ms or more");
+  if (poll < 50) throw new OperatorError("-poll must be at least 50ms");
   terminal.enableLogMode();
   const stopped = new Promise<void>((resolve) => {
     terminal.onInterrupt(resolve);
@@ -80,7 +80,10 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
 function parseLogLevel(args: ParsedArgs): LogLevel {
   const value = args.string("log-level") ?? "info";
   const level = logLevels.find((candidate) => candidate === value.toLowerCase());
-  if (level === undefined) throw new OperatorError(`Unknown log level: ${value}`);
+  if (level === undefined)
+    throw new OperatorError(
+      `Invalid log level "${value}": expected one of ${logLevels.join(", ")}`,
+    );
   return level;
 }
 
@@ -147,7 +150,10 @@ export class Sidecar {
       const reason = await Promise.race([this.#runSession().catch(toOperatorMessage), end]);
       if (this.#isStopped) break;
       if (this.#agent !== undefined) wait = initialDelay;
-      this.#deps.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
+      this.#deps.log.warn(
+        { reason, retryMillis: wait },
+        "agent unreachable; keeping current servers",
+      );
       this.#agent = undefined;
       if (this.#accepted) this.#update(this.#accepted, { isolated: true, joined: true });
       await raceTimeout(wait, end, this.#deps.after);
@@ -176,7 +182,7 @@ export class Sidecar {
       this.#self = getNodeName(stats);
       this.#agent = agent;
       this.#warmUp = this.#accepted && new WarmUp(this.#deps);
-      log.info({ member: this.#self }, "following agent");
+      log.info({ member: this.#self }, "connected to agent");
       await this.#refresh(agent);
       // A failure to set this tag only means that drains are not acknowledged.
       const names = balancer.names.join(",");
@@ -192,7 +198,7 @@ export class Sidecar {
   async #setTag(tag: string, value: string): Promise<void> {
     if (value === "") return;
     await this.#agent?.setTags(new Map([[tag, value]]), []).catch((error: unknown) => {
-      this.#deps.log.warn({ reason: toOperatorMessage(error) }, `tag ${tag} cannot be set`);
+      this.#deps.log.warn({ tag, reason: toOperatorMessage(error) }, "failed to set tag");
     });
   }
 
@@ -226,7 +232,10 @@ export class Sidecar {
     const response = handleLbQuery(balancer, event.name, event.payload, now());
     if (response === undefined) return;
     await agent.respond(event.id, Buffer.from(response)).catch((error: unknown) => {
-      log.warn({ query: event.name, reason: toOperatorMessage(error) }, "query cannot be answered");
+      log.warn(
+        { query: event.name, reason: toOperatorMessage(error) },
+        "failed to respond to query",
+      );
     });
   }
 
@@ -268,7 +277,7 @@ export class Sidecar {
       return;
     }
     if (!this.#hasWarnedAlone) {
-      this.#deps.log.warn({ member: this.#self }, "agent knows nobody else, the pools stay");
+      this.#deps.log.warn({ member: this.#self }, "agent has no peers; keeping current servers");
     }
     this.#hasWarnedAlone = true;
     const hasMembers = (this.#accepted?.length ?? 0) > 0;

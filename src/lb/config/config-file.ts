@@ -3,6 +3,7 @@ import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { pluralize } from "../../base/phrases.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 import { decodeLossless } from "../../system/text-encoding.js";
@@ -47,7 +48,7 @@ const agentSectionKey = "load_balancer";
  * Throws {@link OperatorError} with one line per error.
  */
 export function readLbConfig(path: string, warn?: Warn): LbConfig {
-  const errorPrefix = `The load balancer's configuration ${path} cannot be read`;
+  const errorPrefix = `Cannot read load balancer config ${path}`;
   const text = withPrefix(errorPrefix, () => readTextFile(path));
   const knownKeys = new Set([...keyNames(topLevelKeys), "balancers", agentSectionKey]);
   warnOfTrailingData({ path, text, knownKeys }, warn);
@@ -71,23 +72,27 @@ export function decodeLbConfig(value: unknown, source: string, baseDir = process
   if (config !== invalid && errors.length === 0) return config;
   const lines = errors.slice(0, maxErrors).map((message) => `${source}: ${message}`);
   if (errors.length > maxErrors)
-    lines.push(`${source}: and ${errors.length - maxErrors} faults more`);
+    lines.push(`${source}: and ${pluralize(errors.length - maxErrors, "more error")}`);
   throw new OperatorError(lines.join("\n"));
 }
 
 function decodeTopLevel(value: unknown, location: ConfigLocation): Decoded<LbConfig> {
   if (!isObject(value))
-    return location.reject(`${describeValue(value)} is no object, {"balancers": [...]} is one`);
+    return location.reject(
+      `expected an object such as {"balancers": [...]}, got ${describeValue(value)}`,
+    );
   rejectUnknownKeys(value, [...keyNames(topLevelKeys), "balancers"], location);
   const top = decodeFields(topLevelKeys, value, location);
   const raw = getJsonField(value, "balancers");
   const balancersLocation = location.key("balancers");
   if (raw === undefined)
-    return balancersLocation.reject("is missing; a list of one or more would be right");
+    return balancersLocation.reject(
+      "required key is missing (expected a list of at least one balancer)",
+    );
   const balancers = list(balancerDecoder, 1, maxBalancers).decode(raw, balancersLocation);
   if (top === invalid || balancers === invalid) return invalid;
   if (top.settleTime > top.settleLimit) {
-    return location.key("settle_time").reject("is longer than settle_limit");
+    return location.key("settle_time").reject("must not be longer than settle_limit");
   }
   rejectDuplicates(balancers, "name", balancersLocation);
   rejectDuplicates(balancers, "file", balancersLocation);
@@ -108,7 +113,7 @@ function rejectDuplicates<Field extends string>(
     const fieldLocation = location.item(index).key(field === "file" ? "config" : field);
     if (first < index)
       fieldLocation.reject(
-        `${describeValue(item[field])} is that of ${location.item(first).path} as well`,
+        `${describeValue(item[field])} is already used by ${location.item(first).path}`,
       );
   }
 }
@@ -117,7 +122,7 @@ const balancerDecoder: Decoder<BalancerConfig> = {
   expects:
     'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
   decode: (value, location) => {
-    if (!isObject(value)) return location.reject(`${describeValue(value)} is no object`);
+    if (!isObject(value)) return location.reject(`expected an object, got ${describeValue(value)}`);
     const common = decodeFields(balancerKeys, value, location);
     const kind = resolveProxyKind(value, location);
     if (kind === invalid) {
@@ -142,7 +147,7 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): Decoded<
   const file = getJsonField(value, "config");
   if (typeof file !== "string") return invalid;
   const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
-  const message = `is missing, and ${describeValue(file)} does not tell by name or content; one of ${choice} would be right`;
+  const message = `cannot detect the proxy type from the name or content of ${describeValue(file)}; set it to one of ${choice}`;
   return detectProxyKind(resolve(location.baseDir, file)) ?? location.key("kind").reject(message);
 }
 
@@ -156,7 +161,9 @@ function rejectInvalidKeys(value: JsonObject, kind: ProxyKind, location: ConfigL
     );
     if (allowed.includes(key) || owners.length === 0) rest[key] = item;
     else if (item !== null)
-      location.key(key).reject(`is for the kind ${owners.join(" and ")}, this one is ${kind}`);
+      location
+        .key(key)
+        .reject(`only applies to kind ${owners.join(" or ")}, but this balancer's kind is ${kind}`);
   }
   rejectUnknownKeys(rest, allowed, location);
 }
@@ -170,15 +177,17 @@ function buildBalancerConfig(
   const poolsLocation = location.key("pools");
   const pools = common.pools.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
   if (governor.quiet > governor.maxDelay) {
-    location.key("governor").key("quiet").reject("is longer than max_delay");
+    location.key("governor").key("quiet").reject("must not be longer than max_delay");
   }
   if (damping !== undefined) {
     const { reuse, suppress, ceiling } = damping;
     const dampingLocation = location.key("damping");
     if (reuse >= suppress)
-      dampingLocation.key("reuse").reject(`${reuse} is not below suppress, ${suppress}`);
+      dampingLocation.key("reuse").reject(`must be less than suppress (${suppress}), got ${reuse}`);
     if (suppress > ceiling)
-      dampingLocation.key("suppress").reject(`${suppress} is above ceiling, ${ceiling}`);
+      dampingLocation
+        .key("suppress")
+        .reject(`must not exceed ceiling (${ceiling}), got ${suppress}`);
   }
   if (!pools.every((pool) => pool !== invalid)) return invalid;
   rejectDuplicates(pools, "name", poolsLocation);
@@ -193,7 +202,7 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): Decoded<Pool
   const name =
     pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isIdentifier);
   if (name === undefined) {
-    const message = `is missing, and members ${describeValue(select.text)} gives none; a word would be right`;
+    const message = `cannot derive a pool name from the selector ${describeValue(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
     return location.key("name").reject(message);
   }
   const path = probe?.type === "tcp" ? undefined : probe?.path;

@@ -33,132 +33,132 @@ const maxPools = 256;
  */
 const serverLimit = 10_000;
 
-const tag = singleLine("the name of a tag");
-const fraction = numberInRange("a share of the pool", 0, 1);
+const tag = singleLine("a tag name");
+const fraction = numberInRange("a fraction of the pool", 0, 1);
 
 /** Health check keys. `path` applies only if `type` is "http". */
 export const probeKeys = {
   type: withDefault(oneOf("http", "tcp"), "http").describe(
-    "`http`: the service answers a GET with a status below 500, or answers what is no HTTP. `tcp`: it takes a connection, which a process that hangs does as well. A service that says nothing to a GET, as PostgreSQL, needs the latter: otherwise suspicion and failure count alone.",
+    "Health check type. `http` passes on any response to a GET with a status below 500, or on a non-HTTP response. `tcp` passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to a GET, such as PostgreSQL; otherwise only the gossip status is used.",
   ),
-  path: withDefault(urlPath, "/").describe("What is asked for by HTTP."),
+  path: withDefault(urlPath, "/").describe("Path requested by the HTTP health check."),
   timeout: withDefault(duration(10, minutes(1)), 200).describe(
-    "How long one try may take. A service whose path takes longer counts as one that does not answer, also when it is new: name one that is answered at once.",
+    "Timeout for each attempt. A slower service is treated as unresponsive, including when it first joins, so choose a path that responds quickly.",
   ),
-  tries: withDefault(integer("a number of tries", 1, 10), 2).describe(
-    "So many tries have to fail.",
+  tries: withDefault(integer("a number of attempts", 1, 10), 2).describe(
+    "Number of attempts that must fail before the service is considered down.",
   ),
 };
 
 export const exclusiveKeys = {
   epochTag: withDefault(tag, "role_epoch").describe(
-    "Of several that match, the one with the highest number in this tag is served. Where they are equal or have none, the present one stays.",
+    "Tag that holds the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
   ),
   noPrimary: withDefault(oneOf("hold", "refuse"), "refuse").describe(
-    "When no member matches: `hold` keeps the last one unless its service is silent, `refuse` serves none.",
+    "What to do when no member matches: `hold` keeps the last primary unless its service is unresponsive; `refuse` empties the pool.",
   ),
 };
 
 export const poolKeys = {
   name: optional(identifier("a name"), "the first value in `members`").describe(
-    "Unique in the balancer. The markers bear it, `# gossipd begin NAME`, and so does HAProxy's backend.",
+    "Pool name, unique within the balancer. It appears in the marker lines (`# gossipd begin NAME`) and is the name of the HAProxy backend.",
   ),
   select: required(selector).describe(
-    'Which members belong to the pool, by their tags: `role=web,zone in (a|b),!lb=off,app` means that role is "web", zone "a" or "b", lb not "off", and that there is an app.',
+    'Tag selector for the pool\'s members. For example, `role=web,zone in (a|b),!lb=off,app` matches members whose role is "web", whose zone is "a" or "b", whose lb tag is not "off", and that have an app tag.',
     "members",
   ),
-  port: optional(integer("a port", 1, 65_535), "members without the tag are refused").describe(
-    "The port of members without the tag `port_tag`.",
+  port: optional(integer("a port", 1, 65_535), "members without the tag are rejected").describe(
+    "Service port for members that do not have the `port_tag` tag.",
   ),
-  portTag: withDefault(tag, "port").describe("The tag with the port of a member's service."),
+  portTag: withDefault(tag, "port").describe("Tag that holds a member's service port."),
   addressTag: withDefault(tag, "lb_addr").describe(
-    "The tag with the IP address of a member's service, if it is not the member's own.",
+    "Tag that holds a member's service IP address, if it differs from the gossip address.",
   ),
   weight: withDefault(integer("a weight", 0, 256), 100).describe(
-    "The weight of members without the tag `weight_tag`.",
+    "Weight for members that do not have the `weight_tag` tag.",
   ),
-  weightTag: withDefault(tag, "weight").describe("The tag with the weight of a member, 0 to 256."),
+  weightTag: withDefault(tag, "weight").describe("Tag that holds a member's weight (0 to 256)."),
   requiredTags: withDefault(list(tag, 0, 32), []).describe(
-    "Tags that the template prints. A member that lacks one, or has one that is not one printable word of at most 256 characters without quotes and the like, is refused; without this a template that prints it fails for all.",
+    "Tags that every member of the pool must have. A member is rejected if one is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List the tags that your template prints, so that one bad member cannot make rendering fail for the whole pool.",
   ),
   includeSelf: withDefault(booleanValue, false).describe(
-    "Whether the balancer's own member may be a server.",
+    "Allow the member that runs the balancer to be a server in the pool.",
   ),
   maxServers: withDefault(integer("a number of servers", 1, serverLimit), 1_000).describe(
-    "More are refused, the last by name first.",
+    "Maximum number of servers. Members are sorted by name, and those over the limit are rejected.",
   ),
   exclusive: withDefault(orBoolean(object(exclusiveKeys)), undefined).describe(
-    "At most one member is served, such as the primary of a database: `true`, or an object with the keys below.",
+    "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with `epoch_tag` and `no_primary`.",
   ),
   serverOptions: optional(
     serverOptions,
-    "with HAProxy what the servers of the block, or else the others of its section, have in common",
-  ).describe("What follows address and weight on each server line, as it is: `check inter 1s`."),
+    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
+  ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: withDefault(oneOf("drain", "weight", "out", "none"), "drain").describe(
-    "What happens to a member that is suspected: no new requests (`drain`), a tenth of its weight, no new requests and an end of its sessions (`out`: the soonest for clients whose requests the proxy may repeat, a loss for all others if the suspicion is false), or nothing.",
+    "Action for a suspect member. `drain` stops new requests. `weight` reduces its weight to a tenth. `out` also closes its sessions, which is fastest for requests that the proxy can retry, but drops the others if the suspicion is false. `none` does nothing.",
   ),
   maxSuspects: withDefault(fraction, 0.25).describe(
-    "The share of the pool that suspicion may take out; one server is always left.",
+    "Maximum fraction of the pool that can be taken out of rotation on suspicion. At least one server always remains.",
   ),
   probe: withDefault(orFalse(object(probeKeys)), collectDefaults(probeKeys)).describe(
-    "Suspicion and failure count only if the service does not answer the balancer either. `false`: they count alone.",
+    "Health check that confirms a suspicion or failure: the server is removed only if the balancer cannot reach its service either. Set to `false` to rely on gossip alone.",
   ),
   drainLimit: withDefault(duration(0, minutes(60)), seconds(10)).describe(
-    "Requests under way on a draining server are ended then.",
+    "Maximum time to wait for in-flight requests on a draining server before closing its sessions.",
   ),
 };
 
 export const governorKeys = {
   quiet: withDefault(duration(0, minutes(10)), 50).describe(
-    "A change is acted on when nothing more has happened for so long,",
+    "Debounce period: changes are applied once no further change has arrived for this long.",
   ),
   maxDelay: withDefault(duration(0, minutes(10)), 500).describe(
-    "and at the latest so long after it.",
+    "Maximum time that debouncing can delay a change.",
   ),
   reloadGap: withDefault(duration(0, minutes(60)), seconds(5)).describe(
-    "Between two reloads at least. What goes through the runtime socket does not wait.",
+    "Minimum time between reloads. Changes made through the runtime API are not delayed.",
   ),
   maxLingering: withDefault(integer("a number of processes", 1, 1_000), 5).describe(
-    "No reload while so many processes of earlier reloads still serve their last connections,",
+    "Postpone reloads while at least this many old workers are still finishing connections.",
   ),
   reloadPatience: withDefault(duration(0, minutes(60)), seconds(10)).describe(
-    "unless it has waited for so long.",
+    "Maximum time that `max_lingering` can postpone a reload.",
   ),
   retry: withDefault(durationRange(duration(10, minutes(60))), [seconds(1), seconds(30)]).describe(
-    "Waits between tries after a failure: the first, doubled each time up to the second.",
+    "Initial and maximum delay between retries after a failure. The delay doubles after each attempt.",
   ),
 };
 
 export const guardKeys = {
   keepShare: withDefault(fraction, 0.5).describe(
-    "Failures that would leave less than this share of the recent maximum are held: the servers stay. Members that leave are not held.",
+    "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept. Members that leave gracefully are still removed.",
   ),
   window: withDefault(duration(seconds(1)), minutes(10)).describe(
-    "How far back the recent maximum goes.",
+    "Period over which the peak pool size is measured.",
   ),
   minServers: withDefault(integer("a number of servers", 0, serverLimit), 1).describe(
-    "Failures never leave fewer servers than this.",
+    "Minimum number of servers to keep when members fail.",
   ),
   allowEmpty: withDefault(booleanValue, false).describe(
-    "Whether a pool may become empty when all its members left.",
+    "Allow a pool to become empty when all its members have left.",
   ),
   disputeLimit: withDefault(duration(0), minutes(5)).describe(
-    "How long a failed member is kept whose service has answered the probe at every time.",
+    "Maximum time to keep a failed member whose service still passes every health check.",
   ),
 };
 
 export const dampingKeys = {
   halfLife: withDefault(duration(seconds(1)), seconds(20)).describe(
-    "Each failure, and each time that a member was away and is back, adds 1 to its penalty, which halves in this time.",
+    "Half-life of the flap penalty. Each failure, and each return after an absence, adds 1 to a member's penalty.",
   ),
   suppress: withDefault(numberInRange("a penalty", 0.1, 1_000), 3).describe(
-    "From this penalty on the member is held out,",
+    "Penalty at which a flapping member is taken out of rotation.",
   ),
   reuse: withDefault(numberInRange("a penalty", 0.01, 1_000), 1).describe(
-    "until it is back at this one.",
+    "Penalty at which a suppressed member returns to rotation.",
   ),
   ceiling: withDefault(numberInRange("a penalty", 0.1, 1_000_000), 8).describe(
-    "A penalty is never higher. By default no hold lasts longer than a minute.",
+    "Maximum penalty. With the defaults, a member is suppressed for at most one minute after its last flap.",
   ),
 };
 
@@ -170,113 +170,110 @@ function collectDefaults<T>(shape: ConfigSchema<T>): T {
 /** Keys that are common to all kinds of proxy. */
 export const balancerKeys = {
   name: optional(identifier("a name"), "its `kind`").describe(
-    "Unique in the cluster if you mean to ask for it: the status, the log and other members call it so.",
+    "Balancer name, shown in status output and logs. Make it unique in the cluster to address this balancer individually.",
   ),
-  file: required(filePath("the path of the proxy's configuration")).describe(
-    "The configuration file of the proxy that is kept right.",
+  file: required(filePath("the path of the proxy config file")).describe(
+    "Proxy config file that the balancer manages.",
     "config",
   ),
   template: optional(
     filePath("the path of a template"),
-    "only what stands between the markers is written",
-  ).describe("A LiquidJS template of the whole file."),
+    "only the managed blocks are written",
+  ).describe("LiquidJS template that generates the whole config file."),
   pools: required(list(object(poolKeys), 1, maxPools)).describe(
-    "The pools of servers in it, one or more.",
+    "Server pools in the config file. At least one is required.",
   ),
   governor: withDefault(object(governorKeys), collectDefaults(governorKeys)).describe(
-    "When changes are acted on, as an object.",
+    "Debounce and reload throttle settings.",
   ),
   guard: withDefault(object(guardKeys), collectDefaults(guardKeys)).describe(
-    "What is never taken out, as an object.",
+    "Safeguards against removing too many servers.",
   ),
   damping: withDefault(orFalse(object(dampingKeys)), collectDefaults(dampingKeys)).describe(
-    "How members that flap are held out, as an object; `false`: they are not.",
+    "Flap damping settings, or `false` to disable damping.",
   ),
   checkTimeout: withDefault(duration(100, minutes(10)), seconds(10)).describe(
-    "How long the proxy's checker may take before it is ended, which counts as a failure.",
+    "Timeout for config validation. A validation that times out is killed and counts as a failure.",
   ),
   reloadTimeout: withDefault(duration(100, minutes(10)), seconds(10)).describe(
-    "How long a reload may take before it counts as failed.",
+    "Timeout for a reload.",
   ),
   dryRun: withDefault(booleanValue, false).describe(
-    "Write and apply nothing, only say in status and log what would be done.",
+    "Report planned changes in the status and log without writing or applying them.",
   ),
   backups: withDefault(integer("a number of files", 1, 100), 5).describe(
-    "How many earlier good files are kept in `state_dir`.",
+    "Number of known-good config files to keep in `state_dir`.",
   ),
 };
 
 const haproxyKeys = {
   binary: optional(
-    executable("a path, or a name in the PATH"),
-    "that of the HAProxy that runs, or else `haproxy`",
-  ).describe("The program that checks the file."),
-  socket: optional(filePath("the path of a socket"), "the `stats socket` of the file").describe(
-    "The runtime socket, with level admin.",
-  ),
+    executable("a path or a command name"),
+    "the binary of the running HAProxy, or else `haproxy`",
+  ).describe("HAProxy binary used to validate the config."),
+  socket: optional(
+    filePath("the path of a socket"),
+    "the `stats socket` in the config file",
+  ).describe("Path of the runtime API socket, which must have `level admin`."),
   masterSocket: optional(
     filePath("the path of a socket"),
-    "what HAProxy was started with, unless `pid_file` is given",
-  ).describe(
-    "The socket of the master process, which reloads: what follows `-S` in HAProxy's command line.",
-  ),
+    "taken from HAProxy's command line, unless `pid_file` is set",
+  ).describe("Path of the master socket (HAProxy's `-S` argument), used for reloads."),
   pidFile: optional(
     filePath("the path of a file"),
-    "the HAProxy that is seen to load the file, or else its `pidfile`",
+    "the running HAProxy that uses the config file, or else the file's `pidfile`",
   ).describe(
-    "The file with the master's process id, to reload by SIGUSR2 when there is no master socket.",
+    "PID file of the HAProxy master, used to reload with SIGUSR2 when there is no master socket.",
   ),
   mode: withDefault(oneOf("auto", "slots", "dynamic", "reload"), "auto").describe(
-    "`slots`: servers come and go in lines that are declared beforehand. `dynamic`: by `add server`. `reload`: every change is a reload. `auto`: what the version does best.",
+    "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` uses `add server`. `reload` reloads HAProxy for every change. `auto` picks the best mode for the HAProxy version.",
   ),
   slots: withDefault(integer("a number of slots", 1, serverLimit), 8).describe(
-    "Free slots of a pool at first, and how many are added when they run out.",
+    "Initial number of free slots in a pool, and the number added when they run out.",
   ),
   stateFile: optional(
     filePath("the path of a file"),
-    "the `server-state-file` of the file",
-  ).describe("Where the state of servers is kept over a reload."),
+    "the `server-state-file` in the config file",
+  ).describe("File that preserves server state across reloads."),
   allowBindChanges: withDefault(booleanValue, false).describe(
-    "Whether a change of `bind` lines may be loaded: if an address is taken, HAProxy is away for two seconds.",
+    "Allow reloads that change `bind` lines. If a new address is already in use, HAProxy refuses connections for about two seconds.",
   ),
   socketTimeout: withDefault(duration(10, minutes(1)), seconds(2)).describe(
-    "How long an answer on a socket may take.",
+    "Timeout for responses on the runtime and master sockets.",
   ),
 };
 
 const nginxKeys = {
   binary: optional(
-    executable("a path, or a name in the PATH"),
-    "that of the nginx that runs, or else `nginx`",
-  ).describe("The program that checks the file."),
+    executable("a path or a command name"),
+    "the binary of the running nginx, or else `nginx`",
+  ).describe("nginx binary used to validate the config."),
   mainFile: optional(
     filePath("the path of a file"),
-    "`config`, or else that of the nginx that runs",
-  ).describe("nginx's main file, if it only includes `config`."),
+    "`config`, or else the main config file of the running nginx",
+  ).describe("Main nginx config file, if `config` is a file that it includes."),
   pidFile: optional(
     filePath("the path of a file"),
-    "the nginx that is seen to load the file, or else the `pid` of its main file",
-  ).describe("The file with the master's process id."),
+    "the running nginx that uses the config file, or else the `pid` in its main config file",
+  ).describe("PID file of the nginx master."),
   generation: optional(httpUrl, "none").describe(
-    'The URL of a location that shows which configuration serves: its block holds the lines "# gossipd begin generation" and "# gossipd end generation".',
+    'URL of a location that reports which config nginx is running. The location block must contain the lines "# gossipd begin generation" and "# gossipd end generation".',
   ),
 };
 
 const commandKeys = {
-  check: optional(argv, "nothing is checked").describe(
-    "The program that checks a file, with its arguments; `%f` stands for the file. There is no shell.",
+  check: optional(argv, "no validation").describe(
+    "Command that validates a config file, as a list of arguments. `%f` is replaced with the file's path. No shell is used.",
   ),
-  reload: required(argv).describe(
-    "The program that has the proxy load the file, with its arguments.",
+  reload: required(argv).describe("Command that reloads the proxy, as a list of arguments."),
+  confirm: optional(argv, "only the exit status of `reload` is checked").describe(
+    "Command that exits with status 0 once the proxy is running the new config.",
   ),
-  confirm: optional(argv, "the exit status of `reload` has to do").describe(
-    "A program that ends with 0 if the new state is served.",
-  ),
-  line: withDefault(singleLine("the line of a server"), "server %n %h weight %w").describe(
-    "The line of a server between the markers: `%n`, `%a`, `%p`, `%w` are node, address, port and weight, `%h` address:port.",
+  line: withDefault(singleLine("a server line"), "server %n %h weight %w").describe(
+    "Format of each server line in the managed block: `%n` is the member name, `%a` the address, `%p` the port, `%w` the weight and `%h` address:port.",
   ),
   emptyLine: withDefault(singleLine("a line", { empty: true }), "").describe(
-    "The line between the markers when there is no server; empty: none.",
+    "Line written to the managed block when the pool has no servers. If empty, no line is written.",
   ),
 };
 
@@ -285,50 +282,48 @@ export const proxyKeys = { haproxy: haproxyKeys, nginx: nginxKeys, command: comm
 
 export const virtualIpKeys = {
   address: required(ipv4Prefix).describe(
-    "The address with its prefix. All balancers that share it have the same here; pairs with different ones do not mind each other.",
+    "Virtual IP in CIDR notation. Balancers with the same address share it; balancers with different addresses are independent.",
   ),
-  interface: optional(identifier("an interface"), "the one whose network it fits into").describe(
-    "The interface that it is put on.",
-  ),
+  interface: optional(
+    identifier("an interface"),
+    "the interface whose subnet contains the address",
+  ).describe("Network interface to assign the address to."),
   port: required(integer("a port", 1, 65_535)).describe(
-    "Where the proxy serves, on this address and on the machine's own: its `bind` names no address. Balancers that do not have the address ask there whether it is served.",
+    "Port that the proxy listens on. Its `bind` line must use a wildcard address, so that it accepts connections on both the virtual IP and the host's own address. Standby balancers check this port.",
   ),
-  checkPath: optional(
-    urlPath,
-    "a TCP connection is enough, which a process that hangs takes as well",
-  ).describe(
-    "What is asked for by HTTP, answered by the proxy itself, such as HAProxy's `monitor-uri`; a status below 500 is an answer.",
+  checkPath: optional(urlPath, "a TCP check, which does not detect a hung process").describe(
+    "Path for an HTTP check that the proxy answers itself, such as HAProxy's `monitor-uri`. Any status below 500 passes.",
   ),
   checkInterval: withDefault(duration(50, minutes(1)), 250).describe(
-    "How often it is asked. Two questions in a row without an answer, neither from the address nor from its holder's own, and the next in line takes it.",
+    "Interval between checks. The next standby takes over after two consecutive checks fail on both the virtual IP and the active node's own address.",
   ),
-  checkTimeout: withDefault(duration(10, minutes(1)), 200).describe("How long an answer may take."),
+  checkTimeout: withDefault(duration(10, minutes(1)), 200).describe("Timeout for each check."),
   holdDown: withDefault(duration(0, minutes(10)), seconds(2)).describe(
-    "A balancer that lost the address against its will comes last for so long, doubled with each loss within 5 minutes, up to a minute.",
+    "Time for which a balancer that involuntarily lost the address has the lowest priority. It doubles with each loss within 5 minutes, up to 1 minute.",
   ),
 };
 
 /** Top-level keys, except for `balancers`. */
 export const topLevelKeys = {
-  stateDir: withDefault(filePath("the path of a folder"), "/var/lib/gossipd/lb").describe(
-    "Where the last good files, notes and the status are kept.",
+  stateDir: withDefault(filePath("the path of a directory"), "/var/lib/gossipd/lb").describe(
+    "Directory for config backups, saved state and the status file.",
   ),
   interval: withDefault(duration(seconds(1)), seconds(30)).describe(
-    "How often everything is compared even if nothing happened.",
+    "Interval between periodic full syncs.",
   ),
   watchInterval: withDefault(duration(100), seconds(1)).describe(
-    "How often the proxy is asked whether it is still the same process, and what it serves. The latter less often beyond 100 servers that are all ready: every 10 s for 1,000.",
+    "Interval between checks for proxy restarts and server drift. Drift is checked less often when more than 100 servers are all ready (every 10 s for 1,000).",
   ),
   settleTime: withDefault(duration(0, minutes(10)), seconds(1)).describe(
-    "After a start nothing is written before the members stood still for so long,",
+    "Time for which membership must be stable after start-up before the first change is written.",
   ),
   settleLimit: withDefault(duration(0, minutes(60)), seconds(10)).describe(
-    "or at the latest then, if the agent has joined.",
+    "Maximum time to wait for stable membership, provided that the agent has joined the cluster.",
   ),
   trackFile: optional(filePath("the path of a file"), "none").describe(
-    "A file for keepalived's `track_file`: -254 (FAULT) while a proxy cannot be asked, 20 after `gossipd lb prefer` with this node's name, -20 while the node's state is draining or maint, 0 otherwise.",
+    "File to write for keepalived's `track_file`. It contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
   ),
   virtualIp: optional(object(virtualIpKeys), "none").describe(
-    "An address that moves between the balancers of the cluster without keepalived, as an object.",
+    "Settings for a virtual IP that fails over between balancers without keepalived.",
   ),
 };

@@ -125,7 +125,7 @@ export function decodeFields<T>(
     else
       fields[field] = location
         .key(name)
-        .reject(`is missing; ${key.decoder.expects} would be right`);
+        .reject(`required key is missing (expected ${key.decoder.expects})`);
   }
   return Object.values(fields).includes(invalid) ? invalid : (fields as T);
 }
@@ -144,9 +144,9 @@ export function rejectUnknownKeys(
     const suggestion = suggest(key.slice(0, 100), known);
     const hint =
       suggestion === undefined
-        ? `; known are ${known.join(", ")}`
+        ? `; valid keys are ${known.join(", ")}`
         : `, did you mean "${suggestion}"?`;
-    location.key(key).reject(`there is no such key${hint}`);
+    location.key(key).reject(`unknown key${hint}`);
   }
   return unknown.length > 0;
 }
@@ -156,7 +156,8 @@ export function object<T>(schema: ConfigSchema<T>): Decoder<T> {
   return {
     expects: "an object",
     decode: (value, location) => {
-      if (!isObject(value)) return location.reject(`${describeValue(value)} is no object`);
+      if (!isObject(value))
+        return location.reject(`expected an object, got ${describeValue(value)}`);
       const fields = decodeFields(schema, value, location);
       return rejectUnknownKeys(value, keyNames(schema), location) ? invalid : fields;
     },
@@ -166,11 +167,13 @@ export function object<T>(schema: ConfigSchema<T>): Decoder<T> {
 /** Decodes an array of `min` to `max` items. */
 export function list<T>(decoder: Decoder<T>, min: number, max: number): Decoder<readonly T[]> {
   return {
-    expects: `a list of ${min} to ${max}: ${decoder.expects}`,
+    expects: `a list of ${min} to ${max} items, each ${decoder.expects}`,
     decode: (value, location) => {
-      if (!Array.isArray(value)) return location.reject(`${describeValue(value)} is no list`);
+      if (!Array.isArray(value))
+        return location.reject(`expected a list, got ${describeValue(value)}`);
       if (value.length < min || value.length > max) {
-        return location.reject(`has ${value.length} items, ${min} to ${max} would be right`);
+        const expected = min === max ? min : `${min} to ${max}`;
+        return location.reject(`expected ${expected} items, got ${value.length}`);
       }
       const items = value.map((item, index) => decoder.decode(item, location.item(index)));
       return items.every((item) => item !== invalid) ? (items as T[]) : invalid;

@@ -34,21 +34,17 @@ export function numberInRange(
   max: number,
   isAllowed = Number.isFinite,
 ): Decoder<number> {
-  const expects = `${label}, ${min} to ${max}`;
+  const expects = `${label} from ${min} to ${max}`;
   const isValid = (value: number): boolean => isAllowed(value) && value >= min && value <= max;
   return {
     expects,
     decode: (value, location) => {
       if (typeof value === "number" && isValid(value)) return value;
       const isQuoted = typeof value === "string" && value !== "" && isValid(Number(value));
-      const hint = isQuoted ? "; write it without quotes" : "";
-      return location.reject(`${describeValue(value)} is no ${stripArticle(expects)}${hint}`);
+      const hint = isQuoted ? "; remove the quotes" : "";
+      return location.reject(`expected ${expects}, got ${describeValue(value)}${hint}`);
     },
   };
-}
-
-function stripArticle(expects: string): string {
-  return expects.replace(/^an? /, "");
 }
 
 export const booleanValue: Decoder<boolean> = {
@@ -56,7 +52,7 @@ export const booleanValue: Decoder<boolean> = {
   decode: (value, location) =>
     typeof value === "boolean"
       ? value
-      : location.reject(`${describeValue(value)} is neither true nor false`),
+      : location.reject(`expected true or false, got ${describeValue(value)}`),
 };
 
 /** Decodes one of a fixed set of strings. */
@@ -67,7 +63,7 @@ export function oneOf<T extends string>(...choices: readonly T[]): Decoder<T> {
     expects,
     decode: (value, location) => {
       const match = choices.find((choice) => choice === value);
-      return match ?? location.reject(`${describeValue(value)} is none of ${quoted.join(", ")}`);
+      return match ?? location.reject(`expected ${expects}, got ${describeValue(value)}`);
     },
   };
 }
@@ -77,20 +73,20 @@ export function duration(min: Millis, max: Millis = maxTimerDelay): Decoder<Mill
   const upTo = max === maxTimerDelay ? "or more" : `to ${formatDuration(max)}`;
   const range = `${formatDuration(min)} ${upTo}`;
   return {
-    expects: `a duration, ${range}`,
+    expects: `a duration of ${range}`,
     decode: (value, location) => {
       if (typeof value === "number") {
         return location.reject(
-          `${describeValue(value)} has no unit; "${describeValue(value)}s" are seconds`,
+          `duration ${describeValue(value)} has no unit; use "${describeValue(value)}s" for seconds`,
         );
       }
       const millis =
         typeof value === "string" ? tryOrUndefined(() => parseDuration(value)) : undefined;
       if (millis === undefined)
-        return location.reject(`${describeValue(value)} is no duration, "1.5s" is one`);
+        return location.reject(`expected a duration such as "1.5s", got ${describeValue(value)}`);
       return millis >= min && millis <= max
         ? millis
-        : location.reject(`${describeValue(value)} is out of range, ${range}`);
+        : location.reject(`${describeValue(value)} is out of range (expected ${range})`);
     },
   };
 }
@@ -107,12 +103,16 @@ export function singleLine(expects: string, { empty = false } = {}): Decoder<str
     expects,
     decode: (value, location) => {
       if (typeof value !== "string")
-        return location.reject(`${describeValue(value)} is no string; ${expects} would be right`);
-      if (value === "" && !empty) return location.reject(`is empty; ${expects} would be right`);
+        return location.reject(`expected a string (${expects}), got ${describeValue(value)}`);
+      if (value === "" && !empty) return location.reject(`must not be empty (expected ${expects})`);
       if (value.length > maxStringLength)
-        return location.reject(`has ${value.length} characters, more than ${maxStringLength}`);
+        return location.reject(
+          `is too long (${value.length} characters; the limit is ${maxStringLength})`,
+        );
       return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(value)
-        ? location.reject(`${describeValue(value)} has control characters or line ends in it`)
+        ? location.reject(
+            `${describeValue(value)} must not contain control characters or line breaks`,
+          )
         : value;
     },
   };
@@ -134,8 +134,8 @@ function withValidation(
 
 /** Decodes an identifier that is safe in proxy configs, file names and tags. */
 export function identifier(label: string): Decoder<string> {
-  const expects = `${label} of letters, digits and . _ -, at most 64`;
-  return withValidation(singleLine(expects), isIdentifier, `is no ${stripArticle(expects)}`);
+  const expects = `${label} of up to 64 letters, digits, ".", "_" or "-"`;
+  return withValidation(singleLine(expects), isIdentifier, `is invalid (expected ${expects})`);
 }
 
 /**
@@ -160,11 +160,11 @@ export function executable(expects: string): Decoder<string> {
 
 /** Decodes a command as an array of the program and its arguments. */
 export const argv: Decoder<readonly string[]> = {
-  expects: 'a program and its arguments: ["nginx", "-t"]',
+  expects: 'a command as a list, such as ["nginx", "-t"]',
   decode: (value, location) => {
     if (typeof value === "string") {
       return location.reject(
-        `${describeValue(value)} is no list; there is no shell, write ["program", "argument"]`,
+        `expected a list such as ["program", "argument"], got ${describeValue(value)}; commands are not run through a shell`,
       );
     }
     const args = list(singleLine("an argument", { empty: true }), 1, 100).decode(value, location);
@@ -177,9 +177,11 @@ export const argv: Decoder<readonly string[]> = {
 /** Decodes a `[min, max]` pair of durations. */
 export function durationRange(decoder: Decoder<Millis>): Decoder<readonly [Millis, Millis]> {
   const { decode } = mapDecoder(list(decoder, 2, 2), ([low = 0, high = 0], location) =>
-    low <= high ? ([low, high] as const) : location.reject("the first is longer than the second"),
+    low <= high
+      ? ([low, high] as const)
+      : location.reject("the first duration must not be longer than the second"),
   );
-  return { expects: 'two durations: ["1s", "30s"]', decode };
+  return { expects: 'two durations, such as ["1s", "30s"]', decode };
 }
 
 export const selector = mapDecoder(
@@ -191,26 +193,26 @@ export const selector = mapDecoder(
 );
 
 export const serverOptions = withValidation(
-  singleLine("what follows the address on each server line", { empty: true }),
+  singleLine('server options such as "check inter 1s"', { empty: true }),
   (value) => !value.includes("#"),
-  "has a # in it, which begins a comment",
+  'must not contain "#", which starts a comment',
 );
 
 /** Decodes an `http://` URL that the proxy itself serves. */
 export const httpUrl = withValidation(
   { ...singleLine("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
   (value) => URL.canParse(value) && new URL(value).protocol === "http:",
-  "is no URL that begins with http://",
+  "is not a valid http:// URL",
 );
 
 export const urlPath = withValidation(
-  { ...singleLine("a path"), expects: 'the path of a URL, such as "/health"' },
+  { ...singleLine("a path"), expects: 'a URL path such as "/health"' },
   (value) => /^\/[!-~]*$/.test(value),
-  'is no path of a URL, "/health" is one',
+  'is not a valid URL path (for example "/health")',
 );
 
 export const ipv4Prefix = withValidation(
-  singleLine("an IPv4 address with its prefix, such as 192.0.2.10/24"),
+  singleLine("an IPv4 address in CIDR notation, such as 192.0.2.10/24"),
   (value) => parseNetwork(value) !== undefined,
-  'is no IPv4 address with its prefix, "192.0.2.10/24" is one',
+  'is not an IPv4 address in CIDR notation (for example "192.0.2.10/24")',
 );

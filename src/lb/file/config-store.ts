@@ -88,7 +88,7 @@ export class ConfigStore {
       await store.#replayJournal().catch(() => {});
       return store;
     } catch (error) {
-      throw toDiskError(`cannot keep earlier contents of ${file} in ${directory}`, error);
+      throw toDiskError(`cannot store backups of ${file} in ${directory}`, error);
     }
   }
 
@@ -141,7 +141,7 @@ export class ConfigStore {
       return this.#staged.path;
     } catch (error) {
       await this.discard();
-      throw toDiskError(`cannot write ${this.#file}`, error, "; it stays as it is");
+      throw toDiskError(`cannot write ${this.#file}`, error, "; the file is unchanged");
     }
   }
 
@@ -163,14 +163,14 @@ export class ConfigStore {
       const before = await readBytes(this.#disk, target);
       if (!buffersEqual(before, this.#lastRead)) {
         throw new OperatorError(
-          `${this.#file} was changed by another program just now; it stays as it is and is read again`,
+          `${this.#file} was modified by another process during the update; it was not overwritten and will be read again`,
         );
       }
       if (before !== undefined) await this.#ring.backUp(before);
       await this.#install(staged, target, before);
     } catch (error) {
       await this.discard();
-      throw toDiskError(`cannot replace ${this.#file}`, error, "; it stays as it is");
+      throw toDiskError(`cannot replace ${this.#file}`, error, "; the file is unchanged");
     }
     this.#lastRead = staged.bytes;
     this.#staged = undefined;
@@ -184,7 +184,7 @@ export class ConfigStore {
     try {
       if (this.#lastRead !== undefined) await this.#ring.confirm(this.#lastRead);
     } catch (error) {
-      throw toDiskError(`cannot keep a copy of ${this.#file} in ${this.#directory}`, error);
+      throw toDiskError(`cannot back up ${this.#file} to ${this.#directory}`, error);
     }
   }
 
@@ -218,7 +218,7 @@ export class ConfigStore {
       if (before !== undefined && !buffersEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);
-      assert(this.#staged !== undefined, "it was staged just now");
+      assert(this.#staged !== undefined, "the file must have been staged");
       const { bytes: restored } = this.#staged;
       await this.#install(this.#staged, target, before);
       this.#staged = undefined;
@@ -279,7 +279,7 @@ export class ConfigStore {
     } catch (error) {
       await overwrite(file, before, before.length).catch((restoreError) => {
         throw toDiskError(
-          `${this.#file} is half written and completed at the next try`,
+          `${this.#file} is partially written and will be completed on the next attempt`,
           restoreError,
         );
       });
@@ -307,7 +307,7 @@ export class ConfigStore {
       await writePrivateFile(this.#disk, torn, found);
       const file = await this.#disk.open(target, "r+");
       await overwrite(file, intended, found.length).finally(() => file.close());
-      this.recovered = `${this.#file} was half written; it was completed, and what was found is kept in ${torn}`;
+      this.recovered = `completed an interrupted write to ${this.#file}; the partial file is saved as ${torn}`;
     }
     await this.#clearJournal();
   }

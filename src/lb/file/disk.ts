@@ -45,7 +45,7 @@ export async function readBytes(disk: Disk, path: string): Promise<Buffer | unde
   const stats = await disk.stat(path).catch(ignoreMissing);
   if (stats === undefined) return undefined;
   // Reading a FIFO would block.
-  if (!stats.isFile()) throw new OperatorError(`${path} is not an ordinary file`);
+  if (!stats.isFile()) throw new OperatorError(`${path} is not a regular file`);
   if (stats.size > maxFileBytes) throw new OperatorError(`${path} is larger than 16 MiB`);
   const file = await disk.open(path, "r").catch(ignoreMissing);
   return file?.readFile().finally(() => file.close());

@@ -142,7 +142,7 @@ function pairMarkers(text: string, file: string): ReadonlyMap<string, MarkerPair
   }
   if (open === undefined) return found;
   const [begin, end] = quoteMarkers(open.name);
-  throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
+  throw new OperatorError(`${file}, line ${open.line}: ${begin} has no matching ${end}`);
 }
 
 /**
@@ -156,14 +156,14 @@ function checkMarkerPosition(
 ): string | undefined {
   const [begin, end] = quoteMarkers(name);
   if (open === undefined) {
-    if (!isBegin) return `${end} without ${begin} before it`;
+    if (!isBegin) return `${end} has no matching ${begin}`;
     if (earlier === undefined) return undefined;
-    return `a second ${begin}, the first is on line ${earlier.begin.line}: remove one of the blocks`;
+    return `duplicate ${begin} (first on line ${earlier.begin.line}); remove one of the blocks`;
   }
   const [openBegin, openEnd] = quoteMarkers(open.name);
-  const block = `the block that began on line ${open.line}`;
-  if (isBegin) return `${begin} stands inside ${block}: ${openEnd} must come before it`;
-  return open.name === name ? undefined : `${end} does not end ${block} with ${openBegin}`;
+  const block = `the block that starts on line ${open.line}`;
+  if (isBegin) return `${begin} is nested inside ${block}; add ${openEnd} before it`;
+  return open.name === name ? undefined : `${end} does not match ${openBegin} on line ${open.line}`;
 }
 
 function quoteMarkers(name: string): readonly [begin: string, end: string] {
@@ -186,7 +186,7 @@ function locateBlocks(
     const unnamed = pools.length === 1 ? found.get("") : undefined;
     if (named !== undefined && unnamed !== undefined) {
       throw new OperatorError(
-        `${file} has two blocks for the pool ${name}, on the lines ${named.begin.line} and ${unnamed.begin.line}, one of them without its name: remove one`,
+        `${file} has two managed blocks for pool ${name}, a named one on line ${named.begin.line} and an unnamed one on line ${unnamed.begin.line}; remove one`,
       );
     }
     const block = named ?? unnamed;
@@ -196,7 +196,7 @@ function locateBlocks(
   if (missing.length > 0) {
     const pairs = missing.map((name) => quoteMarkers(name).join(" and "));
     throw new OperatorError(
-      `${file} has no place for the servers of ${missing.join(", ")}: add the lines ${pairs.join(", then ")} where they belong`,
+      `${file} has no managed block for ${missing.join(", ")}; add the lines ${pairs.join(", then ")} where the servers should go`,
     );
   }
   const optionalNames = optional.filter((name) => !pools.includes(name));
@@ -211,6 +211,6 @@ function locateBlocks(
 function validateBlockLine(name: string, line: string): void {
   if (!/[\r\n]/.test(line) && !markerLine.test(line)) return;
   throw new OperatorError(
-    `the lines for ${name} must each be one line and no marker: ${JSON.stringify(line.slice(0, 100))}`,
+    `invalid line generated for ${name} (must be a single line and not a marker): ${JSON.stringify(line.slice(0, 100))}`,
   );
 }

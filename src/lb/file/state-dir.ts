@@ -47,8 +47,8 @@ export class StateDir {
       await mkdir(path, { recursive: true, mode: 0o700 });
       return new StateDir(path, log, await lockDirectory(path));
     } catch (error) {
-      const prefix = `cannot use the folder ${path} (state_dir)`;
-      throw toDiskError(prefix, error, "; name another one in the configuration");
+      const prefix = `cannot use state directory ${path}`;
+      throw toDiskError(prefix, error, '; set "state_dir" to a writable directory');
     }
   }
 
@@ -89,9 +89,9 @@ export class StateDir {
       if (bytes === undefined) return undefined;
       const stored: unknown = JSON.parse(bytes.toString("utf8"));
       if (isObject(stored) && stored.format === format) return stored.value;
-      this.#log.warn({ path }, "kept in another form, made anew");
+      this.#log.warn({ path }, "ignoring state file in an unsupported format");
     } catch (error) {
-      this.#log.warn({ path, error: errorMessage(error) }, "cannot be read, made anew");
+      this.#log.warn({ path, error: errorMessage(error) }, "ignoring unreadable state file");
     }
     return undefined;
   }
@@ -101,7 +101,7 @@ export class StateDir {
     const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
     await writePrivateFile(realDisk, path, bytes).catch((cause: unknown) => {
       const error = `cannot write ${path}: ${formatSystemError(cause)}`;
-      this.#log.warn({ error }, "notes are not kept");
+      this.#log.warn({ error }, "failed to save balancer state");
     });
   }
 
@@ -191,7 +191,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   } finally {
     await rm(tempPath, { force: true });
   }
-  throw new OperatorError(`cannot take ${directory}: others take it all the time`);
+  throw new OperatorError(`cannot lock ${directory}: other processes keep acquiring the lock`);
 }
 
 /**
@@ -204,7 +204,7 @@ async function nextLockNumber(directory: string): Promise<number> {
   const { pid, started } = parseObject(text ?? "") ?? {};
   if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
     return newest + 1;
-  const message = `${directory} is in use by process ${pid}: give each process a state_dir of its own`;
+  const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;
   throw new StateInUseError(message);
 }
 

@@ -71,7 +71,7 @@ export async function renderTemplate(request: RenderRequest): Promise<string> {
   } catch (error) {
     const problem = formatTemplateError(template, files, error).replace(
       "Maximum call stack size exceeded",
-      "it is nested too deeply, or in itself",
+      "the template is recursive or nested too deeply",
     );
     throw new OperatorError(`${problem}${missingTagHint(request.desired, liquidMessage(error))}`, {
       cause: error,
@@ -85,17 +85,17 @@ export async function renderTemplate(request: RenderRequest): Promise<string> {
 function readTemplate(path: string): string {
   try {
     const stats = statSync(path, { throwIfNoEntry: false });
-    if (stats === undefined) throw new OperatorError(`there is no template ${path}`);
-    if (!stats.isFile()) throw new OperatorError(`the template ${path} is not an ordinary file`);
+    if (stats === undefined) throw new OperatorError(`template ${path} does not exist`);
+    if (!stats.isFile()) throw new OperatorError(`template ${path} is not a regular file`);
     if ((stats.mode & 0o002) !== 0) {
-      throw new OperatorError(`everybody may write to the template ${path}: chmod o-w it`);
+      throw new OperatorError(`template ${path} is world-writable; fix it with chmod o-w`);
     }
-    if (stats.size > parseLimit) throw new OperatorError(`the template ${path} exceeds 1 MiB`);
+    if (stats.size > parseLimit) throw new OperatorError(`template ${path} is larger than 1 MiB`);
     const { text } = decodeLossless(readFileSync(path));
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
-    throw new OperatorError(`the template ${path} has more than ${maxTags} tags and outputs`);
+    throw new OperatorError(`template ${path} has more than ${maxTags} tags and outputs`);
   } catch (error) {
-    throw toDiskError(`cannot read the template ${path}`, error);
+    throw toDiskError(`cannot read template ${path}`, error);
   }
 }
 
@@ -128,7 +128,7 @@ async function createEngine({ template, lines }: RenderRequest, files: Map<strin
   engine.registerFilter("host_port", (server: unknown) => {
     const { addr, port } = isObject(server) ? server : {};
     if (typeof addr === "string" && typeof port === "number") return formatHostPort(addr, port);
-    throw new Error("host_port stands behind a server: {{ s | host_port }}");
+    throw new Error("the host_port filter expects a server, as in {{ s | host_port }}");
   });
   engine.registerFilter("quote", (value: unknown) => {
     return `"${requirePrintable("quote", value).replace(/[\\"]/g, "\\$&")}"`;
@@ -143,7 +143,7 @@ async function createEngine({ template, lines }: RenderRequest, files: Map<strin
       const poolLines = lines.get(String(name));
       if (poolLines === undefined) {
         throw new Error(
-          `there is no pool ${oneLine(String(name), 40)}: ${[...lines.keys()].join(", ")}`,
+          `unknown pool ${oneLine(String(name), 40)} (available: ${[...lines.keys()].join(", ")})`,
         );
       }
       const [begin, end] = formatMarkers(String(name));
@@ -168,7 +168,7 @@ function requirePrintable(filter: string, value: unknown): string {
     if (!/[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text;
   }
   throw new Error(
-    `${filter} stands behind one printable word, not behind ${oneLine(JSON.stringify(value) ?? "nothing", 40)}`,
+    `the ${filter} filter expects a single printable word, got ${oneLine(JSON.stringify(value) ?? "nothing", 40)}`,
   );
 }
 
@@ -178,7 +178,7 @@ function requirePrintable(filter: string, value: unknown): string {
  */
 function createTemplateFs(directory: string, files: Map<string, string>) {
   const unsupported = (): never => {
-    throw new InvariantError("templates are rendered without waiting");
+    throw new InvariantError("templates must be rendered synchronously");
   };
   return {
     exists: unsupported,
@@ -236,7 +236,7 @@ function missingTagHint({ pools }: DesiredState, problem: string): string {
     servers.filter(({ tags }) => !filterTemplateTags(tags).has(tag)).map(({ node }) => node),
   );
   if (nodes.length === 0) return "";
-  return `: ${formatTruncatedList(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
+  return `: tag ${tag} is missing or unsafe to print on ${formatTruncatedList(nodes, 1)}; add "required_tags": ["${tag}"] to the pool to reject such members, or use {{ ... | default: "" }}`;
 }
 
 /** Returns Liquid's own error message without the position that Liquid appends. */
@@ -252,7 +252,7 @@ function formatTemplateError(
   error: unknown,
 ): string {
   if (!(error instanceof Error) || !("token" in error)) {
-    return `the template ${template}: ${oneLine(errorMessage(error))}`;
+    return `template ${template}: ${oneLine(errorMessage(error))}`;
   }
   const { token } = error as LiquidError;
   const [line] = token.getPosition();
@@ -272,16 +272,16 @@ function validateOutput(text: string, template: string): void {
     const problem = findLineProblem(line);
     if (problem === undefined) continue;
     throw new OperatorError(
-      `${template} makes a wrong line ${index + 1}: ${problem}: ${JSON.stringify(oneLine(line, 120))}`,
+      `${template}: line ${index + 1} of the output contains ${problem}: ${JSON.stringify(oneLine(line, 120))}`,
     );
   }
-  if (text.trim() === "") throw new OperatorError(`${template} makes an empty file`);
+  if (text.trim() === "") throw new OperatorError(`${template} rendered an empty file`);
 }
 
 function findLineProblem(line: string): string | undefined {
   if (/[^\P{Cc}\t\r]|[\p{Zl}\p{Zp}\ufffe\uffff]|\r(?!$)/u.test(line)) return "a control character";
   const code = line.replace(/(^|\s)#.*$/, "");
-  if (missingValuePattern.test(code)) return "a value that is not there";
+  if (missingValuePattern.test(code)) return "an undefined value";
   const address = extractServerAddress(code.trim());
   return address === undefined ? undefined : findAddressProblem(address);
 }
@@ -306,10 +306,10 @@ function findAddressProblem(address: string): string | undefined {
   const { host, port } = splitHostPort(bare);
   if (host === "") return "a server without an address";
   const isPort = port === undefined || /^[+-]\d{1,5}$/.test(port) || !validatePort(port).error;
-  if (!isPort) return "a port that is none";
+  if (!isPort) return "an invalid port";
   const literal = host.includes(":") || /^[\d.]+$/.test(host);
-  if (literal && validateIp(host).error !== undefined) return "an address that is none";
-  return /^[\w.:-]+$/.test(host) ? undefined : "an address that is none";
+  if (literal && validateIp(host).error !== undefined) return "an invalid address";
+  return /^[\w.:-]+$/.test(host) ? undefined : "an invalid address";
 }
 
 /**

@@ -96,12 +96,12 @@ export function effectiveBinds(
  */
 export function rejectBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [
-    ...subtractBinds(next, live).map((bind) => `line ${bind.line}: ${quoteBind(bind)} is new`),
-    ...subtractBinds(live, next).map((bind) => `${quoteBind(bind)} is gone`),
+    ...subtractBinds(next, live).map((bind) => `line ${bind.line}: ${quoteBind(bind)} was added`),
+    ...subtractBinds(live, next).map((bind) => `${quoteBind(bind)} was removed`),
   ];
   if (change === undefined) return;
   throw new OperatorError(
-    `${file}, ${change}: bind lines are not changed unless "allow_bind_changes" is true`,
+    `${file}, ${change}; set "allow_bind_changes" to true to reload with changed bind lines`,
   );
 }
 
@@ -122,7 +122,7 @@ export async function testNewBinds(next: Binds, live: Binds, file: string): Prom
     const problem = listenErrorMessages[code ?? ""];
     if (problem === undefined) continue;
     throw new OperatorError(
-      `${file}, line ${address.line}: cannot listen on ${formatHostPort(address.host, address.port)}: ${problem}; it was not loaded, since all connections would be refused while HAProxy tries`,
+      `${file}, line ${address.line}: cannot listen on ${formatHostPort(address.host, address.port)}: ${problem}; the reload was skipped because HAProxy would refuse all connections while it tries to bind`,
     );
   }
 }
@@ -132,11 +132,11 @@ export async function testNewBinds(next: Binds, live: Binds, file: string): Prom
  * because its master may be privileged.
  */
 const listenErrorMessages: Readonly<Record<string, string>> = {
-  EADDRINUSE: "another program has it",
-  EADDRNOTAVAIL: "this machine has no such address",
-  EAFNOSUPPORT: "this machine has no such kind of address",
-  ENOTFOUND: "there is no such name",
-  EINVAL: "it is no address to listen on",
+  EADDRINUSE: "address already in use",
+  EADDRNOTAVAIL: "address not available on this host",
+  EAFNOSUPPORT: "address family not supported",
+  ENOTFOUND: "host name not found",
+  EINVAL: "invalid listen address",
 };
 
 /**

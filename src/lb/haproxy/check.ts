@@ -1,3 +1,4 @@
+import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
@@ -27,20 +28,20 @@ export async function validateHaproxyConfig(
   const result = await runProgram(argv, { timeout, cwd, env });
   if (result.missing) {
     throw new OperatorError(
-      `cannot check ${file}: there is no program ${binary}; install HAProxy or give its path as "binary"`,
+      `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
     );
   }
   const alerts = summarizeAlerts(result.output, staged, file);
   if (result.timedOut) {
     throw new OperatorError(
-      `cannot check ${file}: ${binary} -c did not end within ${timeout} ms (names that are looked up?); ${alerts}`,
+      `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
       { code: configCheckErrorCode(alerts) },
     );
   }
   if (result.code === 0) return;
   const exitReason =
     result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
-  throw new OperatorError(`HAProxy refuses ${file} (${exitReason}): ${alerts}`, {
+  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}`, {
     code: configCheckErrorCode(alerts),
   });
 }
@@ -60,7 +61,7 @@ export function summarizeAlerts(output: string, staged: string, file: string): s
     return message === undefined || summaryLinePattern.test(message) ? [] : [message];
   });
   const relevant = alerts.length > 0 ? alerts : lines;
-  if (relevant.length === 0) return "it says nothing";
+  if (relevant.length === 0) return "no output";
   const shown = relevant.slice(0, maxErrorLines).map((line) => {
     const plain = line.replaceAll(staged, file).replace(/^config : /, "");
     return oneLine(plain, 300);
@@ -118,6 +119,6 @@ export function checkDescriptors(
 ): void {
   if (needed === undefined || limit === undefined || needed <= limit) return;
   throw new OperatorError(
-    `${file} needs about ${needed} file descriptors (2 for each of maxconn, 1 for each server that is checked), and HAProxy may have ${limit}: lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart it`,
+    `${file} needs about ${needed} file descriptors (2 per connection in maxconn, 1 per health-checked server), but HAProxy's limit is ${limit}; lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart HAProxy`,
   );
 }

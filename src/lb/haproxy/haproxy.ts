@@ -153,7 +153,8 @@ export class HaproxyDriver implements ProxyDriver {
     for (const pool of desired.pools) {
       const lines = buildPoolLines(pool, request);
       const nodes = findNodesWithoutSlot(pool, lines);
-      if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no slot for servers");
+      if (nodes.length > 0)
+        this.#deps.log.warn({ pool: pool.name, nodes }, "no free slots for servers");
       blocks.set(pool.name, lines.map(renderServerLine));
     }
     if (template !== undefined) {
@@ -162,7 +163,7 @@ export class HaproxyDriver implements ProxyDriver {
     }
     if (config === undefined) {
       throw new OperatorError(
-        `there is no file ${file}: write one for HAProxy with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or give "template"`,
+        `${file} does not exist; create an HAProxy config with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or set "template"`,
       );
     }
     const text = replaceBlocks(config.text, blocks, { file });
@@ -251,7 +252,7 @@ export class HaproxyDriver implements ProxyDriver {
       });
     } finally {
       const complain = (error: unknown) =>
-        this.#deps.log.error({ error: errorMessage(error) }, "states of servers left behind");
+        this.#deps.log.error({ error: errorMessage(error) }, "failed to remove server state file");
       if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(complain);
     }
     const { process } = await this.#running.observe(next, []);
@@ -310,13 +311,12 @@ export class HaproxyDriver implements ProxyDriver {
   #reloadReason(config: ParsedConfig, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
-      return `the last reload failed (${failedReloads} in a row), and HAProxy would end with its process`;
+      return `the last reload failed (${failedReloads} in a row), and HAProxy will exit if its current worker does`;
     }
     const loaded = this.#getLoaded(process);
-    if (loaded === undefined)
-      return `it is not known whether process ${process} has loaded the file`;
+    if (loaded === undefined) return `cannot verify which config process ${process} is running`;
     if (loaded.shape === this.#shapeHash(config)) return undefined;
-    return "the file has changed by more than its servers since it was loaded";
+    return "the config file has changes that cannot be applied through the runtime API";
   }
 
   /**
@@ -386,7 +386,7 @@ export class HaproxyDriver implements ProxyDriver {
     } catch (error) {
       this.#deps.log.warn(
         { error: asOperatorError(error).message },
-        "states of servers not handed over",
+        "failed to save server state before reload",
       );
       await removeServerStateFile(path);
     }

@@ -157,9 +157,9 @@ export class ParsedConfig {
     );
     if (section !== undefined && this.backends.includes(section)) return section;
     const where =
-      section === undefined ? "before every section" : `in "${formatSectionHeader(section)}"`;
+      section === undefined ? "before the first section" : `in "${formatSectionHeader(section)}"`;
     throw new OperatorError(
-      `${file}, line ${line}: the markers of the pool ${pool} stand ${where}: move them into a backend or listen section`,
+      `${file}, line ${line}: the markers for pool ${pool} are ${where}; move them into a backend or listen section`,
     );
   }
 
@@ -169,7 +169,7 @@ export class ParsedConfig {
     );
     if (section === undefined) {
       throw new OperatorError(
-        `${file} has neither markers of the pool ${pool} nor a backend of that name: add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
+        `${file} has no markers or backend for pool ${pool}; add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
       );
     }
     const textLines = this.text.split("\n");

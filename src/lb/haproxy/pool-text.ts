@@ -118,7 +118,7 @@ export function rejectSharedBackends(locations: readonly PoolLocation[], file: s
     const earlier = locations.slice(0, index).find((candidate) => candidate.section === section);
     if (earlier === undefined) continue;
     throw new OperatorError(
-      `${file}: the pools ${earlier.pool} and ${pool} stand in "${formatSectionHeader(section)}": give each a backend of its own, or set mode to "dynamic"`,
+      `${file}: pools ${earlier.pool} and ${pool} are both in "${formatSectionHeader(section)}"; use a separate backend for each, or set "mode" to "dynamic"`,
     );
   }
 }

@@ -35,17 +35,17 @@ export async function findProcessTree(pid: number): Promise<HaproxyProcessTree |
 export async function readMasterPid(pidFile: string): Promise<number> {
   const text = await readFile(pidFile, "utf8").catch((error: NodeJS.ErrnoException) => {
     throw new OperatorError(
-      `cannot read the process id of HAProxy from ${pidFile}: ${error.code === "ENOENT" ? "there is no such file; start HAProxy with -W -p and this path" : error.message}`,
+      `cannot read HAProxy's PID from ${pidFile}: ${error.code === "ENOENT" ? `file not found; start HAProxy with -W -p ${pidFile}` : error.message}`,
       { cause: error },
     );
   });
   const pid = /^\s*([1-9]\d{0,9})\s*$/.exec(text)?.[1];
   if (pid === undefined) {
     throw new OperatorError(
-      `${pidFile} must hold one process id, that of the master of haproxy -W -p: ${JSON.stringify(text.slice(0, 40))}`,
+      `${pidFile} must contain only the PID of the HAProxy master (haproxy -W -p), got ${JSON.stringify(text.slice(0, 40))}`,
     );
   }
-  return await requireMaster(Number(pid), `${pidFile} names`);
+  return await requireMaster(Number(pid), `${pidFile} refers to`);
 }
 
 /** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
@@ -53,12 +53,12 @@ export async function requireMaster(pid: number, source = "HAProxy runs as"): Pr
   const entry = await readProcessEntry(pid);
   if (entry !== undefined && !isHaproxyProcess(entry)) {
     throw new OperatorError(
-      `${source} process ${pid}, which is no HAProxy but ${JSON.stringify(entry.name)}: it is an old file, start HAProxy with -W -p and this path`,
+      `${source} process ${pid}, which is ${JSON.stringify(entry.name)}, not HAProxy; the PID file is stale, so start HAProxy with -W -p and this path`,
     );
   }
   if (entry === undefined || (await listWorkers(pid)).length === 0) {
     throw new OperatorError(
-      `${source} process ${pid}, which is no master with workers, so that it cannot load a file: start HAProxy with -W`,
+      `${source} process ${pid}, which is not in master-worker mode and cannot be reloaded; start HAProxy with -W`,
     );
   }
   return pid;

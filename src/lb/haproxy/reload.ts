@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { formatDuration } from "../../base/duration.js";
 import { errorMessage, OperatorError } from "../../base/errors.js";
+import { pluralize } from "../../base/phrases.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
@@ -60,10 +62,10 @@ export async function reloadHaproxy(options: ReloadOptions): Promise<void> {
     const { process, error } = await observeHaproxy(stats, []);
     if (process.startsWith(`${worker}@`)) return;
     if (now() >= deadline) {
-      const detail = error ?? `process ${process} answers there`;
+      const detail = error ?? `process ${process} responded instead`;
       throw unverifiedError(
         options,
-        `the new process ${worker} is not reached at ${stats.path}: ${detail}`,
+        `cannot reach new worker ${worker} at ${stats.path}: ${detail}`,
       );
     }
     await sleep(pollInterval);
@@ -86,7 +88,7 @@ async function reloadViaMasterSocket(
   const reply = classifyReply(response);
   if (reply === "reload-in-progress") {
     throw new ProxyBusyError(
-      `HAProxy is loading its file already: ${options.file} is loaded after that`,
+      `HAProxy is already reloading; ${options.file} will be loaded afterwards`,
     );
   }
   if (reply === "reload-failed")
@@ -106,8 +108,11 @@ async function reloadViaMasterSocket(
     await sleep(pollInterval);
   } while (options.now() < deadline);
   const detail =
-    lastState === undefined ? lastError : `process ${lastState.worker ?? "?"} still serves`;
-  throw unverifiedError(options, `no new process within ${options.timeout} ms: ${detail}`);
+    lastState === undefined ? lastError : `worker ${lastState.worker ?? "?"} is still active`;
+  throw unverifiedError(
+    options,
+    `no new worker started within ${formatDuration(options.timeout)}: ${detail}`,
+  );
 }
 
 /**
@@ -144,7 +149,7 @@ async function reloadViaSignal(
     process.kill(master, "SIGUSR2");
   } catch (error) {
     throw new OperatorError(
-      `cannot tell HAProxy (process ${master}) to load its file: ${errorMessage(error)}`,
+      `cannot signal HAProxy (process ${master}) to reload: ${errorMessage(error)}`,
       { cause: error },
     );
   }
@@ -167,7 +172,7 @@ async function reloadViaSignal(
   }
   throw unverifiedError(
     options,
-    `process ${before[0] ?? "?"} still serves after ${options.timeout} ms`,
+    `worker ${before[0] ?? "?"} is still active after ${formatDuration(options.timeout)}`,
   );
 }
 
@@ -194,7 +199,7 @@ async function readWaitState(master: number): Promise<string | undefined> {
 }
 
 function rejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedError {
-  return new ConfigRejectedError(`HAProxy did not load ${file}: ${detail}`);
+  return new ConfigRejectedError(`HAProxy failed to load ${file}: ${detail}`);
 }
 
 /**
@@ -202,12 +207,12 @@ function rejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedE
  * it, so this does not trigger a rollback.
  */
 function unverifiedError({ file }: ReloadOptions, detail: string): OperatorError {
-  return new OperatorError(`HAProxy has not been seen to load ${file}: ${detail}`);
+  return new OperatorError(`cannot confirm that HAProxy loaded ${file}: ${detail}`);
 }
 
 function describeWaitMode(state: Pick<MasterState, "master" | "worker" | "failed">): string {
   const { master, worker, failed } = state;
-  return `process ${worker ?? "?"} goes on with the old one (${failed} failed in a row), and if it ended now, so would the master ${master}; HAProxy's own log says why: mostly a port that is taken, or too few file descriptors`;
+  return `worker ${worker ?? "?"} is still running the old config (${pluralize(failed, "consecutive failed reload")}), and master ${master} will exit if that worker does; check HAProxy's log for the cause, usually a port in use or too few file descriptors`;
 }
 
 /**
@@ -231,7 +236,7 @@ export function planReload(
   );
   const waits = observed.servers
     .filter(({ state, inUse }) => state !== "ready" && inUse > 0)
-    .map(({ pool, name, inUse }) => `${pool}/${name}: ${inUse} under way`);
+    .map(({ pool, name, inUse }) => `${pool}/${name}: ${pluralize(inUse, "request")} in flight`);
   const reload = stale ?? different[0];
   return {
     steps: [],
@@ -243,12 +248,12 @@ export function planReload(
 
 function describeDifference(line: ServerLine, server: LiveServer): string | undefined {
   if (server.ip !== line.ip || server.port !== line.port) {
-    return `is ${server.ip}:${server.port} in HAProxy, ${line.ip}:${line.port} in the file`;
+    return `is ${server.ip}:${server.port} in HAProxy but ${line.ip}:${line.port} in the config file`;
   }
   const isReady = server.state === "ready";
   if (isReady === line.disabled) {
-    return `is ${server.state} in HAProxy, ${line.disabled ? "disabled" : "enabled"} in the file`;
+    return `is ${server.state} in HAProxy but ${line.disabled ? "disabled" : "enabled"} in the config file`;
   }
   if (line.weight === undefined || line.weight === server.weight) return undefined;
-  return `has the weight ${server.weight} in HAProxy, ${line.weight} in the file`;
+  return `has weight ${server.weight} in HAProxy but ${line.weight} in the config file`;
 }

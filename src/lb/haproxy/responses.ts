@@ -13,7 +13,9 @@ export function getInfoField(info: string, name: string): string | undefined {
 export function parseProcessId(info: string): string {
   const pid = getInfoField(info, "Pid");
   if (pid === undefined) {
-    throw new OperatorError(`no answer of HAProxy's to "show info": ${info.slice(0, 80)}`);
+    throw new OperatorError(
+      `unexpected response from HAProxy to "show info": ${info.slice(0, 80)}`,
+    );
   }
   // HAProxy before 2.5 reports no start time, so the PID alone identifies the process.
   return `${pid}@${getInfoField(info, "Start_time_sec") ?? ""}`;
@@ -52,7 +54,7 @@ export function parseServerStateRows<Column extends string>(
   const [version, header = "", ...lines] = response.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) {
     throw new OperatorError(
-      `not the state of servers, as HAProxy tells it: ${response.slice(0, 80)}`,
+      `unexpected response from HAProxy to "show servers state": ${response.slice(0, 80)}`,
     );
   }
   return pickColumns(lines, header.slice(2), " ", wanted);

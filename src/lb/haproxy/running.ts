@@ -57,7 +57,7 @@ export class RunningHaproxy {
     const path = named ?? config?.pidFile ?? pidFile;
     if (path !== undefined) return await readMasterPid(path);
     throw new OperatorError(
-      `no HAProxy is seen that was started with ${this.#launchWatcher.file}: start it with -W -S PATH and give that as "master_socket", or give the file of -p as "pid_file"`,
+      `cannot find a running HAProxy that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to its -p file`,
     );
   }
 
@@ -135,7 +135,7 @@ export class RunningHaproxy {
       this.#masterFailures += 1;
       if (this.#masterFailures === 1) return this.#masterState;
       if (this.#masterFailures === 2)
-        this.#log.warn({ reason }, "master of haproxy does not answer");
+        this.#log.warn({ reason }, "HAProxy master is not responding");
       return undefined;
     }
   }
@@ -149,7 +149,7 @@ export class RunningHaproxy {
 
 export function noSocketError(file: string): OperatorError {
   return new OperatorError(
-    `there is no way to ask HAProxy what it serves: add "stats socket PATH mode 600 level admin" to the section global of ${file}, or give "socket" or "master_socket"`,
+    `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
   );
 }
 

@@ -40,7 +40,7 @@ export async function performSteps(
   const current = parseProcessId(info);
   if (process !== undefined && current !== process) {
     throw new OperatorError(
-      `HAProxy was started or reloaded by another program just now (process ${current}, before ${process})`,
+      `HAProxy was restarted or reloaded externally during the update (process ${current}, previously ${process})`,
     );
   }
   const all = steps.flatMap(({ commands }) => commands);
@@ -52,7 +52,7 @@ export async function performSteps(
   refused.push(...collectRejections(rest, await socket.send(rest)));
   if (refused.length === 0) return;
   const suffix = refused.length === 1 ? "" : ` (and ${refused.length - 1} more)`;
-  throw new OperatorError(`runtime socket ${socket.path} refused ${refused[0]}${suffix}`);
+  throw new OperatorError(`runtime socket ${socket.path} rejected ${refused[0]}${suffix}`);
 }
 
 /** Returns the rejected commands, each with the first line of HAProxy's response. */

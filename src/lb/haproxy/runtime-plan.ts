@@ -82,7 +82,7 @@ function planPool(
   }
   const deferred = pool.exclusive ? [] : findDeferredDrains(pool, slots, actions);
   for (const { slot } of deferred) {
-    waits.push(`${pool.pool}/${slot.live.name}: drains once another server is ready`);
+    waits.push(`${pool.pool}/${slot.live.name}: will drain once another server is ready`);
   }
   const runnable = actions.filter((action) => !deferred.includes(action));
   for (const { slot } of runnable.filter(isRemoval)) drainStarts.set(drainKey(slot.live), now);
@@ -146,7 +146,7 @@ function describeDeadlock({ pool }: PlannedPool, slots: readonly Slot[]): string
   const isBecomingReady = ({ live, target }: Slot) =>
     target.kind === "ready" && live.state !== "ready";
   if (slots.some(isBecomingReady)) return undefined;
-  return `${pool}: the only servers that are ready must change their addresses`;
+  return `${pool}: a reload is needed to change the addresses of all ready servers`;
 }
 
 /** Returns a reload reason if the file has slots that the running process lacks. */
@@ -156,10 +156,10 @@ function describeMissingSlots(
 ): string | undefined {
   const unassigned = missing.filter((line) => line.node !== undefined && !line.disabled).length;
   if (unassigned > 0) {
-    return `${pool}: no slot in the running process for ${pluralize(unassigned, "server")}`;
+    return `${pool}: the running HAProxy has no free slot for ${pluralize(unassigned, "server")}`;
   }
   if (missing.length === 0) return undefined;
-  return `${pool}: ${missing.length} of ${lines.length} slots of the file are not in the running process`;
+  return `${pool}: the running HAProxy lacks ${missing.length} of the ${pluralize(lines.length, "slot")} in the config file`;
 }
 
 /** Returns a reload reason if a server has an option that `add server` does not support. */
@@ -170,7 +170,7 @@ function describeUnsupportedOption(
   const defaults = pool.dynamic?.defaults ?? "";
   const [option] = missing.flatMap((line) => findUnsupportedOption(line, defaults) ?? []);
   if (option === undefined) return undefined;
-  return `${pool.pool}: only the file can give a server the option "${option}"`;
+  return `${pool.pool}: server option "${option}" cannot be set through the runtime API`;
 }
 
 function addsCapacity({ kind, slot: { target } }: SlotAction): boolean {

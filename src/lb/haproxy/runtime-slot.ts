@@ -99,15 +99,15 @@ function toAddedServer(pool: string, { name, node, ip, port, weight = 1 }: Serve
 }
 
 function resolveSlotTarget(line: ServerLine | undefined, member: Server | undefined): SlotTarget {
-  if (line === undefined) return { kind: "drain", reason: "not in the file", urgent: false };
-  if (line.node === undefined) return { kind: "drain", reason: "nobody's", urgent: false };
-  if (member === undefined) return { kind: "drain", reason: "gone", urgent: false };
+  if (line === undefined) return { kind: "drain", reason: "not in the config file", urgent: false };
+  if (line.node === undefined) return { kind: "drain", reason: "unassigned", urgent: false };
+  if (member === undefined) return { kind: "drain", reason: "removed", urgent: false };
   const { admission, cause } = member;
   if (admission === "out") return { kind: "out", reason: cause, urgent: true };
   if (admission === "drain") {
     return { kind: "drain", reason: cause, urgent: cause === "suspected" || cause === "failed" };
   }
-  if (line.disabled) return { kind: "drain", reason: "has another slot", urgent: false };
+  if (line.disabled) return { kind: "drain", reason: "moved to another slot", urgent: false };
   return { kind: "ready", server: member };
 }
 
@@ -235,14 +235,14 @@ export function nextSlotAction(
     return action(kind, `weight ${weight} (${detail})`, setWeight, cause === "suspected");
   }
   const isTimedOut = age >= slotDrainTimeout(pool, slot);
-  const inFlight = `${pluralize(live.inUse, "request")} under way`;
-  const reason = target.kind === "ready" ? `to be ${slot.ip}:${slot.port}` : target.reason;
+  const inFlight = `${pluralize(live.inUse, "request")} in flight`;
+  const reason = target.kind === "ready" ? `moving to ${slot.ip}:${slot.port}` : target.reason;
   const urgent = target.kind !== "ready" && target.urgent;
   const shutdownSessions = `shutdown sessions server ${name}`;
   if (live.state === "maint") {
     if (live.inUse > 0) {
       if (isTimedOut || (target.kind === "out" && !wasDraining)) {
-        return action("end", `end sessions (${slot.label}, ${inFlight})`, [shutdownSessions]);
+        return action("end", `close sessions (${slot.label}, ${inFlight})`, [shutdownSessions]);
       }
       return { kind: "wait", reason: inFlight };
     }
@@ -264,9 +264,9 @@ export function nextSlotAction(
     );
   }
   if (live.inUse === 0)
-    return action("tidy", `maint (${slot.label}, nothing under way)`, [setMaint]);
+    return action("tidy", `maint (${slot.label}, no requests in flight)`, [setMaint]);
   if (isTimedOut)
-    return action("cut", `out (${slot.label}, ${inFlight} at the limit)`, [
+    return action("cut", `out (${slot.label}, drain timed out with ${inFlight})`, [
       setMaint,
       shutdownSessions,
     ]);
@@ -279,11 +279,11 @@ export function nextSlotAction(
  * purged by repeating that transition.
  */
 function planDeletion(name: string, slot: Slot, age: Millis, wasDraining: boolean): SlotDecision {
-  if (wasDraining && age < deleteRetryDelay) return { kind: "wait", reason: "to be deleted" };
+  if (wasDraining && age < deleteRetryDelay) return { kind: "wait", reason: "deletion pending" };
   const state = `set server ${name} state`;
   const purge = (slot.live.idle ?? 0) > 0;
   const commands = purge ? [`${state} drain`, `${state} maint`] : [`del server ${name}`];
-  const description = purge ? "close kept connections" : "delete";
+  const description = purge ? "close idle connections" : "delete";
   return {
     kind: "delete",
     slot,

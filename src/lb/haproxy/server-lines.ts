@@ -42,8 +42,8 @@ const maxLineLength = 4_096;
 const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
 
 export function renderServerLine(line: ServerLine): string {
-  assert(/^[A-Za-z0-9._:-]+$/.test(line.name), `not a name of a server: ${line.name}`);
-  assert(!/[\r\n#]/.test(line.options), `not the options of one server: ${line.options}`);
+  assert(/^[A-Za-z0-9._:-]+$/.test(line.name), `invalid server name: ${line.name}`);
+  assert(!/[\r\n#]/.test(line.options), `invalid server options: ${line.options}`);
   const tokens = ["server", line.name, formatHostPort(line.ip, line.port)];
   if (line.id !== undefined) tokens.push(`id ${line.id}`);
   if (line.weight !== undefined) tokens.push(`weight ${line.weight}`);

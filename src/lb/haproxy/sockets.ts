@@ -1,6 +1,8 @@
 import { createConnection } from "node:net";
 import { deferred } from "../../base/deferred.js";
+import { formatDuration } from "../../base/duration.js";
 import { assert, OperatorError } from "../../base/errors.js";
+import { pluralize } from "../../base/phrases.js";
 import { errnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
@@ -8,12 +10,12 @@ import { schedule } from "../../system/timers.js";
 /** Hints for the errors caused by a missing socket or by insufficient permissions. */
 const hints = {
   runtime: {
-    missing: 'start HAProxy, or give the path of its "stats socket" line',
-    denied: 'let this user in by "user", "group" or "mode" of the "stats socket" line',
+    missing: 'start HAProxy, or set "socket" to the path in its "stats socket" line',
+    denied: 'grant this user access with "user", "group" or "mode" on the "stats socket" line',
   },
   master: {
     missing: "start HAProxy with -W -S and this path",
-    denied: 'give this user the right by ",uid,", ",gid," or ",mode," behind the path of -S',
+    denied: "grant this user access, for example with -S PATH,group,haproxy,mode,660",
   },
 };
 
@@ -25,9 +27,9 @@ function isAccessDenied(error: unknown): boolean {
 }
 
 function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
-  if (code === "ENOENT") return `not there: ${hints[kind].missing}`;
-  if (code === "EACCES" || code === "EPERM") return `permission denied: ${hints[kind].denied}`;
-  return code === "ECONNREFUSED" ? "nobody listens there: has HAProxy stopped?" : message;
+  if (code === "ENOENT") return `not found; ${hints[kind].missing}`;
+  if (code === "EACCES" || code === "EPERM") return `permission denied; ${hints[kind].denied}`;
+  return code === "ECONNREFUSED" ? "connection refused; check that HAProxy is running" : message;
 }
 
 /**
@@ -46,7 +48,7 @@ function connect(kind: SocketKind, path: string, timeout: Millis, describeMissin
     );
   socket.once("error", (error) => fail(describeSocketError(error, kind), error));
   const onTimeout = (): void =>
-    fail(`${describeMissing()} within ${timeout} ms: is HAProxy stuck?`);
+    fail(`${describeMissing()} within ${formatDuration(timeout)}; HAProxy may be hung`);
   const outcome = promise.finally(schedule(timeout, onTimeout)).finally(() => socket.destroy());
   return { socket, outcome, succeed: resolve, fail };
 }
@@ -91,7 +93,8 @@ export class RuntimeSocket {
     let received = "";
     let prompts = 0;
     let tail = "";
-    const progress = (): string => `${Math.max(0, prompts - 1)} of ${commands.length} answers`;
+    const progress = (): string =>
+      `${Math.max(0, prompts - 1)} of ${pluralize(commands.length, "response")}`;
     const describeMissing = (): string =>
       socket.connecting ? "no connection" : `only ${progress()}`;
     const { socket, outcome, succeed, fail } = connect(
@@ -101,11 +104,13 @@ export class RuntimeSocket {
       describeMissing,
     );
     socket.once("connect", () => socket.write(`prompt\n${commands.join("\n")}\n`));
-    socket.once("close", () => fail(`closed after ${progress()}: did HAProxy stop or reload?`));
+    socket.once("close", () =>
+      fail(`connection closed after ${progress()}; HAProxy may have stopped or reloaded`),
+    );
     socket.on("data", (chunk: string) => {
       received += chunk;
       if (received.length > maxBatchResponseBytes)
-        fail(`more than ${maxBatchResponseBytes} bytes of answers`);
+        fail(`responses exceed ${maxBatchResponseBytes} bytes`);
       prompts += (tail + chunk).split(prompt).length - 1;
       tail = (tail + chunk).slice(-(prompt.length - 1));
       if (prompts > commands.length) succeed();
@@ -113,7 +118,7 @@ export class RuntimeSocket {
     await outcome;
     const responses = received.split(prompt).slice(1, -1);
     if (responses.length !== commands.length || !received.endsWith(prompt)) {
-      const detail = `${responses.length} answers to ${commands.length} commands`;
+      const detail = `got ${pluralize(responses.length, "response")} to ${pluralize(commands.length, "command")}`;
       throw new OperatorError(`runtime socket ${this.path}: ${detail}`);
     }
     return responses.map((response) => response.trim());
@@ -126,7 +131,7 @@ export class RuntimeSocket {
 function assertSafeCommand(command: string): void {
   assert(
     /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),
-    `not one plain command: ${JSON.stringify(command)}`,
+    `invalid socket command: ${JSON.stringify(command)}`,
   );
 }
 
@@ -167,7 +172,7 @@ export class MasterSocket {
     const state = parseShowProc(response);
     if (state === undefined) {
       throw new OperatorError(
-        `master socket ${this.path}: ${JSON.stringify(response.slice(0, 80))} is no answer of a master's to "show proc"; the socket of haproxy -W -S is needed here`,
+        `master socket ${this.path}: unexpected response to "show proc": ${JSON.stringify(response.slice(0, 80))}; "master_socket" must be the path passed to haproxy -W -S`,
       );
     }
     return state;
@@ -178,9 +183,9 @@ export class MasterSocket {
    * Throws OperatorError.
    */
   async send(command: string, timeout = this.#timeout): Promise<string> {
-    assert(/^[\x20-\x7e]+$/.test(command), `not one plain command: ${JSON.stringify(command)}`);
+    assert(/^[\x20-\x7e]+$/.test(command), `invalid socket command: ${JSON.stringify(command)}`);
     let response = "";
-    const describeMissing = (): string => "no answer";
+    const describeMissing = (): string => "no response";
     const { socket, outcome, succeed, fail } = connect(
       "master",
       this.path,
@@ -193,7 +198,7 @@ export class MasterSocket {
     socket.on("data", (chunk: string) => {
       response += chunk;
       if (response.length > maxMasterResponseBytes)
-        fail(`more than ${maxMasterResponseBytes} bytes of answer`);
+        fail(`response exceeds ${maxMasterResponseBytes} bytes`);
     });
     await outcome;
     return response.trim();

@@ -103,7 +103,7 @@ export async function writeServerStateFile(
   if (states === undefined) return removeServerStateFile(path);
   await writePrivateFile(realDisk, path, Buffer.from(states)).catch(async (error: unknown) => {
     await removeServerStateFile(path);
-    throw toDiskError(`cannot write the state of servers to ${path}`, error);
+    throw toDiskError(`cannot write server state file ${path}`, error);
   });
 }
 
@@ -116,8 +116,8 @@ export async function removeServerStateFile(path: string): Promise<void> {
   await rm(path, { force: true }).catch(async (error: unknown) => {
     const bytes = await readBytes(realDisk, path).catch(() => undefined);
     if (bytes?.length === 0) return;
-    const prefix = `cannot remove ${path}, whose states HAProxy would believe at its next start`;
-    throw toDiskError(prefix, error, ": let this user write in its folder");
+    const prefix = `cannot remove stale server state file ${path}, which HAProxy would load at its next start`;
+    throw toDiskError(prefix, error, "; grant this user write access to its directory");
   });
 }
 

@@ -104,13 +104,13 @@ export class BalancerReporter {
     this.#logNewHolds();
     const now = this.#ctx.host.now();
     for (const { pool, node, reason } of this.#rejectionLog.selectToLog(now, desired.refused)) {
-      log.warn({ balancer, pool, member: node, reason }, "member is refused");
+      log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
     }
     for (const { pool, node, reason } of this.#waitLog.selectToLog(
       now,
       findWaitingMembers(desired),
     )) {
-      log.info({ balancer, pool, member: node, reason }, "member waits to be served");
+      log.info({ balancer, pool, member: node, reason }, "member not yet in rotation");
     }
   }
 
@@ -119,7 +119,7 @@ export class BalancerReporter {
     for (const { pool, kind, nodes, reason } of holds) {
       if (this.#loggedHolds.has(`${pool} ${kind}`)) continue;
       const fields = { balancer: this.#ctx.config.name, pool, kind, nodes, reason };
-      this.#ctx.host.log.warn(fields, "pool is held");
+      this.#ctx.host.log.warn(fields, "pool changes on hold");
     }
     this.#loggedHolds = new Set(holds.map(({ pool, kind }) => `${pool} ${kind}`));
   }
@@ -171,10 +171,13 @@ export class BalancerReporter {
     const { log } = this.#ctx.host;
     const { version, cause, way, summary } = run;
     const fields = { balancer: this.#ctx.config.name, version, cause };
-    if (error !== null && isNew) log.error({ ...fields, error }, "balancer is not in step");
+    if (error !== null && isNew) log.error({ ...fields, error }, "sync failed");
     else if (error === null && isNew) log.info(fields, "balancer recovered");
     if (error !== null || !run.hasChanges) return;
-    log.info({ ...fields, way, summary, tookMillis: run.took }, "balancer applied a change");
+    log.info(
+      { ...fields, method: way, summary, durationMillis: run.took },
+      "balancer applied a change",
+    );
   }
 
   #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciled {
@@ -219,29 +222,29 @@ export class BalancerReporter {
     const result = this.result;
     const { isPaused, isRunning, recheckAt, reconcileAt } = loopState;
     const nextRunAt = this.#ctx.throttle.nextRunAt(this.#ctx.host.now());
-    if (isPaused) return { what: "nothing", waitsFor: "gossipd lb resume", at: null };
-    if (isRunning) return { what: "the end of the round", waitsFor: "the proxy", at: null };
+    if (isPaused) return { what: "none while paused", waitsFor: "gossipd lb resume", at: null };
+    if (isRunning) return { what: "finish the current sync", waitsFor: "the proxy", at: null };
     if (result?.kind === "waiting") {
       return { what: result.action, waitsFor: result.reason, at: this.#toWallClock(result.at) };
     }
     if (result?.kind === "failed") {
-      const waitsFor = "a pause after the failure";
-      return { what: "try again", waitsFor, at: this.#toWallClock(nextRunAt) };
+      const waitsFor = "the retry backoff";
+      return { what: "retry", waitsFor, at: this.#toWallClock(nextRunAt) };
     }
     if (nextRunAt !== undefined) {
-      return { what: "a round", waitsFor: "further changes", at: this.#toWallClock(nextRunAt) };
+      return { what: "sync", waitsFor: "changes to settle", at: this.#toWallClock(nextRunAt) };
     }
     if (result?.kind === "dry run" && result.action.length > 0) {
-      const what = `it would be done: ${result.action.slice(0, 5).join("; ")}`;
-      return { what, waitsFor: "the end of dry_run", at: null };
+      const what = `would apply: ${result.action.slice(0, 5).join("; ")}`;
+      return { what, waitsFor: "dry_run to be disabled", at: null };
     }
     if (result?.kind === "confirmed" && result.waits.length > 0) {
       const waitsFor = result.waits.slice(0, 3).join("; ");
-      return { what: "look again", waitsFor, at: this.#toWallClock(recheckAt) };
+      return { what: "recheck", waitsFor, at: this.#toWallClock(recheckAt) };
     }
     return {
-      what: "look again",
-      waitsFor: "the steady interval",
+      what: "periodic sync",
+      waitsFor: "the sync interval",
       at: this.#toWallClock(reconcileAt),
     };
   }

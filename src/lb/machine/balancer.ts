@@ -30,7 +30,7 @@ const saveInterval: Millis = 250;
 /** Maximum time that a preview waits for health check results. */
 const previewTimeout: Millis = 2_000;
 
-const operatorCause = "an operator's order";
+const operatorCause = "operator command";
 
 /** The desired state before the first decision. */
 const initialDesiredState: DesiredState = {
@@ -92,7 +92,7 @@ export class Balancer {
       now: () => host.now(),
       timers: this.#scheduler,
       execute: resources.execute,
-      onChange: () => this.#decideSoon("a service answered or ceased to"),
+      onChange: () => this.#decideSoon("health check changed"),
     });
     this.#scheduler.reschedule();
   }
@@ -101,7 +101,7 @@ export class Balancer {
   update(view: ClusterView, stagger: Millis): void {
     this.#view = view;
     this.#ctx.throttle.stagger = stagger;
-    this.#decideSoon("members changed");
+    this.#decideSoon("membership changed");
   }
 
   execute(execute: BalancerCommand): string {
@@ -110,7 +110,7 @@ export class Balancer {
       case "pause":
         this.#loop.isPaused = true;
         this.#scheduler.reschedule();
-        return `${name}: paused, the proxy is left as it is`;
+        return `${name}: paused; no changes will be applied until it is resumed`;
       case "resume":
         this.#loop.isPaused = false;
         this.#loop.requestReconcile("resumed");
@@ -118,7 +118,7 @@ export class Balancer {
       case "apply":
         this.#loop.reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
-        return `${name}: a round begins${this.#loop.isPaused ? " when it is resumed" : ""}`;
+        return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
       default: {
         const message = this.#policy.execute(this.#shared.host.now(), execute);
         this.#decide(operatorCause);
@@ -201,7 +201,7 @@ export class Balancer {
 
   #onDecisionTimer(): void {
     const { frozen } = this.#ctx.desired;
-    this.#decide(this.#deferredCause ?? (frozen ? "the warm-up ended" : "time passed"));
+    this.#decide(this.#deferredCause ?? (frozen ? "warm-up ended" : "timer expired"));
   }
 
   #decide(cause: string): void {

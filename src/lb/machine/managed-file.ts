@@ -138,10 +138,13 @@ export class ManagedFile {
       return;
     try {
       const copy = yield* runTask("keep", text);
-      host.log.warn({ file: config.file, copy }, "file was edited by hand, a copy is kept");
+      host.log.warn(
+        { file: config.file, copy },
+        "config file was edited externally; saved a backup",
+      );
     } catch (error) {
       const fields = { file: config.file, error: errorMessage(error) };
-      host.log.warn(fields, "file was edited by hand, the copy failed");
+      host.log.warn(fields, "config file was edited externally; failed to save a backup");
     }
   }
 
@@ -174,7 +177,7 @@ export class ManagedFile {
       this.#confirmedHash = hash;
     } catch (error) {
       const fields = { balancer: this.#ctx.config.name, error: errorMessage(error) };
-      this.#ctx.host.log.warn(fields, "last good file not kept");
+      this.#ctx.host.log.warn(fields, "failed to back up last known-good config");
     }
   }
 
@@ -207,17 +210,17 @@ export class ManagedFile {
     const { config, host } = this.#ctx;
     const text = this.text;
     if (this.#managedHash === undefined) return undefined;
-    if (text === undefined) return "the file is gone";
+    if (text === undefined) return "the config file is missing";
     if (hashText(text) === this.#managedHash) return undefined;
     if (config.template === undefined) {
       if (!isSettled) return undefined;
       if ((yield* this.#tryRender(text, desired, observed)) === text) {
-        host.log.info({ file: config.file }, "lines that are not ours were changed in the file");
+        host.log.info({ file: config.file }, "config file changed outside the managed blocks");
         this.#recordWritten(text, this.version);
         return undefined;
       }
     }
-    return "the file was edited by hand";
+    return "the config file was edited externally";
   }
 
   /** Returns undefined if rendering fails. The next reconciliation reports the error. */
@@ -266,8 +269,8 @@ export function applyTakeoverHolds(
   const holds = held.map(({ name, servers }): PoolHold => {
     const nodes = [...new Set(servers.map(({ node }) => node))];
     const situation =
-      nodes.length === 0 ? "no member matches it yet" : "no member of it is ready yet";
-    const reason = `${situation}: the servers that the file has in its place stay until one is`;
+      nodes.length === 0 ? "no member matches the pool yet" : "no member of the pool is ready yet";
+    const reason = `${situation}; keeping the servers already in the config file`;
     return { pool: name, kind: "takeover", nodes, reason, until: undefined };
   });
   return {

@@ -174,9 +174,9 @@ export class ReconcileLoop {
       this.#recheckAt = never;
       this.#evictDeadServers();
     } else if (isDue(this.#recheckAt)) {
-      this.reconcile(last === "waiting" ? this.#cause : "something was under way");
+      this.reconcile(last === "waiting" ? this.#cause : "recheck of pending changes");
     } else if (isDue(this.#resyncAt)) {
-      this.reconcile(this.#ctx.desired.version === "" ? "start" : "steady look");
+      this.reconcile(this.#ctx.desired.version === "" ? "start" : "periodic sync");
     } else this.#checkDrift(now);
   }
 
@@ -204,7 +204,7 @@ export class ReconcileLoop {
     this.#start("watch", this.reconciler.detectDrift(), (drift) => {
       const { observed } = this.reconciler.updater;
       const hasRecovered = before?.error !== undefined && observed?.error === undefined;
-      if (hasRecovered) this.requestReconcile("the proxy answers again");
+      if (hasRecovered) this.requestReconcile("proxy reachable again");
       else if (drift !== undefined && this.result?.kind !== "failed")
         this.requestReconcile(`drift: ${drift}`);
       if (drift !== undefined || observed !== before) this.#shared.onStatusChange();

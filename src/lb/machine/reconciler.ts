@@ -67,7 +67,7 @@ export class Reconciler {
       counters.failures += 1;
       this.updater.hasFailed = true;
       if (!(error instanceof OperatorError)) {
-        host.log.error({ balancer: config.name, error }, "round of the balancer broke");
+        host.log.error({ balancer: config.name, error }, "unexpected error during sync");
       }
       // Still apply what the old file allows, so that an error in the new file does not block
       // server removals.
@@ -139,7 +139,7 @@ export class Reconciler {
 
   #planDryRun(desired: DesiredState, text: string, observed: ProxyObservation): ReconcileResult {
     const plan = this.updater.plan(desired, text, observed);
-    const changes = text === this.file.text ? [] : ["write the file"];
+    const changes = text === this.file.text ? [] : ["write the config file"];
     changes.push(...plan.steps.map(({ description }) => description));
     if (plan.reload !== undefined) changes.push(`reload: ${plan.reload}`);
     return { kind: "dry run", action: changes };
@@ -161,7 +161,7 @@ export class Reconciler {
         .join("; ");
       const attempts = (attemptsByPlan.get(planSummary) ?? 0) + 1;
       if (attempts > maxIdenticalPlans)
-        throw new OperatorError(`the proxy does not take it: ${planSummary}`);
+        throw new OperatorError(`the proxy did not apply these changes: ${planSummary}`);
       attemptsByPlan.set(planSummary, attempts);
       if (plan.reload === undefined) continue;
       const delay = yield* this.#reloader.reload(run, update, plan.reload, text);
@@ -169,7 +169,9 @@ export class Reconciler {
       this.#isWaiting = true;
       return { kind: "waiting", action: `reload: ${plan.reload}`, ...delay };
     }
-    throw new OperatorError(`the proxy did not settle within ${maxIterations} looks`);
+    throw new OperatorError(
+      `the proxy did not reach the desired state after ${maxIterations} attempts`,
+    );
   }
 
   *#confirm(
@@ -184,7 +186,7 @@ export class Reconciler {
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
     if (isComplete) this.applied = run.version;
-    host.log.debug({ balancer: config.name, version: run.version }, "balancer in step");
+    host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
 
@@ -199,7 +201,8 @@ export class Reconciler {
     const isSettled = this.applied === desired.version && !this.#isWaiting;
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
-    if (observed.process !== expectedProcess) drift ??= "another process of the proxy serves";
+    if (observed.process !== expectedProcess)
+      drift ??= "the proxy was restarted or reloaded externally";
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
       // Unmanaged edits that are not loaded yet need a reconciliation, but do not count as drift.
@@ -208,7 +211,7 @@ export class Reconciler {
     if (drift === undefined || this.#hasDrifted) return drift;
     this.#hasDrifted = true;
     counters.drift += 1;
-    host.log.warn({ balancer: config.name, drift }, "balancer has drifted, it is repaired");
+    host.log.warn({ balancer: config.name, drift }, "drift detected; reconciling");
     return drift;
   }
 
@@ -217,7 +220,7 @@ export class Reconciler {
     if (text === undefined || this.#isUnchanged(desired)) return undefined;
     const { steps, reload } = this.updater.plan(desired, text, observed);
     const first = steps[0]?.description ?? reload;
-    if (first !== undefined) return `the proxy was changed: ${first} is to be done`;
+    if (first !== undefined) return `live state differs from desired state: ${first}`;
     this.#lastNoOpInputs = [desired, text, this.updater.observed];
     return undefined;
   }

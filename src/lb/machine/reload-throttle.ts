@@ -1,3 +1,4 @@
+import { pluralize } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 
@@ -106,14 +107,14 @@ export class ReloadThrottle {
     const { maxLingering, reloadPatience } = this.#config;
     const staggeredAt = this.#reloadRequestedAt + this.stagger;
     if (staggeredAt > now && !isUrgent)
-      return { at: staggeredAt, reason: "other balancers go before" };
+      return { at: staggeredAt, reason: "other balancers to reload first" };
     const rateLimit = this.#rateLimitDelay(now);
     if (rateLimit.at > now) return rateLimit;
     if (isUrgent) return undefined;
     const deadline = this.#reloadRequestedAt + reloadPatience;
     if (oldWorkers >= maxLingering && deadline > now) {
       const at = Math.min(deadline, now + oldWorkerPollInterval);
-      return { at, reason: `${oldWorkers} old workers still serve` };
+      return { at, reason: `${pluralize(oldWorkers, "old worker")} to exit` };
     }
     return undefined;
   }
@@ -148,9 +149,12 @@ export class ReloadThrottle {
     const afterLast = last + gap;
     const isStorm = this.#changesSince(now - this.#window) > stormThreshold;
     const afterWindow = isStorm ? secondLast + this.#window : longAgo;
-    if (afterWindow > afterLast) return { at: afterWindow, reason: "many changes at once" };
-    const backoffNote = this.#reloadFailures > 0 ? ", longer since one failed" : "";
-    return { at: afterLast, reason: `gap between reloads${backoffNote}` };
+    if (afterWindow > afterLast) return { at: afterWindow, reason: "a burst of changes to end" };
+    const reason =
+      this.#reloadFailures > 0
+        ? "the backoff after a failed reload"
+        : "the minimum reload interval";
+    return { at: afterLast, reason };
   }
 
   get #window(): Millis {

@@ -47,7 +47,7 @@ export class Reloader {
     }
     yield* this.#file.ensureValidated(text);
     run.recordReload(reason);
-    host.log.info({ balancer: config.name, reason }, "proxy is reloaded");
+    host.log.info({ balancer: config.name, reason }, "reloading proxy");
     try {
       yield* this.#load(goal, text);
       counters.reloads += 1;
@@ -93,10 +93,13 @@ export class Reloader {
       if (this.#file.text === text) return;
       counters.rollbacks += 1;
       run.rollback = "restored and loaded";
-      host.log.error({ balancer: config.name, reason }, "reload failed, our part is rolled back");
+      host.log.error(
+        { balancer: config.name, reason },
+        "reload failed; rolled back managed blocks",
+      );
     } catch (error) {
       run.rollback = formatErrorLine(error);
-      host.log.error({ balancer: config.name, error: run.rollback }, "roll-back failed");
+      host.log.error({ balancer: config.name, error: run.rollback }, "rollback failed");
     }
   }
 

@@ -98,7 +98,10 @@ export class RuntimeUpdater {
       const fields = { balancer: config.name, error: errorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged.
       const isAlreadyLogged = this.hasFailed || this.observed?.error !== undefined;
-      host.log[isAlreadyLogged ? "debug" : "warn"](fields, "server not taken out at once");
+      host.log[isAlreadyLogged ? "debug" : "warn"](
+        fields,
+        "failed to remove server through the runtime API",
+      );
     }
   }
 
@@ -122,7 +125,7 @@ export class RuntimeUpdater {
     const observed = yield* this.observe();
     if (observed.error !== undefined) throw new OperatorError(observed.error);
     const text = this.#file.text;
-    if (text === undefined) throw new OperatorError("the file is gone");
+    if (text === undefined) throw new OperatorError("the config file is missing");
     const newest = this.#file.effectiveDesired();
     const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);

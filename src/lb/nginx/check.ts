@@ -26,7 +26,7 @@ export interface NginxValidationOptions {
  */
 export async function validateNginxConfig(options: NginxValidationOptions): Promise<void> {
   await testStaged(options).catch((error: NodeJS.ErrnoException) => {
-    throw toDiskError(`cannot check ${options.file}`, error, error.path && ` (${error.path})`);
+    throw toDiskError(`cannot validate ${options.file}`, error, error.path && ` (${error.path})`);
   });
 }
 
@@ -62,13 +62,13 @@ async function createTestMainFile(
     return path;
   };
   const bytes = await readBytes(realDisk, file === mainFile ? staged : mainFile);
-  if (bytes === undefined) throw new OperatorError(`there is no file ${configuredMainFile}`);
+  if (bytes === undefined) throw new OperatorError(`${configuredMainFile} does not exist`);
   const text = bytes.toString("utf8");
   if (file === mainFile) return copy(text);
   const main = await rewriteIncludes(text, { file, replacement: staged, copy, root });
   if (main === undefined) {
     throw new OperatorError(
-      `${configuredMainFile} does not include ${file}, so nginx would never load it: add an include, or set main_file`,
+      `${configuredMainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
     );
   }
   return copy(main);
@@ -82,5 +82,5 @@ async function runConfigTest(options: NginxValidationOptions, mainFile: string):
   // Report the real file name, because the staged file is deleted before the operator sees the
   // error.
   const detail = failure.replaceAll(staged, file).replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");
-  throw new OperatorError(`nginx refuses the file: ${detail}`);
+  throw new OperatorError(`nginx rejected the config: ${detail}`);
 }

@@ -28,7 +28,8 @@ export async function rewriteIncludes(
   substitution: IncludeSubstitution,
   depth = 0,
 ): Promise<string | undefined> {
-  if (depth > maxDepth) throw new OperatorError("files include each other more than 10 deep");
+  if (depth > maxDepth)
+    throw new OperatorError("include directives are nested more than 10 levels deep");
   const parts: string[] = [];
   let offset = 0;
   for (const found of text.matchAll(/^([ \t]*(?:[^#\n]*[{};])?[ \t]*)include\s+([^\s;]+)\s*;/gm)) {

@@ -65,11 +65,11 @@ export async function findInstallation(
   const mainFile = config.mainFile ?? (isMain ? file : (launch.mainFile ?? build?.mainFile));
   if (mainFile === undefined) {
     throw new OperatorError(
-      `${file} has no events block, so it is not nginx's main file, and ${binary} does not tell where that is: set main_file`,
+      `cannot find nginx's main config file: ${file} has no events block and ${binary} does not report a path; set "main_file"`,
     );
   }
   const main = mainFile === file ? text : (await new CachedFile(mainFile).read())?.text;
-  if (main === undefined) throw new OperatorError(`there is no file ${mainFile}`);
+  if (main === undefined) throw new OperatorError(`${mainFile} does not exist`);
   const prefix = build?.prefix ?? dirname(mainFile);
   const inPrefix = (path: string): string => (isAbsolute(path) ? path : resolve(prefix, path));
   const log = findDirectiveValue(main, "error_log") ?? build?.errorLog ?? "stderr";
@@ -79,7 +79,7 @@ export async function findInstallation(
   }
   const pidFile = config.pidFile ?? findDirectiveValue(main, "pid") ?? build?.pidFile;
   if (pidFile === undefined) {
-    throw new OperatorError(`${mainFile} does not say where the pid file is: set pid_file`);
+    throw new OperatorError(`${mainFile} has no pid directive; set "pid_file"`);
   }
   return { binary, mainFile, master: inPrefix(pidFile), errorLog };
 }
@@ -114,7 +114,8 @@ async function readBuildDefaults(
   timeout: Millis,
 ): Promise<BuildDefaults | undefined> {
   const result = await runProgram([binary, "-V"], { timeout });
-  if (result.missing) throw new OperatorError(`${result.failure}: set binary`);
+  if (result.missing)
+    throw new OperatorError(`${result.failure}; install nginx or set "binary" to its path`);
   const option = (name: string): string | undefined =>
     new RegExp(`--${name}=('[^']*'|\\S+)`).exec(result.output)?.[1]?.replaceAll("'", "");
   const prefix = option("prefix") ?? "/usr/local/nginx";

@@ -119,7 +119,7 @@ export class NginxDriver implements ProxyDriver {
     }
     if (current === undefined) {
       throw new OperatorError(
-        `there is no file ${file}: make one (handlers/lb/nginx.conf is a sample), or set template`,
+        `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
       );
     }
     this.#requireGeneration(current);
@@ -160,7 +160,7 @@ export class NginxDriver implements ProxyDriver {
       .filter(({ inUse }) => inUse > 0)
       .map(({ pool, name, node, inUse }) => {
         const workers = inUse === 1 ? "an old worker" : `${inUse} old workers`;
-        return `${pool}/${node ?? name}: ${workers} may have requests under way`;
+        return `${pool}/${node ?? name}: ${workers} may have requests in flight`;
       });
     const reload = this.#reasonToReload(text, observed);
     return {
@@ -188,8 +188,8 @@ export class NginxDriver implements ProxyDriver {
     const loaded = this.#loadedAtObservation.get(observed)?.generation;
     if (loaded === this.#hashConfig(text)) return undefined;
     return loaded === undefined
-      ? "another program reloaded nginx, and it is not known what it loaded"
-      : "nginx serves an earlier content of the file";
+      ? "nginx was reloaded externally, so its running config is unknown"
+      : "nginx is running an older version of the config file";
   }
 
   #requireGeneration(text: string): void {
@@ -200,7 +200,7 @@ export class NginxDriver implements ProxyDriver {
     if (blocks.some(({ name }) => name === generationBlock)) return;
     const [begin, end] = formatMarkers(generationBlock);
     throw new OperatorError(
-      `${file} has no place for the generation that ${redactUrl(url)} should answer: add the lines "${begin}" and "${end}" in its location`,
+      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to that location`,
     );
   }
 
@@ -275,12 +275,12 @@ export class NginxDriver implements ProxyDriver {
     const found = /^[1-9]\d{0,9}$/.test(text) ? await findNginxProcesses(Number(text)) : undefined;
     if (found !== undefined) return found;
     if (process.platform !== "linux") {
-      throw new OperatorError("nginx's workers can be seen on Linux only: use the kind command");
+      throw new OperatorError('kind "nginx" requires Linux; use kind "command" on this platform');
     }
     throw new OperatorError(
       text === ""
-        ? `nginx does not run: there is no process id in ${master}`
-        : `nginx does not run: ${master} names process ${text.slice(0, 10)}, which is no nginx`,
+        ? `nginx is not running: no PID found in ${master}`
+        : `nginx is not running: ${master} refers to process ${text.slice(0, 10)}, which is not nginx`,
     );
   }
 }

@@ -2,6 +2,7 @@ import { open, stat } from "node:fs/promises";
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { redactUrl } from "../../base/address.js";
+import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { toDiskError } from "../file/disk.js";
@@ -47,7 +48,7 @@ export async function reloadNginx(
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
-    throw toDiskError(`cannot tell nginx (process ${pid}) to reload`, error);
+    throw toDiskError(`cannot signal nginx (process ${pid}) to reload`, error);
   }
   const errorSuffix = async () => formatEmergencies(await readNewErrors());
   const old = new Set(before.workers.map((worker) => worker.id));
@@ -56,7 +57,7 @@ export async function reloadNginx(
     await sleep(pollInterval);
     const current = await findNginxProcesses(pid);
     if (current === undefined || current.master.id !== id) {
-      throw new OperatorError(`nginx ended when it was told to reload${await errorSuffix()}`);
+      throw new OperatorError(`nginx exited during the reload${await errorSuffix()}`);
     }
     const workers = activeWorkers(current.workers);
     if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
@@ -64,12 +65,12 @@ export async function reloadNginx(
     // Bind failures are not final, because nginx retries them for a few seconds.
     if (lines.some((line) => !/ bind\(\) to .* failed /.test(line))) {
       throw new ConfigRejectedError(
-        `nginx did not load the file and goes on as before${await errorSuffix()}`,
+        `nginx failed to reload and is still running the old config${await errorSuffix()}`,
       );
     }
     if (performance.now() > deadline) {
       throw new OperatorError(
-        `nginx started no new workers within ${timeout} ms and goes on as before${await errorSuffix()}`,
+        `nginx started no new workers within ${formatDuration(timeout)} and is still running the old config${await errorSuffix()}`,
       );
     }
   }
@@ -95,7 +96,7 @@ async function readEmergencyLines(path: string | undefined, start = 0): Promise<
 /** Formats the first and last `[emerg]` lines as a suffix for an error message. */
 function formatEmergencies(emergencies: readonly string[]): string {
   const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
-  if (lines.length === 0) return "; its error log says why, or nothing does";
+  if (lines.length === 0) return "; check the nginx error log";
   return `: ${oneLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
 }
 
@@ -116,7 +117,7 @@ export async function confirmGeneration(url: string, text: string, timeout: Mill
       response instanceof Error ? oneLine(response.message) : quoteUntrusted(String(response));
     if (performance.now() > deadline) {
       throw new OperatorError(
-        `nginx loaded the file, but ${redactUrl(url)} answers ${last}, which is not the generation of the file`,
+        `nginx reloaded, but ${redactUrl(url)} did not return the new config generation (last result: ${last})`,
       );
     }
     await sleep(retryDelay);
@@ -142,7 +143,9 @@ function fetchGeneration(url: string): Promise<string> {
       response.once("close", () => resolve(text));
       response.once("error", reject);
     });
-    request.once("timeout", () => request.destroy(new Error(`no answer in ${requestTimeout} ms`)));
+    request.once("timeout", () =>
+      request.destroy(new Error(`no response within ${formatDuration(requestTimeout)}`)),
+    );
     request.once("error", reject);
   });
 }

@@ -188,7 +188,7 @@ function selectDampedServers(
   const until = Math.min(...suppressed.map((item) => item.until));
   deadlines.push(until);
   const reason =
-    "failed again and again: held out until the penalty has fallen, or an operator forgives";
+    'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
   addHold(ctx, "damped", damped.map(getEndpoint), reason, until);
   return new Set(damped);
 }

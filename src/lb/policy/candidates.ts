@@ -1,5 +1,6 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { getMemberState } from "../../base/member.js";
+import { pluralize } from "../../base/phrases.js";
 import type { PoolConfig } from "../config/config.js";
 import {
   type ClusterView,
@@ -135,7 +136,7 @@ export class PoolCandidates {
     this.refused.sort((a, b) => compareStrings(a.node, b.node));
     const omitted = this.refused.length - maxReportedRejections;
     if (omitted <= 0) return;
-    const reason = `${omitted} more members are refused; the first ${maxReportedRejections} are told one by one`;
+    const reason = `${pluralize(omitted, "more member")} rejected; only the first ${maxReportedRejections} are listed`;
     this.refused.splice(maxReportedRejections, omitted, { pool: pool.name, node: "", reason });
   }
 
@@ -183,7 +184,7 @@ export class PoolCandidates {
     return candidates.filter((candidate) => {
       const holder = holders.get(addressKey(candidate));
       if (holder === undefined || holder === candidate) return true;
-      const reason = `${candidate.ip} port ${candidate.port} is the server of ${holder.node} already; give each member an address or port of its own`;
+      const reason = `${candidate.ip} port ${candidate.port} is already used by ${holder.node}; give each member a unique address or port`;
       if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
       this.#outcomes.set(candidate.node, "replaced");
       return false;
@@ -193,7 +194,7 @@ export class PoolCandidates {
   /** Accepts candidates up to `maxServers`. Failed members do not count towards the limit. */
   #fill(candidates: readonly Candidate[]): void {
     const { maxServers } = this.#pool;
-    const full = `the pool is full: max_servers is ${maxServers}, the first by name are in it`;
+    const full = `the pool is full (max_servers is ${maxServers}; members are admitted in name order)`;
     let count = 0;
     for (const candidate of candidates) {
       if (candidate.requestedState !== "failed") count += 1;
@@ -240,14 +241,14 @@ function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Can
   const ip = usesOwnAddress ? unwrap(entry.ip, "address ") : parseTag(addressTag, validateIp);
   const port = parseTag(portTag, validatePort) ?? pool.port;
   if (port === undefined && !member.tags.has(portTag)) {
-    errors.push(`it has no tag ${portTag}, and the pool has no port; give either`);
+    errors.push(`no service port; set the member's ${portTag} tag or the pool's "port"`);
   }
   const weight = parseTag(weightTag, validateWeight) ?? pool.weight;
   const epoch = exclusive && parseTag(exclusive.epochTag, validateEpoch);
   for (const tag of pool.requiredTags) {
     // Treat an empty tag as missing, because an empty token breaks most config lines.
     if (member.tags.get(tag)) parseTag(tag, validateTagValue);
-    else errors.push(`it has no tag ${tag}, and the pool requires it`);
+    else errors.push(`required tag ${tag} is missing`);
   }
   if (errors.length > 0 || node === undefined || ip === undefined || port === undefined) {
     return { error: errors.join("; ") };

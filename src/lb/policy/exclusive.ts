@@ -84,7 +84,8 @@ export class ExclusivePool implements PoolPolicy {
       const cause = this.#causeToKeep(ctx, last);
       if (cause) addServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
       if (cause === "held") {
-        const unclaimed = "no member claims to be the primary: the last one is kept until one does";
+        const unclaimed =
+          "no member claims to be the primary; keeping the last primary until one does";
         addHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
       }
     }
@@ -120,10 +121,10 @@ export class ExclusivePool implements PoolPolicy {
     if (isDecided) return { winner: top[0] };
     const incumbent = claims.find(({ key }) => key === this.#current?.endpoint.key);
     const outcome =
-      incumbent === undefined ? "none of them is served" : `${incumbent.node} stays as it was`;
+      incumbent === undefined ? "none of them receives traffic" : `keeping ${incumbent.node}`;
     return {
       winner: incumbent,
-      problem: `${claims.length} members claim to be the primary and no highest ${epochTag} decides it: ${outcome}`,
+      problem: `${claims.length} members claim to be the primary and ${epochTag} does not break the tie; ${outcome}`,
     };
   }
 

@@ -1,3 +1,4 @@
+import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model.js";
@@ -27,20 +28,23 @@ export class AdminOverrides {
   /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
   apply(now: Instant, { admission, node, until }: PolicyCommand & { kind: "override" }): string {
     if (admission === "none") {
-      const outcome = this.#byNode.delete(node)
-        ? "the override is taken back"
-        : "there is no override";
+      const outcome = this.#byNode.delete(node) ? "override removed" : "no override to remove";
       return `${oneLine(node)}: ${outcome}`;
     }
     const { error } = validateNodeName(node);
     if (error !== undefined) throw new OperatorError(`override: ${error}`);
     this.expire(now);
     if (!this.#byNode.has(node) && this.#byNode.size >= maxOverrides) {
-      throw new OperatorError(`there are ${maxOverrides} overrides already; take one back first`);
+      throw new OperatorError(
+        `too many overrides (the limit is ${maxOverrides}); remove one with "gossipd lb override MEMBER none"`,
+      );
     }
     this.#byNode.set(node, { admission, until });
-    const lifetime = until === undefined ? "until it is taken back" : `for ${until - now} ms`;
-    return `${node}: ${admission}, ${lifetime}`;
+    const lifetime =
+      until === undefined
+        ? "until the override is removed"
+        : `for ${formatDuration(Math.round(until - now))}`;
+    return `${node}: set to ${admission} ${lifetime}`;
   }
 
   get(node: string): AdminState | undefined {

@@ -1,6 +1,7 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import {
@@ -139,8 +140,8 @@ export class Policy {
         return this.#releaseHeld(now, execute.pool);
       case "forgive":
         return this.#damping.clearPenalty(execute.node)
-          ? `${oneLine(execute.node)}: the penalty is forgiven`
-          : `${oneLine(execute.node)}: there is no penalty`;
+          ? `${oneLine(execute.node)}: flap penalty cleared`
+          : `${oneLine(execute.node)}: no flap penalty to clear`;
       case "override":
         return this.#overrides.apply(now, execute);
     }
@@ -192,7 +193,7 @@ export class Policy {
     const trial: PoolContext = { ...ctx, now, holds: [], deadlines: [], flapped: new Set() };
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
-    const reason = "nothing is written before the agent has joined and the members stand still";
+    const reason = "waiting for the agent to join the cluster and for membership to stabilise";
     if (!ctx.holds.some(({ kind }) => kind === "warm-up")) addHold(ctx, "warm-up", [], reason);
   }
 
@@ -205,13 +206,15 @@ export class Policy {
     const names = this.#config.pools.map(({ name }) => name);
     if (only !== undefined && !names.includes(only)) {
       const known = names.join(", ");
-      throw new OperatorError(`there is no pool ${oneLine(only, 40)}; there are: ${known}`);
+      throw new OperatorError(`unknown pool ${oneLine(only, 40)} (available: ${known})`);
     }
     const messages = [...this.#pools].flatMap(([{ name }, pool]) => {
       const nodes = only === undefined || only === name ? pool.releaseHeld(now) : [];
-      return nodes.length === 0 ? [] : [`${name}: ${nodes.length} let go (${nodes.join(", ")})`];
+      return nodes.length === 0
+        ? []
+        : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
-    return messages.length === 0 ? "nothing is held" : oneLine(messages.join("; "), 500);
+    return messages.length === 0 ? "no servers are held" : oneLine(messages.join("; "), 500);
   }
 }
 

@@ -1,4 +1,5 @@
 import { compareStrings } from "../../base/compare-strings.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type PoolSnapshot } from "./admin-states.js";
 import { addHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
@@ -183,14 +184,13 @@ export class SharedPool implements PoolPolicy {
     const restored = held.filter(isAwaitingRejoin).map(getEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
-      const reason =
-        "were served before the restart and nobody has told of them yet: they stay for now";
+      const reason = "keeping servers from before the restart until their members are rediscovered";
       addHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
     const left = held.filter(({ loss }) => loss.reason === "left").map(getEndpoint);
     if (left.length > 0) {
       const reason =
-        "left, and nobody else is there: kept until a member joins or an operator accepts it (allow_empty would let it go)";
+        'all members have left; keeping the last servers until a member joins or you run "gossipd lb accept" (set allow_empty to allow an empty pool)';
       addHold(ctx, "last server", left, reason);
     }
     const failed = held.filter((entry) => !isAwaitingRejoin(entry) && entry.loss.reason !== "left");
@@ -201,24 +201,24 @@ export class SharedPool implements PoolPolicy {
     deadlines.push(this.#recovery?.end);
     const endpoints = failed.map(getEndpoint);
     const releaseCondition =
-      "until they are heard again or leave, enough others are there, or an operator accepts it";
+      'until they recover or leave, enough other members join, or you run "gossipd lb accept"';
     if (ctx.isolated) {
       const reason =
-        "we hear nobody at all, so what we know of others counts for nothing: all stay";
+        "this node cannot reach any other member; keeping all servers because its view of the cluster may be wrong";
       addHold(ctx, "isolated", endpoints, reason);
     } else if (present === 0 && endpoints.length === 1) {
       addHold(
         ctx,
         "last server",
         endpoints,
-        `failed, and nobody else is there: kept ${releaseCondition}`,
+        `no healthy members remain; keeping the failed servers ${releaseCondition}`,
       );
     } else if (this.#recovery !== undefined) {
       const reason =
-        "were lost while too many were; enough are there again: let go if nothing moves";
+        "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";
       addHold(ctx, "mass loss", endpoints, reason, this.#recovery.end);
     } else {
-      const reason = `${endpoints.length} were lost and ${present} are left, fewer than ${panicThreshold.valueAt(now)}: kept ${releaseCondition}`;
+      const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present}, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
       addHold(ctx, "mass loss", endpoints, reason);
     }
   }

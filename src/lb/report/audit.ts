@@ -63,7 +63,7 @@ export class AuditLog {
         this.#hasLoggedError = false;
       } catch (error) {
         const fields = { file: this.#path, error: errorMessage(error) };
-        if (!this.#hasLoggedError) this.#log.warn(fields, "audit lines not written");
+        if (!this.#hasLoggedError) this.#log.warn(fields, "failed to write audit log");
         this.#hasLoggedError = true;
       }
     }

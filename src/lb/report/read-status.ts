@@ -24,7 +24,9 @@ export function readAgentLbStatus(
   const status = readLbStatus(path);
   const name = stats.get("agent")?.get("name");
   if (status.self === "" || status.self === name) return status;
-  throw new OperatorError(`${path} is of ${status.self}, not of ${name}: ask on its own machine`);
+  throw new OperatorError(
+    `${path} belongs to member ${status.self}, not ${name}; run this command on that member's host`,
+  );
 }
 
 /** Maximum size of a status file, which is enough for more than 10,000 servers. */
@@ -33,24 +35,25 @@ const maxBytes = 64 * 1024 * 1024;
 /** Reads a status file. Throws OperatorError if it is unreadable or malformed. */
 export function readLbStatus(path: string): LbStatus {
   const statusError = (detail: string, cause?: unknown): OperatorError =>
-    new OperatorError(`No status of a load balancer in ${path}: ${detail}`, { cause });
+    new OperatorError(`Cannot read load balancer status from ${path}: ${detail}`, { cause });
   let text: string;
   try {
     // The path may come from an agent, and reading a FIFO would block.
     const stats = statSync(path);
-    if (!stats.isFile() || stats.size > maxBytes) throw statusError("it is no such file");
+    if (!stats.isFile() || stats.size > maxBytes)
+      throw statusError("not a regular file, or too large");
     text = readFileSync(path, "utf8");
   } catch (error) {
     if (error instanceof OperatorError) throw error;
     throw statusError(formatSystemError(error), error);
   }
   const value = parseJson(text);
-  if (value === undefined) throw statusError("it is no JSON");
+  if (value === undefined) throw statusError("invalid JSON");
   // Light validation is enough, because only the load balancer writes to its private directory.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
-    throw statusError("a later release of gossipd wrote it; ask with that");
-  if (!Array.isArray(status?.balancers)) throw statusError("it is none");
+    throw statusError("written by a newer version of gossipd; use that version to read it");
+  if (!Array.isArray(status?.balancers)) throw statusError("not a status file");
   return status as LbStatus;
 }
 
@@ -63,9 +66,9 @@ export function describeStaleness(
   if (keeper === null) return undefined;
   const age = formatStatusAge(at, now);
   if (!isRunning(keeper.pid))
-    return `process ${keeper.pid} that kept it is gone; this is ${age} old`;
+    return `process ${keeper.pid}, which wrote it ${age} ago, is no longer running`;
   if (now.getTime() > Date.parse(keeper.renewedBy)) {
-    return `process ${keeper.pid} runs, but has said nothing for ${age}`;
+    return `process ${keeper.pid} is running but has not updated it for ${age}`;
   }
   return undefined;
 }

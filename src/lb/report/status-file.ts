@@ -82,7 +82,7 @@ export class StatusFile {
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {});
       const fields = { file: path, error: errorMessage(error) };
-      if (!this.#hasLoggedError) this.#host.log.warn(fields, "status not written");
+      if (!this.#hasLoggedError) this.#host.log.warn(fields, "failed to write status file");
       this.#hasLoggedError = true;
     }
   }

@@ -54,7 +54,7 @@ export class TrackFile {
       writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: errorMessage(error) };
-      if (!this.#hasLoggedError) this.#log.error(fields, "track file cannot be written");
+      if (!this.#hasLoggedError) this.#log.error(fields, "failed to write track file");
       this.#hasLoggedError = true;
       return;
     }

@@ -21,18 +21,18 @@ function explainUnserved(server: Omit<Server, "tags" | "weight">) {
   switch (cause) {
     case "pending":
       return {
-        reason: `nothing answers at ${address}`,
-        remedy: "have its service listen there, or correct the member's port",
+        reason: `no response from ${address}`,
+        remedy: "check that the service is listening there and that the member's port is correct",
       };
     case "suspected":
       return {
-        reason: `it is suspected, and nothing answers at ${address}`,
-        remedy: `gossipd why ${node}`,
+        reason: `member is suspect and ${address} is not responding`,
+        remedy: `run "gossipd why ${node}"`,
       };
     case "starting":
       return {
-        reason: "its application is starting, and has not passed its checks yet",
-        remedy: "gossipd doctor beside it",
+        reason: "application is starting and has not passed its health checks yet",
+        remedy: 'run "gossipd doctor" on that member',
       };
     default:
       return undefined;
@@ -51,8 +51,10 @@ export function findUnservedMembers(pools: readonly PoolStatus[]): readonly Unse
       const wait = explainUnserved({ node, ip, port, admission, cause });
       if (wait !== undefined) return [{ pool, node, ...wait }];
       if (admission !== "ready" || served?.state !== "ready" || served.up) return [];
-      const reason = `the proxy's own checks fail at ${formatHostPort(ip, port)}`;
-      return [{ pool, node, reason, remedy: "have its service answer them" }];
+      const reason = `the proxy's health check of ${formatHostPort(ip, port)} is failing`;
+      return [
+        { pool, node, reason, remedy: "check the service and the proxy's health check settings" },
+      ];
     }),
   );
 }

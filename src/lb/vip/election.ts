@@ -42,7 +42,7 @@ const preferenceTtl: Millis = seconds(30);
 /** Backoff after a failure to add the address to the interface. */
 const failureBackoff: Millis = seconds(10);
 
-const noQuorumReason = "fewer than half of the members are seen from here";
+const noQuorumReason = "no quorum: fewer than half of the members are reachable";
 
 /** The inputs to one election decision. */
 export interface ElectionInput {
@@ -154,15 +154,15 @@ export class VirtualIpElection {
       rival !== undefined &&
       !rival.suspected &&
       compareClaims(rival, { name: self, term: this.#term }) < 0;
-    if (isNewer) return this.#stepDown(now, input, `${rival.name} has it by a newer claim`);
+    if (isNewer) return this.#stepDown(now, input, `${rival.name} has a newer claim`);
     this.#supersededSince = undefined;
     this.holder = undefined;
     const yieldReason = reasonToYield(input);
-    if (yieldReason === undefined) return this.#decision("holds", "well");
+    if (yieldReason === undefined) return this.#decision("holds", "this node is healthy");
     const hasSuccessor = peers.some(canTakeOver);
     return hasSuccessor
-      ? this.#decision("yields", `${yieldReason}, another is to take it`)
-      : this.#decision("holds", `${yieldReason}, but nobody else can take it`);
+      ? this.#decision("yields", `${yieldReason}; handing over to a standby`)
+      : this.#decision("holds", `${yieldReason}, but no standby is available`);
   }
 
   /**
@@ -184,7 +184,7 @@ export class VirtualIpElection {
   #stepDown(now: Instant, input: ElectionInput, reason: string): ElectionDecision {
     this.#supersededSince ??= now;
     const isOverlapping = now - this.#supersededSince < handoverOverlap;
-    if (isOverlapping) return this.#decision("holds", `${reason}, what is under way here ends`);
+    if (isOverlapping) return this.#decision("holds", `${reason}; finishing in-flight requests`);
     this.#supersededSince = undefined;
     const isRequested = now < this.#handoverUntil;
     const isVoluntary = isRequested || this.#term === 0 || reasonToYield(input) !== undefined;
@@ -202,7 +202,7 @@ export class VirtualIpElection {
     peers: readonly Claimant[],
   ): ElectionDecision {
     this.#supersededSince = undefined;
-    const unsettled = "waits to know the members";
+    const unsettled = "waiting for membership to stabilise";
     if (this.#joinedAt === undefined) return this.#decision("waiting", unsettled);
     const unfitReason = this.#reasonNotToTake(now, input);
     if (unfitReason !== undefined) return this.#decision("unfit", unfitReason);
@@ -211,7 +211,7 @@ export class VirtualIpElection {
     if (now - this.#joinedAt < this.#config.settleTime) return this.#decision("ready", unsettled);
     const term = nextTerm([this.#term, ...peers.map((peer) => peer.term)]);
     if (now < this.#preferredUntil)
-      return { state: "taking", term, reason: "it was asked for here" };
+      return { state: "taking", term, reason: 'this node was selected with "gossipd lb prefer"' };
     const holdDownUntil = this.#holdDownUntil();
     const claimState = now < holdDownUntil ? "held" : "ready";
     const vacancy = this.#checkVacancy(input, peers, claimState);
@@ -222,14 +222,14 @@ export class VirtualIpElection {
     this.#vacantSince ??= now;
     const rank = this.#rank(input.view.self, claimState, peers);
     if (now - this.#vacantSince < rank * takeoverDelayPerRank) {
-      return this.#decision(claimState, `${vacancy.reason}, and others come before`);
+      return this.#decision(claimState, `${vacancy.reason}; another standby has priority`);
     }
     return { state: "taking", term, reason: vacancy.reason };
   }
 
   #reasonNotToTake(now: Instant, input: ElectionInput): string | undefined {
     if (this.quorum.isLost) return noQuorumReason;
-    if (now < this.#failedUntil) return "the address could not be put on the interface";
+    if (now < this.#failedUntil) return "failed to add the address to the interface";
     return reasonToYield(input);
   }
 
@@ -253,28 +253,34 @@ export class VirtualIpElection {
       // The last holder has released the address, so there is no need to wait for failed checks.
       const last = peers.toSorted(compareClaims)[0];
       if (last !== undefined && last.term > this.#term && last.status === "alive") {
-        return { reason: `${last.name} has let it go` };
+        return { reason: `${last.name} released the address` };
       }
       return isUnreachable
-        ? { reason: "nobody has it" }
+        ? { reason: "no member holds the address" }
         : occupied(
-            failedChecks === 0 ? "it answers, but no member has it" : "asks whether it answers",
+            failedChecks === 0
+              ? "the address responds, but no member claims it"
+              : "checking whether the address is in use",
           );
     }
     const { name, status, suspected } = holder;
-    if (holder.state === "yields") return { reason: `${name} wants to be rid of it` };
+    if (holder.state === "yields") return { reason: `${name} is handing over the address` };
     if (!isUnreachable) {
-      if (!isSuspectOrDown(holder)) return occupied(`${name} has it`);
-      return occupied(`${name} is ${suspected ? "suspected" : status}, but it answers`);
+      if (!isSuspectOrDown(holder)) return occupied(`${name} holds the address`);
+      return occupied(
+        `${name} is ${suspected ? "suspect" : status}, but the address still responds`,
+      );
     }
-    if (isSuspectOrDown(holder)) return { reason: `${name} is gone` };
+    if (isSuspectOrDown(holder)) return { reason: `${name} is down` };
     if (holderFailedChecks < failureThreshold)
-      return occupied(`${name} has it, though it does not answer from here`);
+      return occupied(`${name} holds the address, but it is unreachable from this node`);
     // If only this node cannot reach the holder, the address flaps. The growing hold-down slows
     // that down.
     if (claimState === "held")
-      return occupied(`${name} does not answer, but it was lost here just now`);
-    return { reason: `${name} does not answer` };
+      return occupied(
+        `${name} is not responding, but this node lost the address too recently to take over`,
+      );
+    return { reason: `${name} is not responding` };
   }
 
   /**
@@ -317,8 +323,8 @@ function canTakeOver(claimant: Claimant): boolean {
 
 /** Returns why this node should not hold the address, or undefined if it is eligible. */
 function reasonToYield({ isProxyReachable, view }: ElectionInput): string | undefined {
-  if (!isProxyReachable) return "the proxy here cannot be asked";
+  if (!isProxyReachable) return "the local proxy is unreachable";
   const localMember = view.members.find(({ name }) => name === view.self);
   if (localMember === undefined || getMemberState(localMember.tags) === "ready") return undefined;
-  return `is ${localMember.tags.get(stateTag)}`;
+  return `this node's state is ${localMember.tags.get(stateTag)}`;
 }

@@ -67,7 +67,7 @@ export class InterfaceAddress {
     const { interface: name } = this;
     if (name === undefined) {
       throw new OperatorError(
-        `no interface has a network with ${this.#ip} in it; name one as "interface"`,
+        `no interface is on the same subnet as ${this.#ip}; set "interface" in virtual_ip`,
       );
     }
     const cidr = `${this.#ip}/${this.#network.prefix}`;
@@ -95,9 +95,9 @@ export class InterfaceAddress {
   async #run(argv: readonly string[], action: "added" | "removed"): Promise<void> {
     const result = await runProgram(argv, { timeout: commandTimeout });
     if (this.isAssigned() === (action === "added")) return;
-    const failure = result.failure ?? "it had no effect";
+    const failure = result.failure ?? "the ip command had no effect";
     let remedy = "";
-    if (/not permitted/i.test(result.output)) remedy = "; the agent needs the capability NET_ADMIN";
+    if (/not permitted/i.test(result.output)) remedy = "; the agent needs the NET_ADMIN capability";
     if (result.missing) remedy = "; install iproute2";
     throw new OperatorError(`${this.#ip} could not be ${action}: ${failure}${remedy}`);
   }
@@ -127,7 +127,7 @@ export class InterfaceAddress {
         resolve();
       };
       socket.once("error", (error) => {
-        this.#log.debug({ reason: error.message }, "address not announced");
+        this.#log.debug({ reason: error.message }, "failed to announce virtual IP");
         finish();
       });
       socket.bind({ address: this.#ip, port: 0, exclusive: true }, () => {

@@ -98,13 +98,13 @@ export class VirtualIp {
     const self = this.#view?.self;
     const isLocal = node !== undefined && node === self;
     this.#election.prefer(this.#deps.host.now(), isLocal);
-    if (node === undefined) return `nobody is preferred as the holder of ${this.#ip}`;
-    if (!isLocal) return `leaves ${this.#ip} to ${node}`;
-    if (this.#deps.address.isAssigned()) return `has ${this.#ip} already`;
+    if (node === undefined) return `preference for ${this.#ip} cleared`;
+    if (!isLocal) return `yielding ${this.#ip} to ${node}`;
+    if (this.#deps.address.isAssigned()) return `already holds ${this.#ip}`;
     this.evaluate();
     const { state, reason = "waits" } = this.#decision ?? {};
-    if (state === "taking") return `takes ${this.#ip}`;
-    throw new OperatorError(`${this.#ip} cannot be taken here: ${reason}`);
+    if (state === "taking") return `taking over ${this.#ip}`;
+    throw new OperatorError(`cannot take over ${this.#ip}: ${reason}`);
   }
 
   /**
@@ -119,7 +119,11 @@ export class VirtualIp {
   }
 
   status(): VirtualIpStatus {
-    const { state = "waiting", reason = "no view of the cluster yet", term } = this.#decision ?? {};
+    const {
+      state = "waiting",
+      reason = "waiting for the member list",
+      term,
+    } = this.#decision ?? {};
     const holds = holdsVirtualIp(state);
     const peer = this.#election.holder;
     const local = { name: this.#view?.self, term: holds ? term : undefined };
@@ -204,7 +208,7 @@ export class VirtualIp {
     this.#election.onAcquired(term);
     this.#publishClaim("holds", term);
     this.#emitEvent("taken", reason, from);
-    host.log.warn({ address: this.#ip, term, from, reason }, "address taken");
+    host.log.warn({ address: this.#ip, term, from, reason }, "virtual IP acquired");
     for (const cancel of this.#cancelAnnouncements) cancel();
     void address.announce();
     this.#cancelAnnouncements = announceDelays.map((delay) =>
@@ -226,7 +230,7 @@ export class VirtualIp {
     await this.#deps.address.remove();
     this.#failedChecks = undefined;
     this.#emitEvent("dropped", reason, to);
-    this.#deps.host.log.warn({ address: this.#ip, to, reason }, "address dropped");
+    this.#deps.host.log.warn({ address: this.#ip, to, reason }, "virtual IP released");
   }
 
   #reportError(error: unknown): void {
@@ -234,7 +238,7 @@ export class VirtualIp {
     if (reason === this.#error) return;
     this.#error = reason;
     this.#emitEvent("failed", reason);
-    this.#deps.host.log.error({ address: this.#ip, reason }, "address not moved");
+    this.#deps.host.log.error({ address: this.#ip, reason }, "failed to move virtual IP");
   }
 
   /**
