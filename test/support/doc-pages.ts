@@ -7,12 +7,15 @@ export const root = fileURLToPath(new URL("../../", import.meta.url));
 /** Paths of the user documentation relative to the repository root, README first. */
 export const docPages: readonly string[] = [
   "README.md",
-  ...readdirSync(`${root}docs`, { encoding: "utf8", recursive: true })
-    .filter((name) => name.endsWith(".md"))
-    .map((name) => `docs/${name}`),
-  "handlers/lb/README.md",
-  "docker/README.md",
+  ...["docs", "handlers", "docker"].flatMap(listMarkdownFiles),
 ];
+
+function listMarkdownFiles(directory: string): string[] {
+  return readdirSync(`${root}${directory}`, { encoding: "utf8", recursive: true })
+    .filter((path) => path.endsWith(".md") && !path.includes("node_modules/"))
+    .map((path) => `${directory}/${path}`)
+    .sort();
+}
 
 export function readDocPage(page: string): string {
   return readFileSync(`${root}${page}`, "utf8");
