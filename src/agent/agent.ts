@@ -132,7 +132,7 @@ export class Agent {
     const { app, environment, log, tags } = this.context;
     const setState = (state: string): void => {
       tags.setDefaults(new Map([[stateTag, state]])).catch((error: unknown) => {
-        log.warn({ state, reason: String(error) }, "tag state could not be set");
+        log.warn({ state, reason: String(error) }, "failed to set the state tag");
       });
     };
     const onExit = (): void => {

@@ -27,7 +27,7 @@ export function createComponents(
     authKey: plan.config.settings.rpcAuth,
     log: context.logs.forComponent("agent.ipc"),
     limits: { connections: plan.connections.rpc },
-    onLeft: () => context.exit("left", "left the cluster as an RPC client asked"),
+    onLeft: () => context.exit("left", "left the cluster at the request of an RPC client"),
   });
   const selfStatus = new SelfStatus(context);
   const handlerStates = registerHandlerTopics(context.topics, context);
@@ -74,7 +74,7 @@ function registerTopics(context: AgentContext, selfStatus: SelfStatus): void {
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
   topics.on("self", () => selfStatus.info());
   topics.on("resolve", ({ name }) => {
-    if (typeof name !== "string") throw new OperatorError("name is no name");
+    if (typeof name !== "string") throw new OperatorError('"name" must be a string');
     return dns.resolve(name, liveSettings.settings);
   });
   registerViewQueries(context, serf, responseLimit);

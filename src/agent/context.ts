@@ -249,7 +249,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
       metrics.sample("serf.snapshot.appendLine", performance.now() - startedAt);
     },
     onStop: (reason) => {
-      log.error({}, `Agent has to stop: ${reason}`);
+      log.error({}, `Agent is stopping: ${reason}`);
       member.exit("failed", reason);
     },
   });

@@ -40,7 +40,7 @@ const leaveTimeout: Millis = seconds(3);
 /** Matches the startup error for a gossip or RPC port that is in use, usually by another agent. */
 const portInUsePattern = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portInUseHint =
-  "Another agent may run here. Give this one ports of its own: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
+  "Another agent may already be running on this host. To run a second one, use different ports, for example: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
 
 /**
  * A second SIGINT within this window is treated as a duplicate. No user presses Ctrl-C twice this
@@ -208,14 +208,14 @@ class AgentRunner {
 
   #onAppExit(agent: Agent): void {
     agent.context.logs.open();
-    this.#leave(agent, "The application has ended, leaving...");
+    this.#leave(agent, "Application exited, leaving the cluster...");
     // Container images such as nginx and HAProxy use a STOPSIGNAL that we only forward. Warn that
     // the drain was skipped.
     const forwarded = this.#lastForwarded;
     if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
     const { signal } = forwarded;
     this.#printStatus(
-      `Warning: it ended after ${signal}, which is passed on to it: no load balancer was told before. If that is how it is stopped (STOPSIGNAL of its image), give -stop-signal ${signal.slice(3)}`,
+      `Warning: the application exited after a forwarded ${signal}, so load balancers did not drain it first. If this is its stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}`,
     );
   }
 

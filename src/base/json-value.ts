@@ -68,9 +68,9 @@ function describeSyntaxError(text: string, start: number): string {
 
 /** Returns a hint for the common mistakes of comments and trailing commas, or an empty string. */
 function syntaxHint(text: string, index: number): string {
-  if (/^(#|\/[/*])/.test(text.slice(index, index + 2))) return "; JSON has no comments";
+  if (/^(#|\/[/*])/.test(text.slice(index, index + 2))) return "; comments are not allowed in JSON";
   const isTrailingComma = /^[}\]]/.test(text.slice(index)) && /,\s*$/.test(text.slice(0, index));
-  return isTrailingComma ? "; no comma stands behind the last one" : "";
+  return isTrailingComma ? "; trailing commas are not allowed" : "";
 }
 
 /**
@@ -160,7 +160,7 @@ export function findJsonSyntaxError(text: string, start: number): JsonSyntaxErro
       index += 1;
       next = "value";
     } else {
-      if (character !== ",") return { index, expected: `, or ${open.at(-1)}` };
+      if (character !== ",") return { index, expected: `"," or "${open.at(-1)}"` };
       index += 1;
       next = open.at(-1) === "}" ? "key" : "value";
     }
@@ -170,5 +170,5 @@ export function findJsonSyntaxError(text: string, start: number): JsonSyntaxErro
 
 function describeExpectedValue(character: string | undefined): string {
   if (character !== '"') return "a value";
-  return 'a string on one line, in which a backslash stands before " \\ / b f n r t or u alone';
+  return 'a single-line string with valid escapes (\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX)';
 }

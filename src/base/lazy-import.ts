@@ -14,8 +14,11 @@ export async function lazyImport<Module>(load: () => Promise<Module>): Promise<M
     return await load();
   } catch (error) {
     if (!missingCodes.includes(errnoCode(error) ?? "")) throw error;
-    throw new OperatorError("the program's files were replaced: restart the agent", {
-      cause: error,
-    });
+    throw new OperatorError(
+      "gossipd was upgraded or removed while the agent was running; restart the agent",
+      {
+        cause: error,
+      },
+    );
   }
 }

@@ -15,7 +15,7 @@ export function validateString(name: string, value: string): string {
 
 export function validateStringArray(name: string, value: readonly string[]): readonly string[] {
   if (isStringArray(value)) return value;
-  throw invalidTypeError(name, "a list of strings");
+  throw invalidTypeError(name, "an array of strings");
 }
 
 export function validateStringRecord(
@@ -23,7 +23,7 @@ export function validateStringRecord(
   value: StringRecord,
 ): ReadonlyMap<string, string> {
   if (isStringRecord(value)) return new Map(Object.entries(value));
-  throw invalidTypeError(name, "an object of strings");
+  throw invalidTypeError(name, "an object with string values");
 }
 
 export function validateBoolean(name: string, value: boolean): boolean {
@@ -60,7 +60,7 @@ export type Payload = Uint8Array | string;
 export function encodePayload(payload: Payload): Uint8Array {
   if (typeof payload === "string") return new TextEncoder().encode(payload);
   if (payload instanceof Uint8Array) return payload;
-  throw invalidTypeError("payload", "a string or bytes in a Uint8Array");
+  throw invalidTypeError("payload", "a string or a Uint8Array");
 }
 
 export function validateUserEventArgs(name: string, payload: Payload, coalesce: boolean) {

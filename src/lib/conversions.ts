@@ -88,14 +88,20 @@ export function toRpcQuery(
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
   if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelayFactor) {
-    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelayFactor}, not ${relayFactor}`, {
-      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-    });
+    throw new OperatorError(
+      `"relayFactor" must be between 0 and ${maxRelayFactor}, got ${relayFactor}`,
+      {
+        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+      },
+    );
   }
   if (!Number.isFinite(timeout) || timeout < 0) {
-    throw new OperatorError(`"timeout" must be milliseconds, not negative, not ${timeout}`, {
-      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-    });
+    throw new OperatorError(
+      `"timeout" must be a non-negative number of milliseconds, got ${timeout}`,
+      {
+        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+      },
+    );
   }
   return {
     name: validateString("name", name),

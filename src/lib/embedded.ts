@@ -48,14 +48,14 @@ const typeChecks: Record<
   [wanted: string, fits: (value: unknown) => boolean]
 > = {
   text: ["a string", (value) => typeof value === "string"],
-  integer: ["a whole number, not negative", isNonNegativeInteger],
-  duration: ["a time in milliseconds, not negative", isDuration],
-  limit: ["a time in milliseconds, not negative", isDuration],
+  integer: ["a non-negative integer", isNonNegativeInteger],
+  duration: ["a non-negative number of milliseconds", isDuration],
+  limit: ["a non-negative number of milliseconds", isDuration],
   switch: ["a boolean", (value) => typeof value === "boolean"],
   toggle: ["a boolean", (value) => typeof value === "boolean"],
   object: ["an object", isObject],
-  list: ["a list of strings", isStringArray],
-  tags: ["an object of strings", isStringRecord],
+  list: ["an array of strings", isStringArray],
+  tags: ["an object with string values", isStringRecord],
 };
 
 /**
@@ -100,14 +100,14 @@ export async function startEmbedded(
     await agent.listen();
     const { contacted, failures } = (await agent.startAndJoin()) ?? {};
     if (contacted === 0)
-      throw new OperatorError(`none could be joined: ${failures?.join("; ")}`, {
+      throw new OperatorError(`failed to join any address: ${failures?.join("; ")}`, {
         code: "GOSSIPD_ERR_JOIN_FAILED",
       });
     // An RPC client may have told the agent to leave during the join.
     lifecycle.throwIfClosed();
     return agent;
   } catch (error) {
-    await lifecycle.close("the start failed");
+    await lifecycle.close("start-up failed");
     throw error;
   }
 }
@@ -134,7 +134,7 @@ function toConfigLayer({ log, ...rest }: AgentOptions): PartialSettings {
     if (option === undefined) {
       const suggestion = suggest(name, ["log", ...optionsByName.keys()]);
       const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
-      throw new OperatorError(`there is no option ${JSON.stringify(name)}${hint}`, {
+      throw new OperatorError(`unknown option ${JSON.stringify(name)}${hint}`, {
         code: "GOSSIPD_ERR_INVALID_ARGUMENT",
       });
     }
@@ -148,8 +148,8 @@ function toConfigLayer({ log, ...rest }: AgentOptions): PartialSettings {
 
 /** The message includes only numeric values, because any other value may be a secret key. */
 function invalidOptionError(name: string, expected: string, value: unknown): OperatorError {
-  const actual = typeof value === "number" ? `, not ${value}` : "";
-  return new OperatorError(`the option ${JSON.stringify(name)} must be ${expected}${actual}`, {
+  const actual = typeof value === "number" ? `, got ${value}` : "";
+  return new OperatorError(`option ${JSON.stringify(name)} must be ${expected}${actual}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",
   });
 }

@@ -91,7 +91,7 @@ export function validateSubscription(name: string, listener: unknown): void {
     !isMemberEventType(name) &&
     !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(validateString("name", name))
   ) {
-    throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
+    throw new OperatorError(`unknown event ${JSON.stringify(name)}`, {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     });
   }

@@ -57,7 +57,7 @@ export class Lifecycle {
   }
 
   #closedError(reason: string): OperatorError {
-    return new OperatorError(`the agent has ended: ${reason}`, {
+    return new OperatorError(`agent is no longer running: ${reason}`, {
       code: "GOSSIPD_ERR_AGENT_STOPPED",
     });
   }

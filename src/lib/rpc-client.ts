@@ -309,7 +309,7 @@ function parseRpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress
   const port = Number(digits);
   if (host !== undefined && port <= 65_535) return { host, port, authKey };
   throw new OperatorError(
-    `"address" must be host:port or [v6]:port, not ${JSON.stringify(address)}`,
+    `"address" must be HOST:PORT or [IPV6]:PORT, got ${JSON.stringify(address)}`,
     { code: "GOSSIPD_ERR_INVALID_ARGUMENT" },
   );
 }

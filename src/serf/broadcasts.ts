@@ -88,7 +88,10 @@ export class BroadcastQueues {
     const { config, counters, log } = this.#ctx;
     if (message.length > packetBudgetBytes(config) - userMessageOverheadBytes) {
       counters.unsendable += 1;
-      log.warn({ kind, bytes: message.length }, "message too long for a packet not gossiped");
+      log.warn(
+        { kind, bytes: message.length },
+        "dropping broadcast that is too large for a packet",
+      );
       onFinished?.();
       return;
     }

@@ -133,6 +133,6 @@ export function recordDropped(
   } else if (result === "full") {
     counters.overflows += 1;
     const description = kind === "event" ? "user event" : kind;
-    log.warn({ [kind]: name, ltime }, `no room to remember a ${description}`);
+    log.warn({ [kind]: name, ltime }, `deduplication buffer is full; dropping ${description}`);
   }
 }

@@ -65,7 +65,7 @@ export class InternalQueryHandler {
       this.verifyClaimant(now, query, (address) =>
         respond(this.#encodeConflictResponse(query, address)),
       );
-    else if (name !== "ping") log.debug({ query: query.name }, "internal query left to others");
+    else if (name !== "ping") log.debug({ query: query.name }, "ignoring unknown internal query");
   }
 
   /**

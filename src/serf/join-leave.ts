@@ -125,7 +125,7 @@ export function handleLocalStatusLtime(ctx: SerfContext, now: Instant, ltime: La
   if (ltime <= Math.max(localLtime(), config.snapshot?.clock ?? 0)) return;
   timers.at(now + refuteDelay, (time) => {
     if (!isActive() || localLtime() > ltime) return;
-    log.debug({ ltime }, "Refuting what was said of us");
+    log.debug({ ltime }, "refuting stale status for the local member");
     broadcastJoin(ctx, time);
   });
 }

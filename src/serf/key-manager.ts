@@ -37,7 +37,9 @@ export class KeyManager {
   /** Queues an operation. Throws {@link OperatorError} if the queue is full. */
   enqueue(now: Instant, job: KeyJob): void {
     if (this.#queue.length >= maxQueuedOperations) {
-      throw new OperatorError(`more than ${maxQueuedOperations} key operations are waiting`);
+      throw new OperatorError(
+        `too many pending key operations (limit ${maxQueuedOperations}); try again later`,
+      );
     }
     this.#queue.push(job);
     this.#runNext(now);
@@ -75,7 +77,8 @@ function runKeyQuery(
   const addResponse = (from: string, { keys: installedKeys, message, result }: KeyResult): void => {
     tally.numResponses += 1;
     if (!result) tally.numErrors += 1;
-    else if (message !== "") log.warn({ from, remark: message }, "keys listed with a remark");
+    else if (message !== "")
+      log.warn({ from, detail: message }, "key list response included a message");
     if (!result || message !== "") messages.set(from, message);
     for (const installedKey of new Set(installedKeys)) {
       if (keys.has(installedKey) || keys.size < maxKeys)

@@ -110,7 +110,10 @@ export class Membership {
     const { log, memberEvents } = this.#ctx;
     const { status } = record.member;
     if (status !== "alive" && status !== "leaving") {
-      log.warn({ member: peer.name, status }, "a member that is gone went once more");
+      log.warn(
+        { member: peer.name, status },
+        "ignoring leave for a member that has already left or failed",
+      );
       return;
     }
     record.departedAt = now;
@@ -203,7 +206,7 @@ export class Membership {
   #addMember(now: Instant, peer: SwimMember): MembershipRecord | undefined {
     if (this.#records.size >= this.#capacity && !this.#evictOldest(now)) {
       this.#ctx.counters.membersRefused += 1;
-      this.#ctx.log.debug({ member: peer.name }, "no room for another member");
+      this.#ctx.log.debug({ member: peer.name }, "member table is full; ignoring new member");
       return undefined;
     }
     const intent = this.intents.take(now, peer.name);

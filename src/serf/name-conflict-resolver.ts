@@ -111,7 +111,10 @@ export class NameConflictResolver {
     if (verdict === "tie" && resolution.isSecondVote)
       verdict = winsTie(claimants) ? "stay" : "stop";
     const count = `[${counts.ours} / ${counts.responses}]`;
-    log.debug({ ...counts, needed: majority(counts.responses), verdict }, "votes on our name");
+    log.debug(
+      { ...counts, needed: majority(counts.responses), verdict },
+      "name conflict votes counted",
+    );
     switch (verdict) {
       case "stay":
         log.info({}, `majority in name conflict resolution ${count}`);
@@ -140,7 +143,7 @@ export class NameConflictResolver {
     if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
     const theirs = formatAddress(claimants.theirs);
-    const reason = `the name '${config.name}' is in use by another node at ${theirs}, which the others hold for the right one ${count}`;
+    const reason = `node name '${config.name}' is already in use at ${theirs}, and the cluster voted for that node ${count}; set a unique name with -node`;
     localAddress.stopped = true;
     localAddress.outbox.push({ kind: "stop", reason });
   }
@@ -229,7 +232,7 @@ export function queryNameConflict(
   } catch (error) {
     log.error(
       { reason: asOperatorError(error).message },
-      "members cannot be asked where they hold us",
+      "failed to query members for this node's address",
     );
     done(now, []);
   }
@@ -238,7 +241,7 @@ export function queryNameConflict(
 function decodeVote(log: Log, from: string, payload: Bytes): ConflictVote | undefined {
   const response = tryDecode(decodeSerfMessage, payload);
   if (response instanceof DecodeError) {
-    log.error({ from, reason: response.message }, "undecodable answer to a conflict query");
+    log.error({ from, reason: response.message }, "failed to decode conflict query response");
     return undefined;
   }
   if (response.kind !== "conflict-response") return undefined;

@@ -125,7 +125,10 @@ export class NameReclaimer {
   #probeOldAddress(now: Instant, attempt: ReclaimAttempt): void {
     const { log, gossipIntervals, swim, timers } = this.#ctx;
     const { address, source } = attempt.conflict.latest;
-    log.info({}, `We are held at ${formatAddress(address)}, which is asked for us`);
+    log.info(
+      {},
+      `This node's name is registered at ${formatAddress(address)}; probing that address`,
+    );
     if (source !== "gossip") {
       swim.self.announce();
       timers.at(now + gossipIntervals(0.5), () => swim.self.announce());
@@ -155,7 +158,10 @@ export class NameReclaimer {
     swim.self.announce();
     this.#aliveSentAt = now;
     const { incarnation } = swim.local;
-    log.info({ incarnation }, `Nobody answers for us at ${formatAddress(conflict.latest.address)}`);
+    log.info(
+      { incarnation },
+      `No response from previous address ${formatAddress(conflict.latest.address)}; reclaiming this node's name`,
+    );
     this.#schedulePoll(now, attempt);
   }
 
@@ -163,7 +169,7 @@ export class NameReclaimer {
     const { log, gossipIntervals, isActive, timers } = this.#ctx;
     const wait = pollDelays[attempt.polls];
     if (wait === undefined) {
-      log.warn({}, "some members still hold us at another address or do not answer");
+      log.warn({}, "some members still have this node's previous address or are not responding");
       this.#finishAttempt(now, attempt);
       return;
     }
@@ -213,7 +219,7 @@ export class NameReclaimer {
     } else if (unaware.length > 0 || votes.length < swim.members.activeCount - 1) {
       this.#schedulePoll(now, attempt);
     } else {
-      log.info({ members: votes.length }, "all members hold us where we are");
+      log.info({ members: votes.length }, "all members have this node's current address");
       this.#finishAttempt(now, attempt);
     }
   }
@@ -304,7 +310,7 @@ export class NameReclaimer {
     timers.at(releaseAt, (time) => {
       log.info(
         { members: previousByPeer.size },
-        "members that hold us elsewhere are told that we left",
+        "sending leave for this node's previous address to members that still have it",
       );
       this.#releasedIncarnation = local.incarnation - 1;
       release();

@@ -134,7 +134,9 @@ export class QueryManager {
     const limit = config.querySizeLimit;
     if (encoded.length > limit) throw new OperatorError(`query exceeds limit of ${limit} bytes`);
     if (this.#running.size >= maxRunning) {
-      throw new OperatorError(`more than ${maxRunning} queries are running`);
+      throw new OperatorError(
+        `too many queries in progress (limit ${maxRunning}); try again later`,
+      );
     }
     const deadline = now + message.timeout;
     const { id, ltime } = message;
@@ -180,7 +182,7 @@ export class QueryManager {
       counters[isAck ? "duplicateQueryAcks" : "duplicateQueryResponses"] += 1;
     } else if (senders.size >= collector.capacity) {
       counters.overflows += 1;
-      log.warn({ from }, "more answers to a query than members dropped");
+      log.warn({ from }, "dropping query response because there are more responses than members");
     } else {
       senders.add(from);
       counters[isAck ? "queryAcks" : "queryResponses"] += 1;

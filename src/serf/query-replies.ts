@@ -97,6 +97,10 @@ function pickRelays({ config, membership, random }: ReplyDeps, count: number): M
 function sendIfValidAddress({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
   const valid = hasIpLength(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
-  else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
+  else
+    log.debug(
+      { ip: to.ip.length, port: to.port },
+      "dropping query reply with an invalid destination address",
+    );
   return valid;
 }

@@ -33,7 +33,7 @@ export function startReaper(ctx: SerfContext, now: Instant): void {
  * with the same Lamport time as its join.
  */
 function resendLeaveIntent({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
-  log.debug({ member: name }, "telling a member that we treat it as leaving");
+  log.debug({ member: name }, "resending leave intent to a member that is still marked as leaving");
   const { time: ltime } = clocks.member;
   const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };
   swim.sendUser(address, encodeSerfMessage(intent));

@@ -238,7 +238,7 @@ export class Serf {
   /** The local member. Available once `start` has been called. */
   get local(): Member {
     const member = this.#ctx.membership.get(this.#ctx.config.name);
-    assert(member !== undefined, "a member knows itself once it was started");
+    assert(member !== undefined, "the local member must exist after start");
     return member;
   }
 

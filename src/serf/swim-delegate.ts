@@ -63,7 +63,10 @@ export class SwimDelegate implements Delegate {
     meter.sample("serf.msgs.received", payload.length);
     if (payload.length > maxSerfMessageBytes) {
       counters.undecodable += 1;
-      log.debug({ type: payload[0], bytes: payload.length }, "message too long for Serf dropped");
+      log.debug(
+        { type: payload[0], bytes: payload.length },
+        "dropping Serf message that exceeds the size limit",
+      );
       return;
     }
     const message = this.#decode(payload, decodeSerfMessage);
@@ -83,7 +86,7 @@ export class SwimDelegate implements Delegate {
     const remote = this.#decode(state, stateCodec.decode);
     if (remote === undefined) return;
     if (remote.kind !== "push-pull") {
-      log.error({ kind: remote.kind }, "remote state is another message");
+      log.error({ kind: remote.kind }, "unexpected message type in remote state");
       return;
     }
     mergeRemoteState(this.#ctx, now, remote, join && isLocalJoin && own.joinsIgnoringOld > 0);
@@ -144,7 +147,10 @@ export class SwimDelegate implements Delegate {
     const { counters, log } = this.#ctx;
     counters.undecodable += 1;
     const level = decoded.reason === "type" ? "warn" : "debug";
-    log[level]({ type: bytes[0], reason: decoded.message }, "undecodable message dropped");
+    log[level](
+      { type: bytes[0], reason: decoded.message },
+      "dropping message that could not be decoded",
+    );
     return undefined;
   }
 }

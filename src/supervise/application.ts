@@ -289,14 +289,18 @@ function describeSpawnFailure(
     reason: `${JSON.stringify(program)}: ${reason}`,
   });
   if (code === "ENOENT" && found === undefined) {
-    return failure(127, program.includes("/") ? "no such file" : "no such program in PATH");
+    return failure(
+      127,
+      program.includes("/") ? "no such file or directory" : "command not found in PATH",
+    );
   }
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
-  if (code === "ENOENT") return failure(126, `the interpreter that ${found} needs is missing`);
+  if (code === "ENOENT") return failure(126, `the interpreter for ${found} was not found`);
   if (code === "EACCES" && found !== undefined && getPathKind(found) === "folder") {
     return failure(126, "is a directory");
   }
-  if (code === "EACCES") return failure(126, "permission denied: it is not executable for us");
+  if (code === "EACCES")
+    return failure(126, "permission denied (the file is not executable by this user)");
   return failure(126, formatSystemError(error));
 }

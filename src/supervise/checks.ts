@@ -24,7 +24,7 @@ export function parseChecks({
   ];
   if (checks.length <= maxChecks) return checks;
   throw new OperatorError(
-    `there are ${checks.length} readiness checks, at most ${maxChecks} can be`,
+    `too many readiness checks: ${checks.length} configured, maximum ${maxChecks}`,
   );
 }
 
@@ -33,7 +33,7 @@ function parseTcpCheck(text: string): ReadinessCheck {
   const [, host = "", port] = /^(?:(\[[\da-fA-F:.]+\]|[^\s:[\]/]*):)?(\d{1,5})$/.exec(text) ?? [];
   if (port === undefined || !isPort(Number(port))) {
     throw new OperatorError(
-      `-check-tcp (check_tcp): ${JSON.stringify(text)} is no port such as 8080 and no HOST:PORT`,
+      `-check-tcp (check_tcp): invalid address ${JSON.stringify(text)} (expected PORT or HOST:PORT)`,
     );
   }
   const address = { host: host.replace(/^\[|\]$/g, "") || "127.0.0.1", port: Number(port) };
@@ -49,7 +49,7 @@ function parseHttpCheck(text: string): ReadinessCheck {
   const url = URL.canParse(fullUrl) ? new URL(fullUrl) : undefined;
   if (url && isPort(Number(url.port || 80))) return { kind: "http", target: url.href };
   throw new OperatorError(
-    `-check-http (check_http): ${JSON.stringify(text)} is no URL and nothing like 8080/health`,
+    `-check-http (check_http): invalid target ${JSON.stringify(text)} (expected a URL or [HOST:]PORT/PATH, such as 8080/health)`,
   );
 }
 
@@ -65,5 +65,7 @@ function isPort(port: number): boolean {
 
 function parseExecCheck(command: string): ReadinessCheck {
   if (command.trim() !== "" && !command.includes("\0")) return { kind: "exec", target: command };
-  throw new OperatorError("-check-exec (check_exec): the command is empty, or has a NUL in it");
+  throw new OperatorError(
+    "-check-exec (check_exec): the command must not be empty or contain NUL characters",
+  );
 }

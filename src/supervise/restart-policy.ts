@@ -16,7 +16,7 @@ export function parseRestartPolicy(text: string): RestartPolicy {
   const [, limit] = /^on-failure(?::([1-9]\d{0,8}))?$/.exec(text) ?? [undefined, ""];
   if (limit === "") {
     throw new OperatorError(
-      `-restart (restart): ${JSON.stringify(text)} is none of no, on-failure, on-failure:N and always`,
+      `-restart (restart): invalid policy ${JSON.stringify(text)} (expected no, on-failure, on-failure:N or always)`,
     );
   }
   return { kind: "on-failure", limit: limit === undefined ? Number.POSITIVE_INFINITY : +limit };
@@ -66,6 +66,6 @@ export function parseStopSignal(text: string): NodeJS.Signals {
     if (name === signalName || String(number) === text) return name as NodeJS.Signals;
   }
   throw new OperatorError(
-    `-stop-signal (stop_signal): there is no signal ${JSON.stringify(text)}; TERM, QUIT or INT are some`,
+    `-stop-signal (stop_signal): unknown signal ${JSON.stringify(text)} (expected a number or a name such as TERM, QUIT or INT)`,
   );
 }

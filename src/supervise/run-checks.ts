@@ -1,4 +1,5 @@
 import { redactUrl } from "../base/address.js";
+import { formatDuration } from "../base/duration.js";
 import { OutputTail } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
@@ -68,7 +69,7 @@ async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
       req.destroy();
       resolve(failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`);
     };
-    const timer = setTimeout(() => finish(`no answer in ${timeout} ms`), timeout);
+    const timer = setTimeout(() => finish(`timed out after ${formatDuration(timeout)}`), timeout);
     req.once("response", ({ statusCode = 0 }) =>
       finish(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
     );
@@ -98,7 +99,8 @@ async function checkCommand(
   // Drain any output that is still in the pipe.
   await new Promise((resolve) => setImmediate(resolve));
   child.closeOutput();
-  const failure = exit === undefined ? `no end in ${timeout} ms` : describeExit(exit);
+  const failure =
+    exit === undefined ? `timed out after ${formatDuration(timeout)}` : describeExit(exit);
   if (failure === undefined) return undefined;
   const lastLine = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
   return `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}`;
@@ -106,6 +108,6 @@ async function checkCommand(
 
 function describeExit({ spawnError: failure, signal, status }: ChildExit): CheckFailure {
   if (failure !== undefined) return formatSystemError(failure);
-  if (signal !== null) return `ended by ${signal}`;
+  if (signal !== null) return `terminated by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;
 }

@@ -180,15 +180,15 @@ export class Supervisor {
 
   #markReady(): void {
     this.#lastFailure = undefined;
-    const took = Math.round(this.#host.now() - this.#startedAt);
-    this.#host.log.info({ took }, "application is ready");
+    const elapsedMs = Math.round(this.#host.now() - this.#startedAt);
+    this.#host.log.info({ elapsedMs }, "application is ready");
     this.#isReady = true;
     this.#host.onReadyChange(true);
   }
 
   #markUnready(failure: string): void {
     this.#lastFailure = failure;
-    this.#host.log.warn({ fault: failure }, "application is not ready any more");
+    this.#host.log.warn({ reason: failure }, "application is no longer ready");
     this.#clearReady();
   }
 
@@ -200,7 +200,7 @@ export class Supervisor {
   #logCheckFailure(failure: string): void {
     if (failure === this.#lastFailure) return;
     this.#lastFailure = failure;
-    this.#host.log.info({ fault: failure }, "application is not ready yet");
+    this.#host.log.info({ reason: failure }, "application is not ready yet");
   }
 
   /**
@@ -211,7 +211,7 @@ export class Supervisor {
     if (this.#application !== application || this.#isStopping) return;
     this.#cancelTimer();
     this.#hasOrphans = true;
-    this.#host.log.warn({}, "application ended, and what it left running is ended");
+    this.#host.log.warn({}, "application exited; terminating its remaining child processes");
     this.#clearReady();
   }
 
@@ -226,7 +226,7 @@ export class Supervisor {
     // The last check failure applied to the process that just exited.
     this.#lastFailure = undefined;
     if (this.#isStopping) {
-      log.info({ end: exitReason }, "application stopped");
+      log.info({ reason: exitReason }, "application stopped");
       this.#finish();
       return;
     }
@@ -235,15 +235,18 @@ export class Supervisor {
       exit.kind === "interrupted" ? undefined : this.#backoff.nextDelay(uptime, status);
     if (backoff === undefined) {
       if (exit.kind === "not started")
-        log.error({ end: exitReason }, "application could not be started");
+        log.error({ reason: exitReason }, "failed to start application");
       else
-        log[status === 0 ? "info" : "warn"]({ end: exitReason, life: uptime }, "application ended");
+        log[status === 0 ? "info" : "warn"](
+          { reason: exitReason, uptimeMs: uptime },
+          "application exited",
+        );
       this.#finish();
       return;
     }
     log.warn(
-      { end: exitReason, life: uptime, rest: backoff },
-      "application ended and is started again",
+      { reason: exitReason, uptimeMs: uptime, backoffMs: backoff },
+      "application exited; restarting",
     );
     this.#clearReady();
     this.#nextStart = this.#host.now() + backoff;
@@ -269,9 +272,9 @@ function formatExit(exit: ApplicationExit): string {
     case "exited":
       return formatExitStatus(exit.status);
     case "signalled":
-      return `ended by ${exit.signal}`;
+      return `terminated by ${exit.signal}`;
     case "interrupted":
-      return "interrupted at the terminal";
+      return "interrupted from the terminal";
     case "not started":
       return exit.reason;
   }

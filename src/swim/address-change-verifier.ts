@@ -110,7 +110,10 @@ export class AddressChangeVerifier {
       return;
     }
     if (this.#pending.size >= maxVerifications) {
-      host.log.debug({ member: member.name }, "too many members are inquired for");
+      host.log.debug(
+        { member: member.name },
+        "too many address changes are being verified; ignoring this one",
+      );
       return;
     }
     counters.inquiries += 1;
@@ -129,8 +132,8 @@ export class AddressChangeVerifier {
     const { address: oldAddress, name } = member;
     const newAddress = { ip: first.ip, port: first.port };
     this.#pending.set(name, first);
-    const addresses = { held: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
-    host.log.debug({ member: name, ...addresses }, "member is claimed to be elsewhere");
+    const addresses = { current: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
+    host.log.debug({ member: name, ...addresses }, "verifying member address change");
     probeNameAtAll(this.#nameProbe, now, name, [oldAddress, newAddress], (time, results) => {
       const [oldResponded = false, newResponded] = results;
       const alive = this.#pending.get(name) ?? first;
@@ -142,11 +145,18 @@ export class AddressChangeVerifier {
         listener.reevaluate(time, alive);
       } else if (oldResponded) {
         if (isAtNewAddress) this.#reportConflict(time, member, alive);
-        else host.log.debug({ member: name }, "member answers where it is held, and nowhere else");
+        else
+          host.log.debug(
+            { member: name },
+            "ignoring address change; member responds only at its current address",
+          );
       } else if (isAtNewAddress || alive.incarnation > member.incarnation) {
         listener.handleMove(time, member, alive);
       } else {
-        host.log.debug({ member: name }, "member answers nowhere, and the claim is not newer");
+        host.log.debug(
+          { member: name },
+          "ignoring address change; member is unreachable and the incarnation is not newer",
+        );
       }
     });
   }

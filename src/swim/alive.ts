@@ -51,9 +51,9 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): vo
   // current incarnation.
   if (existing?.lastAlive === received && !isDeadOrLeft(existing)) return;
   const alive = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  if (!isValidAlive(alive)) rejectAlive(ctx, alive, "alive claim is unsound");
+  if (!isValidAlive(alive)) rejectAlive(ctx, alive, "invalid alive message");
   else if (config.validateNames === true && validateNodeName(alive.node) !== undefined) {
-    rejectAlive(ctx, alive, "member name is not valid");
+    rejectAlive(ctx, alive, "invalid member name");
   } else dispatchAlive(ctx, now, alive);
 }
 

@@ -125,6 +125,6 @@ export function countDecodeError(
   if (!(error instanceof DecodeError)) throw error;
   counters.faults[error.reason] += 1;
   const fields = { from: formatAddress(peer), reason: error.reason, fault: error.message };
-  host.log.debug(fields, "not a message");
+  host.log.debug(fields, "failed to decode message");
   return error;
 }

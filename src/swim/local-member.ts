@@ -193,7 +193,7 @@ export class LocalMember {
 
   #broadcastAlive(meta: Bytes, onFinished?: () => void): void {
     const { local, sender } = this.#ctx;
-    assert(meta.length <= maxMetaBytes, "the layer above keeps the meta within its limit");
+    assert(meta.length <= maxMetaBytes, "Serf must keep the node metadata within maxMetaBytes");
     local.incarnation = refutingIncarnation(local.incarnation, 0);
     local.meta = meta;
     sender.broadcast(this.#aliveMessage(), local.name, onFinished);

@@ -98,7 +98,7 @@ export function createMemberRecord(
 export function validateNodeName(name: string): string | undefined {
   if (/[^A-Za-z0-9.-]/.test(name)) {
     const quoted = JSON.stringify(name);
-    return `Node name contains invalid characters ${quoted}, valid are letters, digits, dashes and dots`;
+    return `Node name contains invalid characters ${quoted}; use only letters, digits, dashes and dots`;
   }
   if (name.length > maxNodeNameLength) {
     return `Node name is ${name.length} characters. Valid length is between 1 and ${maxNodeNameLength} characters`;

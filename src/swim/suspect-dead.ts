@@ -139,7 +139,7 @@ export function handlePeerContact({ host, isolation, members }: SwimContext, now
     const duration = now - member.changedAt;
     member.suspicion = undefined;
     members.setState(member, "alive", now);
-    host.log.debug({ member: name }, "member is suspected no longer, we heard nobody at all");
+    host.log.debug({ member: name }, "cleared suspicion because this node was isolated");
     const { incarnation } = member;
     host.observe?.({
       kind: "cleared",

@@ -320,7 +320,10 @@ export class Swim {
         return;
       case "ack":
       case "error":
-        host.log.debug({ from: formatAddress(from), kind: message.kind }, "not a request");
+        host.log.debug(
+          { from: formatAddress(from), kind: message.kind },
+          "ignoring stream message that is not a request",
+        );
         return;
     }
   }

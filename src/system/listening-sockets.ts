@@ -1,6 +1,7 @@
 import { readdir, readlink } from "node:fs/promises";
 import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
 import { formatIp } from "../base/address.js";
+import { formatDuration } from "../base/duration.js";
 import { maxTimerDelay } from "../base/units.js";
 import { listProcessTree, readProcFile } from "./processes.js";
 import { schedule } from "./timers.js";
@@ -170,7 +171,9 @@ export async function tryConnect(
   timeout = maxTimerDelay,
 ): Promise<unknown> {
   const socket = connect(target);
-  const cancel = schedule(timeout, () => socket.destroy(new Error(`no answer in ${timeout} ms`)));
+  const cancel = schedule(timeout, () =>
+    socket.destroy(new Error(`timed out after ${formatDuration(timeout)}`)),
+  );
   const error = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));
   cancel();
   socket.destroy();

@@ -12,5 +12,7 @@ export function quarantinePath(path: string, isFree: (name: string) => boolean):
     const name = `${path}.unreadable-${suffix}`;
     if (isFree(name)) return name;
   }
-  throw new OperatorError(`there are ${maxQuarantinedFiles} files ${path}.unreadable-* already`);
+  throw new OperatorError(
+    `too many backup files (${maxQuarantinedFiles}) match ${path}.unreadable-*; remove some of them`,
+  );
 }

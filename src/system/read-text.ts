@@ -72,5 +72,5 @@ function readToEnd(fd: number, maxBytes: number): Buffer {
 }
 
 function fileTooLargeError(maxBytes: number): OperatorError {
-  return new OperatorError(`it is longer than ${maxBytes / 1_048_576} MiB`);
+  return new OperatorError(`file is larger than ${maxBytes / 1_048_576} MiB`);
 }

@@ -65,7 +65,7 @@ export function decodeFileText(bytes: Buffer): string {
   if (text.includes("\0")) throw new OperatorError(`${describeNulBytes(bytes)}; save it as UTF-8`);
   if (encoding !== "bytes") return text;
   throw new OperatorError(
-    `line ${findFirstInvalidLine(bytes)} is not UTF-8, it may be Windows-1252 or Latin-1; save the file as UTF-8`,
+    `line ${findFirstInvalidLine(bytes)} is not valid UTF-8 (possibly Windows-1252 or Latin-1); save the file as UTF-8`,
   );
 }
 
@@ -92,8 +92,8 @@ function swapByteOrder(bytes: Buffer): Buffer {
 function describeNulBytes([first, second]: Buffer): string {
   const isUtf16 = (first === 0) !== (second === 0);
   return isUtf16
-    ? "it is UTF-16 without a byte-order mark"
-    : "it holds NUL characters, as no text does";
+    ? "file appears to be UTF-16 without a byte-order mark"
+    : "file contains NUL bytes";
 }
 
 /**

@@ -34,7 +34,7 @@ export function encryptPayload(
   plaintext: Bytes,
   aad: Bytes,
 ): Bytes {
-  assert(nonce.length === nonceBytes, "a nonce has 12 bytes");
+  assert(nonce.length === nonceBytes, "the nonce must be 12 bytes long");
   const cipher = createCipheriv(cipherName(keyring.primary), keyring.primary, nonce);
   cipher.setAAD(aad);
   const payload = new Uint8Array(encryptionOverheadBytes + plaintext.length);
@@ -89,6 +89,9 @@ function unpad(padded: Bytes): Bytes {
 }
 
 function cipherName({ length }: Bytes): CipherGCMTypes {
-  assert(length === 16 || length === 24 || length === 32, "a keyring holds AES keys only");
+  assert(
+    length === 16 || length === 24 || length === 32,
+    "keyring keys must be 16, 24 or 32 bytes long",
+  );
   return `aes-${8 * length}-gcm` as CipherGCMTypes;
 }

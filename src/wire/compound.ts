@@ -16,7 +16,7 @@ export const compoundPartBytes = 2;
  * none may be empty, because memberlist 0.2.2 panics on an empty part.
  */
 export function packCompound(frames: readonly Bytes[]): Bytes {
-  assert(frames.length > 0, "a compound needs a part");
+  assert(frames.length > 0, "a compound message must have at least one part");
   if (frames.length === 1) return frames[0] as Bytes;
   if (frames.length <= maxCompoundParts) return encodeCompound(frames);
   const groups: Bytes[] = [];
@@ -35,7 +35,10 @@ function encodeCompound(frames: readonly Bytes[]): Bytes {
   let lengthOffset = compoundOverheadBytes;
   let partOffset = lengthOffset + compoundPartBytes * frames.length;
   for (const frame of frames) {
-    assert(frame.length > 0 && frame.length <= 0xffff, "a compound part has 1 to 65535 bytes");
+    assert(
+      frame.length > 0 && frame.length <= 0xffff,
+      "a compound part must be 1 to 65535 bytes long",
+    );
     compound[lengthOffset] = frame.length >> 8;
     compound[lengthOffset + 1] = frame.length & 0xff;
     compound.set(frame, partOffset);
@@ -58,9 +61,11 @@ export interface CompoundPart {
  */
 export function unpackCompound(frame: Bytes): { parts: CompoundPart[]; truncated: boolean } {
   const count = frame[1];
-  if (count === undefined) throw new DecodeError("truncated", "compound without a count");
+  if (count === undefined)
+    throw new DecodeError("truncated", "compound message is missing its part count");
   let start = compoundOverheadBytes + compoundPartBytes * count;
-  if (frame.length < start) throw new DecodeError("truncated", "compound without its lengths");
+  if (frame.length < start)
+    throw new DecodeError("truncated", "compound message is missing its part lengths");
   const parts: CompoundPart[] = [];
   for (let index = 0; index < count; index += 1) {
     const offset = compoundOverheadBytes + compoundPartBytes * index;

@@ -45,9 +45,9 @@ export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number
  * datagram cannot be decrypted.
  */
 export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
-  if (datagram.length > maxPacketBytes) throw new DecodeError("limit", "datagram is too large");
+  if (datagram.length > maxPacketBytes) throw new DecodeError("limit", "packet is too large");
   const start = labelHeaderBytes(datagram, secrets.label);
-  if (start === undefined) throw new DecodeError("truncated", "datagram ends in its label");
+  if (start === undefined) throw new DecodeError("truncated", "packet label is truncated");
   let frame = toUint8Array(datagram).subarray(start);
   if (secrets.keyring !== undefined) {
     frame = decryptPayload(secrets.keyring, frame, encodeText(secrets.label));
@@ -55,7 +55,7 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
   if (crc32(inner) !== readUnsigned(frame, 1, 4)) {
-    throw new DecodeError("checksum", "checksum of the packet does not match");
+    throw new DecodeError("checksum", "packet checksum mismatch");
   }
   return inner;
 }
@@ -91,7 +91,7 @@ function addChecksum(frame: Bytes): Bytes {
 export function addLabel(label: string, payload: Bytes): Bytes {
   if (label === "") return payload;
   const text = encodeText(label);
-  assert(text.length <= maxLabelBytes, "a label has at most 255 bytes");
+  assert(text.length <= maxLabelBytes, "a label must be at most 255 bytes long");
   return concatBytes([Uint8Array.of(messageTypes.label, text.length), text, payload]);
 }
 
@@ -106,11 +106,12 @@ export function labelHeaderBytes(bytes: Bytes, expected: string): number | undef
   let length = 0;
   if (bytes[0] === messageTypes.label) {
     if (bytes[1] === undefined) return undefined;
-    if (bytes[1] === 0) throw new DecodeError("label", "label header without a label");
+    if (bytes[1] === 0) throw new DecodeError("label", "label header has an empty label");
     length = labelPrefixBytes + bytes[1];
     if (bytes.length < length) return undefined;
     label = decodeText(bytes.subarray(labelPrefixBytes, length));
   }
-  if (label !== expected) throw new DecodeError("label", "label is not the one of this cluster");
+  if (label !== expected)
+    throw new DecodeError("label", "label does not match this cluster's label");
   return length;
 }

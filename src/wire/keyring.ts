@@ -19,7 +19,7 @@ export class Keyring {
 
   /** The first key becomes the primary. Duplicates are ignored. */
   constructor(keys: readonly Bytes[]) {
-    if (keys.length === 0) throw new OperatorError("a keyring needs at least one key");
+    if (keys.length === 0) throw new OperatorError("keyring must contain at least one key");
     for (const key of keys) this.install(key);
   }
 

@@ -42,7 +42,7 @@ const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] }
  * because memberlist 0.2.2 panics on that.
  */
 export function compressFrame(frame: Bytes): Bytes {
-  assert(frame.length > 0, "a compressed frame holds something");
+  assert(frame.length > 0, "a frame to compress must not be empty");
   return encode(compressed, { algorithm: 0, lzw: compress(frame) }, messageTypes.compressed);
 }
 
@@ -159,7 +159,8 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
   let position = 0;
   for (;;) {
     while (bitCount < width) {
-      if (position === lzw.length) throw new DecodeError("compression", "LZW ends without its end");
+      if (position === lzw.length)
+        throw new DecodeError("compression", "LZW data is missing its end code");
       bitBuffer |= (lzw[position] as number) << bitCount;
       position += 1;
       bitCount += 8;
@@ -175,7 +176,7 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
       continue;
     }
     if (code > highestCode)
-      throw new DecodeError("compression", "LZW has a code that was not made yet");
+      throw new DecodeError("compression", "LZW data contains an undefined code");
     if (lastStart >= 0) {
       starts[highestCode] = lastStart;
       sizes[highestCode] = length - lastStart + 1;

@@ -265,7 +265,7 @@ export class Reader {
     if ((tag & 0xe0) === 0xa0) return tag & 0x1f;
     if (tag === 0xc0) return 0;
     const isBin = tag >= 0xc4 && tag <= 0xc6;
-    if (!isBin && !isString(tag)) throw unexpected("a text", tag);
+    if (!isBin && !isString(tag)) throw unexpected("a string", tag);
     return this.#unsigned(lengthWidth(tag));
   }
 
@@ -315,7 +315,7 @@ function isAscii(bytes: Bytes, start: number, end: number): boolean {
 }
 
 function truncated(): DecodeError {
-  return new DecodeError("truncated", "value goes on after the end of the bytes");
+  return new DecodeError("truncated", "unexpected end of msgpack data");
 }
 
 function unexpected(expected: string, tag: number): DecodeError {

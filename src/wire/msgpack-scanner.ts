@@ -29,7 +29,7 @@ export class Scanner {
     while (this.pending > 0) {
       if (this.position >= end) return false;
       const tag = bytes[this.position] as number;
-      if (tag === unusedTag) throw new DecodeError("malformed", "type byte c1 is not in use");
+      if (tag === unusedTag) throw new DecodeError("malformed", "invalid msgpack type byte c1");
       const width = lengthWidth(tag);
       const body = this.position + 1 + width;
       if (body > end) return false;

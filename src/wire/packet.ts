@@ -99,7 +99,7 @@ function decodeCompound(state: PacketDecodeState, frame: Bytes, depth: number): 
     if (cached === undefined) decodeFrame(state, frame.subarray(start, end), depth + 1);
     else state.messages.push(cached.alive);
   }
-  if (truncated) throw new DecodeError("truncated", "compound ends within a part");
+  if (truncated) throw new DecodeError("truncated", "compound message part is truncated");
 }
 
 function decodeCompressed(state: PacketDecodeState, frame: Bytes, depth: number): void {

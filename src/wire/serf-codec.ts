@@ -36,8 +36,7 @@ function decodeFrom<Message extends { readonly kind: string }>(
   const type = bytes[0];
   if (type === undefined) throw new DecodeError("truncated", `${description} is empty`);
   const message = table.read(type, new Reader(bytes, 1));
-  if (message === undefined)
-    throw new DecodeError("type", `${description} type (${type}) is not known`);
+  if (message === undefined) throw new DecodeError("type", `unknown ${description} type (${type})`);
   return message;
 }
 

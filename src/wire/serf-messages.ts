@@ -67,7 +67,7 @@ const userEvent = new Struct({
  */
 const filter: Layout<Bytes> = {
   write(writer, bytes) {
-    assert(bytes.length > 0, "a filter has a type byte");
+    assert(bytes.length > 0, "a filter must have a type byte");
     writer.bytes(bytes);
   },
   read(reader) {
@@ -187,14 +187,14 @@ export interface RelayMessage extends ValueOf<typeof udpAddress> {
 /** The wrapped message follows the relay header verbatim. */
 const relay: Layout<RelayMessage> = {
   write(writer, relayed) {
-    assert(relayed.message.length > 0, "a relayed message has a type byte");
+    assert(relayed.message.length > 0, "a relayed message must have a type byte");
     relayHeader.write(writer, { address: relayed, destNode: relayed.destNode });
     writer.raw(relayed.message);
   },
   read(reader) {
     const { address, destNode } = relayHeader.read(reader);
     const message = reader.rest();
-    if (message.length === 0) throw new DecodeError("truncated", "relay without a message");
+    if (message.length === 0) throw new DecodeError("truncated", "relay message has no payload");
     return { kind: "relay", ...address, destNode, message };
   },
 };

@@ -100,7 +100,7 @@ export const versions: FieldLayout<Bytes> = {
     const value = ip.read(reader);
     if (value.length === versionsBytes || value.length === 0) return value;
     if (value.length > versionsBytes) return value.slice(0, versionsBytes);
-    throw new DecodeError("malformed", "a member's versions have six bytes");
+    throw new DecodeError("malformed", "member version field must be six bytes long");
   },
 };
 
@@ -144,6 +144,7 @@ export function arrayOf<Item>(
 }
 
 export function checkCount(count: number, maxCount: number): number {
-  if (count > maxCount) throw new DecodeError("limit", `a message lists more than ${maxCount}`);
+  if (count > maxCount)
+    throw new DecodeError("limit", `message contains more than ${maxCount} items`);
   return count;
 }

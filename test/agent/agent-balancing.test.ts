@@ -82,7 +82,7 @@ test("keeps the proxy config in sync with the members and reports the status fil
   });
   web.signal("SIGTERM");
   expect(await web.exited).toBe(0);
-  expect(web.output).toContain("waiting until load balancers send no requests here");
+  expect(web.output).toContain("waiting for load balancers to drain this member");
   await waitForServers(proxy, `server web2 ${web2.ip}:80`);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
@@ -144,7 +144,10 @@ test("applies a new load balancer config on SIGHUP and keeps the old one if it i
   const agent = await start([`-config-file=${path}`, "-tag=role=web"], { name: "lb" });
   proxy.write({ load_balancer: proxy.section({ poools: [] }) });
   agent.signal("SIGHUP");
-  await waitForOutput(agent, "load balancer configuration refused, the old one stays");
+  await waitForOutput(
+    agent,
+    "invalid load balancer configuration; keeping the previous configuration",
+  );
   expect(agent.output).toMatch(/refused.*poools.*did you mean/);
   const pools = [{ members: "role=web", port: 81, include_self: true }];
   proxy.write({ load_balancer: proxy.section({ pools }) });

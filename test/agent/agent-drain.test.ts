@@ -47,7 +47,7 @@ test.for(["a signal", "leave"])(
     writeFileSync(tags, '{"role":"web"}');
     const agent = await cluster.join([`-tags-file=${tags}`]);
     const left = trigger === "leave" ? agent.cli(["leave"]) : agent.signal("SIGTERM");
-    await waitForOutput(agent, "waiting until load balancers send no requests here");
+    await waitForOutput(agent, "waiting for load balancers to drain this member");
     await eventually(
       "the balancer knows",
       async () => (await cluster.getStateTag()) === "draining",
@@ -58,7 +58,9 @@ test.for(["a signal", "leave"])(
     cluster.setReportedState("out");
     expect(await agent.exited).toBe(0);
     await left;
-    expect(agent.output).toMatch(/load balancer sends no requests here .*balancer=edge member=lb/);
+    expect(agent.output).toMatch(
+      /load balancer finished draining this member .*balancer=edge member=lb/,
+    );
     expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
     // The draining state must not be persisted across restarts.
     expect(JSON.parse(readFileSync(tags, "utf8"))).toEqual({ role: "web" });
@@ -70,7 +72,7 @@ test("leaves after drain_timeout if a balancer does not remove the member", asyn
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(agent.output).toMatch(
-    /\[WARN\] agent: load balancer did not take us out balancer=edge member=lb state=serving inUse=2 took=/,
+    /\[WARN\] agent: load balancer did not finish draining this member balancer=edge member=lb state=serving inUse=2 took=/,
   );
   expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
 });
@@ -78,7 +80,7 @@ test("leaves after drain_timeout if a balancer does not remove the member", asyn
 test("aborts the drain on a second signal", async ({ cluster }) => {
   const agent = await cluster.join(["-drain-timeout=1h"]);
   agent.signal("SIGTERM");
-  await waitForOutput(agent, "waiting until load balancers");
+  await waitForOutput(agent, "waiting for load balancers");
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(1);
 });
@@ -105,7 +107,9 @@ test("leaves even if the drain query exceeds query_size_limit", async ({ directo
   const agent = await cluster.join([`-config-file=${file}`]);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
-  expect(agent.output).toContain("[WARN] agent: load balancers cannot be asked reason=");
+  expect(agent.output).toContain(
+    "[WARN] agent: failed to send drain query to load balancers reason=",
+  );
 });
 
 test("keeps the maint state while draining", async ({ cluster }) => {
@@ -115,7 +119,7 @@ test("keeps the maint state while draining", async ({ cluster }) => {
     stdout: "web is maint\n",
   });
   agent.signal("SIGTERM");
-  await waitForOutput(agent, "waiting until load balancers");
+  await waitForOutput(agent, "waiting for load balancers");
   cluster.setReportedState("out");
   expect(await agent.exited).toBe(0);
   expect(cluster.balancer.output).not.toContain("draining");
@@ -131,7 +135,7 @@ test("drains and restores a member with commands run on another agent", async ({
     stdout: "web is draining\nedge on lb: out\nweb gets no requests any more\n",
     stderr: "",
   });
-  expect(agent.output).toMatch(/state set by another member state=draining from=lb/);
+  expect(agent.output).toMatch(/state changed by another member state=draining from=lb/);
   cluster.setReportedState("serving");
   expect(await cluster.balancer.cli(["ready", "web"])).toMatchObject({ code: 0 });
   expect(await cluster.getStateTag()).toBeUndefined();

@@ -48,7 +48,7 @@ test("prints one error line and exits with 1 for an invalid environment variable
   const env = { GOSSIPD_RETRY_MAX_ATTEMPTS: "many" };
   expect(await runCli("gossipd", args, { env })).toEqual({
     code: 1,
-    stdout: '==> Invalid value "many" of GOSSIPD_RETRY_MAX_ATTEMPTS: expected a whole number\n',
+    stdout: '==> Invalid value "many" for GOSSIPD_RETRY_MAX_ATTEMPTS: expected an integer\n',
     stderr: "",
   });
 });

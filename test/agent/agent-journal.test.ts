@@ -70,7 +70,7 @@ test("fails to start when the journal path holds an unrelated file", async ({
   const path = join(directory, "notes.txt");
   writeFileSync(path, "mine\n");
   await expect(start([`-handler-journal=${path}`])).rejects.toThrow(
-    `-handler-journal ${path}: this file is no journal of ours`,
+    `-handler-journal ${path}: refusing to overwrite a file that is not a gossipd handler journal`,
   );
   expect(readFileSync(path, "utf8")).toBe("mine\n");
 });
@@ -80,7 +80,7 @@ test("backs up a journal from a newer release and starts", async ({ directory, s
   const newerJournal = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
   writeFileSync(path, newerJournal);
   const agent = await start([`-handler-journal=${path}`]);
-  expect(agent.output).toContain("handler journal of a later release kept aside");
+  expect(agent.output).toContain("newer gossipd version; moved it to a backup file");
   expect(readFileSync(`${path}.unreadable-1`, "utf8")).toBe(newerJournal);
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
@@ -92,7 +92,7 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   handlers("retry:user:go=exit 1");
   const agent = await start([`-config-file=${config}`]);
   await agent.cli(["event", "go"]);
-  await waitForOutput(agent, "handler failed, runs again");
+  await waitForOutput(agent, "handler failed; retrying");
   const before = await agent.cli(["handlers"]);
   expect(before.code).toBe(1);
   expect(before.stdout).toMatch(/rests until try \d+ in/);

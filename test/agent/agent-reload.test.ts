@@ -107,7 +107,7 @@ test("logs changed settings, settings that need a restart, and reloads without c
   };
   writeFileSync(config, JSON.stringify(changed));
   agent.signal("SIGHUP");
-  await waitForOutput(agent, "that need a restart settings=rpc_auth");
+  await waitForOutput(agent, "require a restart to take effect settings=rpc_auth");
   // The change is logged even though the new level hides INFO lines.
   expect(agent.output).toContain(
     "[INFO] agent: setting changed setting=log_level from=info to=warn",

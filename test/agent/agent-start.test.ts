@@ -109,7 +109,7 @@ test("names the address and suggests other ports when the gossip or RPC port is 
     `==> Failed to start the Gossipd agent: Failed to start TCP listener on "${agent.ip}" port 7946: ` +
       `listen tcp ${agent.gossip}: bind: address already in use`,
   ]);
-  expect(gossip.lines[2]).toMatch(/ports of its own: -bind /);
+  expect(gossip.lines[2]).toMatch(/use different ports, for example: -bind /);
   const rpc = await runAgentToExit(`-rpc-addr=${agent.rpc}`);
   expect(rpc).toMatchObject({ code: 1 });
   expect(rpc.lines.slice(0, 2)).toEqual([

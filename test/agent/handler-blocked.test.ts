@@ -57,6 +57,6 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
     `a\t${a.ip}\t\tn=6`,
     "",
   ]);
-  expect(a.output).toMatch(/WARN\] +agent: handler is behind, events were dropped .*dropped=1 /);
+  expect(a.output).toMatch(/WARN\] +agent: handler is falling behind; dropped events .*dropped=1 /);
   client.close();
 });

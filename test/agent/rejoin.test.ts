@@ -70,7 +70,7 @@ test("backs up a corrupt snapshot, logs a warning and starts", async ({ director
   writeFileSync(file, "alive: gone 127.0.0.1\nclock: 41\nclo");
   const agent = await start([`-snapshot=${file}`]);
   await waitForOutput(agent, "[WARN] serf: Unrecognized snapshot line: alive: gone 127.0.0.1");
-  await waitForOutput(agent, "last snapshot line was not written to its end");
+  await waitForOutput(agent, "ignoring incomplete last line of snapshot");
   expect(readFileSync(`${file}.unreadable-1`, "utf8")).toContain("alive: gone");
   expect(readFileSync(file, "utf8")).toMatch(
     /^clock: 41\nevent-clock: 0\nquery-clock: 0\nalive: a /,

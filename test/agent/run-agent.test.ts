@@ -81,7 +81,7 @@ test("rejects a node name with an underscore when validate_node_names is set", a
   expect(code).toBe(1);
   expect(lines).toEqual([
     "==> Starting Gossipd agent...",
-    `${startPrefix}Node name contains invalid characters "a_b", valid are letters, digits, dashes and dots`,
+    `${startPrefix}Node name contains invalid characters "a_b"; use only letters, digits, dashes and dots`,
   ]);
 });
 

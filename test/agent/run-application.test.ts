@@ -14,7 +14,7 @@ test("passes stdin and stdout to the application and exits with its status", asy
   const proc = run(["sh", "-c", 'cat; echo "$0/$1"; exit 7', "a b", "-x"], { input: "in\n" });
   expect(await proc.exited).toBe(7);
   expect(proc.stdout).toBe("in\na b/-x\n");
-  expect(proc.stderr).toContain('application ended end="exit status 7"');
+  expect(proc.stderr).toContain('application exited end="exit status 7"');
 });
 
 test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", async ({ script }) => {
@@ -26,7 +26,7 @@ test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", asy
 });
 
 test.for([
-  { app: "no-such-program", status: 127, reason: "no such program in PATH" },
+  { app: "no-such-program", status: 127, reason: "command not found in PATH" },
   { app: "/no/such/file", status: 127, reason: "no such file" },
   { app: "/usr", status: 126, reason: "is a directory" },
 ])(
@@ -34,7 +34,7 @@ test.for([
   async ({ app, reason, status }, { run }) => {
     const proc = run([app]);
     expect(await proc.exited).toBe(status);
-    const line = `application could not be started end=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
+    const line = `failed to start application end=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
     expect(proc.stderr).toContain(`[ERR] agent: ${line}`);
   },
 );
@@ -43,9 +43,9 @@ test.for([
   {
     text: "#!/no/interpreter\n",
     mode: 0o755,
-    reason: /the interpreter that .*app needs is missing/,
+    reason: /the interpreter for .*app was not found/,
   },
-  { text: "#!/bin/sh\n", mode: 0o644, reason: /permission denied: it is not executable/ },
+  { text: "#!/bin/sh\n", mode: 0o644, reason: /permission denied \(the file is not executable/ },
 ])(
   "exits with 126 for a file with mode $mode and content $text",
   async ({ mode, reason, text }, { directory, run }) => {
@@ -60,8 +60,11 @@ test.for([
 
 test.for([
   { flag: "-check-tcp=0", fault: '-check-tcp (check_tcp): "0" is no port' },
-  { flag: "-restart=often", fault: '-restart (restart): "often" is none of no, on-failure' },
-  { flag: "-stop-signal=FOO", fault: '-stop-signal (stop_signal): there is no signal "FOO"' },
+  {
+    flag: "-restart=often",
+    fault: '-restart (restart): invalid policy "often" (expected no, on-failure',
+  },
+  { flag: "-stop-signal=FOO", fault: '-stop-signal (stop_signal): unknown signal "FOO"' },
 ])("rejects $flag before starting the application", async ({ fault, flag }, { script }) => {
   const proc = script("echo here", { flags: [flag] });
   expect(await proc.exited).toBe(1);
@@ -83,7 +86,7 @@ test("leaves the cluster without draining when the application exits", async ({
   writeFileSync(go, "");
   expect(await proc.exited).toBe(4);
   // There is nothing to drain once the application has exited.
-  expect(proc.stderr).not.toContain("waiting until load balancers");
+  expect(proc.stderr).not.toContain("waiting for load balancers");
   expect(await peerAgent.statuses()).toEqual({ app: "left", peer: "alive" });
 });
 
@@ -153,7 +156,7 @@ test("clears ready when checks fail, and lets maint override the check results",
   expect((await proc.cli("maint", "-no-wait")).code).toBe(0);
   await proc.waitForState("maint");
   writeFileSync(broken, "");
-  await proc.waitForOutput("application is not ready any more");
+  await proc.waitForOutput("application is no longer ready");
   expect(await proc.state()).toBe("maint");
   // Setting `ready` hands control of the state back to the checks.
   expect((await proc.cli("ready", "-no-wait")).code).toBe(0);
@@ -226,7 +229,7 @@ test("does not start a leave when stopped during restart backoff with leave_on_t
   proc.signal("SIGTERM");
   await proc.exited;
   expect(proc.stderr).toContain("Shutdown without a Leave");
-  expect(proc.stderr).not.toContain("The application has ended, leaving");
+  expect(proc.stderr).not.toContain("Application exited, leaving");
 });
 
 test.for(["TERM", "leave"])(
@@ -353,8 +356,8 @@ test("suggests -stop-signal when a forwarded signal terminates the application",
   await proc.waitForOutput("up");
   proc.signal("SIGQUIT");
   expect(await proc.exited).toBe(0);
-  expect(proc.stderr).toContain("==> Warning: it ended after SIGQUIT");
-  expect(proc.stderr).toContain("give -stop-signal QUIT");
+  expect(proc.stderr).toContain("==> Warning: the application exited after a forwarded SIGQUIT");
+  expect(proc.stderr).toContain("set -stop-signal QUIT");
 });
 
 test("leaves gracefully on the configured stop signal and sends it to the application", async ({

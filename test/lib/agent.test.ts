@@ -72,7 +72,7 @@ test("rejects operations after stop() and ignores repeated stop() and leave() ca
   ]);
   for (const result of results) {
     expect(result).toMatchObject({
-      reason: new OperatorError("the agent has ended: stopped", {
+      reason: new OperatorError("agent is no longer running: stopped", {
         code: "GOSSIPD_ERR_AGENT_STOPPED",
       }),
     });
@@ -89,7 +89,7 @@ test("rejects a pending leave() when the agent is stopped", async () => {
   waiting.catch(() => {});
   await first.stop();
   await expect(waiting).rejects.toThrow(
-    new OperatorError("the agent has ended: stopped", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
+    new OperatorError("agent is no longer running: stopped", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
   );
 });
 
@@ -161,9 +161,9 @@ test("stops with a reason after retryMaxAttempts is exhausted", async () => {
     retryInterval: 1_000,
     retryMaxAttempts: 1,
   });
-  expect(await agent.closed).toBe("none of the members to join could be reached");
+  expect(await agent.closed).toBe("could not reach any -retry-join address");
   expect(() => agent.members()).not.toThrow();
-  await expect(agent.setTags({})).rejects.toThrow(/^the agent has ended: none of/);
+  await expect(agent.setTags({})).rejects.toThrow(/^agent is no longer running: none of/);
 });
 
 test("serves RPC only if rpcAddr is set, and enforces rpcAuth", async () => {
@@ -178,7 +178,7 @@ test("serves RPC only if rpcAddr is set, and enforces rpcAuth", async () => {
   const client = await RpcClient.connect({ address, authKey: "secret" });
   expect(await client.members()).toEqual(withRpc.members());
   await client.leave();
-  expect(await withRpc.closed).toBe("left the cluster as an RPC client asked");
+  expect(await withRpc.closed).toBe("left the cluster at the request of an RPC client");
   await client.closed;
 });
 
@@ -192,23 +192,26 @@ test("passes log lines at or above logLevel to the log callback", async () => {
 });
 
 test.for<{ options: object; message: string }>([
-  { options: { nmae: "a" }, message: 'there is no option "nmae", did you mean name?' },
-  { options: { role: "a" }, message: 'there is no option "role"' },
-  { options: { bind: 7946 }, message: 'the option "bind" must be a string, not 7946' },
-  { options: { encryptKey: {} }, message: 'the option "encryptKey" must be a string' },
-  { options: { tags: { port: 80 } }, message: 'the option "tags" must be an object of strings' },
-  { options: { tags: new Map() }, message: 'the option "tags" must be an object of strings' },
-  { options: { join: "10.0.0.5" }, message: 'the option "join" must be a list of strings' },
+  { options: { nmae: "a" }, message: 'unknown option "nmae", did you mean name?' },
+  { options: { role: "a" }, message: 'unknown option "role"' },
+  { options: { bind: 7946 }, message: 'option "bind" must be a string, not 7946' },
+  { options: { encryptKey: {} }, message: 'option "encryptKey" must be a string' },
+  {
+    options: { tags: { port: 80 } },
+    message: 'option "tags" must be an object with string values',
+  },
+  { options: { tags: new Map() }, message: 'option "tags" must be an object with string values' },
+  { options: { join: "10.0.0.5" }, message: 'option "join" must be an array of strings' },
   {
     options: { retryInterval: -1 },
-    message: 'the option "retryInterval" must be a time in milliseconds, not negative, not -1',
+    message: 'option "retryInterval" must be a non-negative number of milliseconds, not -1',
   },
   {
     options: { protocol: 2.5 },
-    message: 'the option "protocol" must be a whole number, not negative, not 2.5',
+    message: 'option "protocol" must be a non-negative integer, not 2.5',
   },
-  { options: { compression: 1 }, message: 'the option "compression" must be a boolean, not 1' },
-  { options: { log: "x" }, message: 'the option "log" must be a function' },
+  { options: { compression: 1 }, message: 'option "compression" must be a boolean, not 1' },
+  { options: { log: "x" }, message: 'option "log" must be a function' },
   { options: { profile: "moon" }, message: "Unknown profile: moon" },
   {
     options: { bind: "127.0.0.1:x" },
@@ -267,11 +270,13 @@ test("aborts startup and releases its ports when closed while starting", async (
   const bind = freshIp();
   const lifecycle = new Lifecycle();
   lifecycle.throwIfClosed = (): void => {
-    throw new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" });
+    throw new OperatorError("agent is no longer running: told to", {
+      code: "GOSSIPD_ERR_AGENT_STOPPED",
+    });
   };
   const started = startEmbedded({ bind }, lifecycle, () => {});
   await expect(started).rejects.toThrow(
-    new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
+    new OperatorError("agent is no longer running: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
   );
   await startEmbeddedAgent({ bind });
 });

@@ -21,7 +21,7 @@ test.for<[call: string, call: (target: Untyped) => unknown, message: string]>([
   [
     "userEvent(name, 5)",
     (target) => target.userEvent("x", 5),
-    '"payload" must be a string or bytes in a Uint8Array',
+    '"payload" must be a string or a Uint8Array',
   ],
   [
     "userEvent(name, payload, 1)",
@@ -31,21 +31,25 @@ test.for<[call: string, call: (target: Untyped) => unknown, message: string]>([
   [
     "query without a payload",
     (target) => target.query("x", { requestAck: true }).next(),
-    '"payload" must be a string or bytes in a Uint8Array',
+    '"payload" must be a string or a Uint8Array',
   ],
   [
     "query of one name",
     (target) => target.query("x", "", { filterNodes: "one" }).next(),
-    '"filterNodes" must be a list of strings',
+    '"filterNodes" must be an array of strings',
   ],
   [
     "setTags of a number",
     (target) => target.setTags({ a: 1 }),
-    '"set" must be an object of strings',
+    '"set" must be an object with string values',
   ],
-  ["setTags of nothing", (target) => target.setTags(), '"set" must be an object of strings'],
-  ["setTags(_, tag)", (target) => target.setTags({}, "a"), '"remove" must be a list of strings'],
-  ["join of one", (target) => target.join("10.0.0.5"), '"addresses" must be a list of strings'],
+  [
+    "setTags of nothing",
+    (target) => target.setTags(),
+    '"set" must be an object with string values',
+  ],
+  ["setTags(_, tag)", (target) => target.setTags({}, "a"), '"remove" must be an array of strings'],
+  ["join of one", (target) => target.join("10.0.0.5"), '"addresses" must be an array of strings'],
   ["members of a number", (target) => target.members({ name: 5 }), '"name" must be a string'],
   ["forceLeave()", (target) => target.forceLeave(), '"node" must be a string'],
   ["installKey()", (target) => target.installKey(), '"key" must be a string'],

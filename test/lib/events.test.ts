@@ -102,8 +102,8 @@ test("emits a process warning for a failing listener and still calls the others"
   expect(received).toEqual(["heard"]);
   await eventually("both are warned of", () => warnings.length === 2);
   expect(warnings.map(({ message }) => message).sort()).toEqual([
-    "a listener of user failed: later",
-    "a listener of user:a failed: at once",
+    "listener for user failed: later",
+    "listener for user:a failed: at once",
   ]);
   expect(warnings[0]).toMatchObject({ code: "GOSSIPD_LISTENER", detail: expect.any(String) });
 });
@@ -113,7 +113,7 @@ test.for(["member-jion", "user:", "", "member-join,member-leave"])(
   async (name) => {
     const agent = await startEmbeddedAgent();
     expect(() => agent.on(name as EventName, () => {})).toThrow(
-      new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
+      new OperatorError(`unknown event ${JSON.stringify(name)}`, {
         code: "GOSSIPD_ERR_INVALID_ARGUMENT",
       }),
     );

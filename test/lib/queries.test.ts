@@ -72,7 +72,7 @@ test("rejects a running query when the agent stops", async () => {
   waiting.catch(() => {});
   await eventually("it is asked", () => agent.stats().serf?.query_time !== "1");
   await agent.stop();
-  const stoppedError = new OperatorError("the agent has ended: stopped", {
+  const stoppedError = new OperatorError("agent is no longer running: stopped", {
     code: "GOSSIPD_ERR_AGENT_STOPPED",
   });
   await expect(waiting).rejects.toThrow(stoppedError);
@@ -84,12 +84,12 @@ test("rejects a query with a reserved name, oversized payload or invalid options
   await expect(collectReplies(agent.query("_serf_conflict"))).rejects.toThrow(OperatorError);
   await expect(collectReplies(agent.query("x", "y".repeat(2_000)))).rejects.toThrow(OperatorError);
   await expect(collectReplies(agent.query("x", "", { relayFactor: 256 }))).rejects.toThrow(
-    new OperatorError('"relayFactor" must be 0 to 255, not 256', {
+    new OperatorError('"relayFactor" must be between 0 and 255, got 256', {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     }),
   );
   await expect(collectReplies(agent.query("x", "", { timeout: -1 }))).rejects.toThrow(
-    new OperatorError('"timeout" must be milliseconds, not negative, not -1', {
+    new OperatorError('"timeout" must be a non-negative number of milliseconds, got -1', {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     }),
   );

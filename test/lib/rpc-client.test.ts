@@ -83,14 +83,17 @@ test("subscribes to an event name that contains a comma", async () => {
 });
 
 test.for<{ options: object; message: string }>([
-  { options: { address: "here" }, message: '"address" must be host:port or [v6]:port, not "here"' },
+  {
+    options: { address: "here" },
+    message: '"address" must be HOST:PORT or [IPV6]:PORT, got "here"',
+  },
   {
     options: { address: "a:70000" },
-    message: '"address" must be host:port or [v6]:port, not "a:70000"',
+    message: '"address" must be HOST:PORT or [IPV6]:PORT, got "a:70000"',
   },
   {
     options: { address: "::1:80" },
-    message: '"address" must be host:port or [v6]:port, not "::1:80"',
+    message: '"address" must be HOST:PORT or [IPV6]:PORT, got "::1:80"',
   },
   { options: { authKey: 5 }, message: '"authKey" must be a string' },
   {
@@ -108,7 +111,7 @@ test("rejects an unknown event name or log level", async () => {
   const fakeAgent = await TestRpcServer.start();
   const client = await connect(fakeAgent.port);
   await expect(client.on("member-jion" as "*", () => {})).rejects.toThrow(
-    new OperatorError('there is no event "member-jion" to listen to', {
+    new OperatorError('unknown event "member-jion"', {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     }),
   );

@@ -208,7 +208,9 @@ describe("key operation queue", () => {
     const enqueueList = (): void =>
       serf.keys(cluster.now, "list", undefined, (report) => reports.push(report));
     for (let count = 0; count < 65; count += 1) enqueueList();
-    expect(enqueueList).toThrow(new OperatorError("more than 64 key operations are waiting"));
+    expect(enqueueList).toThrow(
+      new OperatorError("too many pending key operations (limit 64); try again later"),
+    );
     cluster.flush(local.node);
     cluster.run(seconds(1));
     expect(reports).toHaveLength(65);

@@ -183,7 +183,7 @@ test.for([{ what: "another message", message: { kind: "join", ltime: 1, node: "x
   ({ message }) => {
     const local = new SerfHarness();
     local.pushPull(message);
-    expect(local.node.log.messagesAt("error")).toEqual(["remote state is another message"]);
+    expect(local.node.log.messagesAt("error")).toEqual(["unexpected message type in remote state"]);
     expect(local.serf.stats().memberTime).toBe(1);
   },
 );

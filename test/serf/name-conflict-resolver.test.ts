@@ -39,9 +39,7 @@ describe("a new node that joins under an existing name", () => {
       const { cluster, elder, others: peers } = startClusterWithOwner({ others: count });
       const duplicate = startDuplicate(cluster, peers[0] ?? elder);
       cluster.run(seconds(30));
-      expect(duplicate.stopped).toMatch(
-        /^the name 'elder' is in use by another node at 10\.0\.0\.1:7946/,
-      );
+      expect(duplicate.stopped).toMatch(/^node name 'elder' is already in use at 10\.0\.0\.1:7946/);
       expect(elder.stopped).toBeUndefined();
       for (const node of peers) {
         expect({

@@ -187,7 +187,8 @@ describe("reclaiming a name from Serf agents", () => {
       mixed.cluster.run(300);
       const since = mixed.cluster.now;
       const restarted = restartAtNewAddress(mixed);
-      const releaseLogLine = "members that hold us elsewhere are told that we left";
+      const releaseLogLine =
+        "sending leave for this node's previous address to members that still have it";
       while (!restarted.log.messagesAt("info").includes(releaseLogLine)) mixed.cluster.run(10);
       mixed.cluster.run(500);
       for (const node of mixed.serfNodes) mixed.cluster.join(node, restarted);
@@ -235,7 +236,9 @@ describe("a node that rejoins", () => {
     mixed.cluster.crash(mixed.n);
     const restarted = restartAtNewAddress(mixed);
     mixed.cluster.run(seconds(20));
-    expect(restarted.log.messagesAt("info")).toContain("all members hold us where we are");
+    expect(restarted.log.messagesAt("info")).toContain(
+      "all members have this node's current address",
+    );
     const queryCount = mixed.gossipdNodes[0]?.serf.counters.queries;
     mixed.cluster.run(minutes(2));
     expect(mixed.gossipdNodes[0]?.serf.counters.queries).toBe(queryCount);

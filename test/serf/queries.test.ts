@@ -294,7 +294,7 @@ describe("query responses", () => {
     expect(results.responses).toHaveLength(4 + 128);
     expect(local.serf.counters.overflows).toBe(68);
     expect(new Set(local.node.log.messagesAt("warn"))).toEqual(
-      new Set(["more answers to a query than members dropped"]),
+      new Set(["dropping query response because there are more responses than members"]),
     );
   });
 

@@ -199,7 +199,9 @@ describe("concurrent queries", () => {
   test("allows at most 4096 running queries and cleans them up at the deadline", () => {
     const sender = new QuerySender();
     for (let count = 0; count < 4_096; count += 1) sender.start({ timeout: 500 });
-    expect(() => sender.start()).toThrow(new OperatorError("more than 4096 queries are running"));
+    expect(() => sender.start()).toThrow(
+      new OperatorError("too many queries in progress (limit 4096); try again later"),
+    );
     sender.timers.runDue(500);
     expect(sender.queries.running).toBe(0);
     expect(sender.timers.deadline()).toBeUndefined();

@@ -86,7 +86,9 @@ test("delivers an event that exceeds the packet size locally and warns that it i
   expect(delivered(local)).toHaveLength(1);
   expect(local.serf.stats().eventQueue).toBe(0);
   expect(local.serf.counters.unsendable).toBe(1);
-  expect(local.node.log.messagesAt("warn")).toEqual(["message too long for a packet not gossiped"]);
+  expect(local.node.log.messagesAt("warn")).toEqual([
+    "dropping broadcast that is too large for a packet",
+  ]);
 });
 
 test("delivers a received event once and rebroadcasts its original bytes", () => {

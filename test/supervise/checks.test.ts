@@ -42,7 +42,10 @@ test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
   { given: { checkTcp: ["web"] }, fault: /is no port/ },
   { given: { checkHttp: ["99999/"] }, fault: /^-check-http \(check_http\): "99999\/" is no URL/ },
   { given: { checkHttp: ["ht tp"] }, fault: /is no URL/ },
-  { given: { checkExec: [" "] }, fault: /^-check-exec \(check_exec\): the command is empty/ },
+  {
+    given: { checkExec: [" "] },
+    fault: /^-check-exec \(check_exec\): the command must not be empty/,
+  },
   { given: { checkTcp: Array.from({ length: 33 }, () => "80") }, fault: /33 readiness checks/ },
 ])("rejects the invalid check settings $given", ({ given, fault }) => {
   expect(() => parseChecks({ ...noChecks, ...given })).toThrow(OperatorError);

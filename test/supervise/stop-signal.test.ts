@@ -10,5 +10,5 @@ test.for([
 });
 
 test.for(["", "STOPP", "0", "99"])("rejects the invalid stop signal %j", (text) => {
-  expect(() => parseStopSignal(text)).toThrow(/^-stop-signal \(stop_signal\): there is no signal/);
+  expect(() => parseStopSignal(text)).toThrow(/^-stop-signal \(stop_signal\): unknown signal/);
 });

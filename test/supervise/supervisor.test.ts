@@ -271,7 +271,7 @@ test("retries a failed spawn according to the policy and then exits with 127", a
   await harness.exit(missing);
   expect(harness.apps.length).toBe(2);
   expect(harness.events).toEqual(["100 over 127"]);
-  expect(harness.log.messagesAt("error")).toEqual(["application could not be started"]);
+  expect(harness.log.messagesAt("error")).toEqual(["failed to start application"]);
 });
 
 test("does not restart a stopped application and reports its exit status", async () => {

@@ -150,7 +150,7 @@ describe("ping timeout", () => {
 
 describe("local health", () => {
   test.for([
-    { others: 1, nacks: 0, health: 1, why: "nobody could be asked" },
+    { others: 1, nacks: 0, health: 1, why: "failed to send mDNS query" },
     { others: 6, nacks: 0, health: 3, why: "not even the helpers answered" },
     { others: 6, nacks: 2, health: 1, why: "one of three helpers did not answer" },
     { others: 6, nacks: 3, health: 0, why: "all helpers answered that they could not either" },

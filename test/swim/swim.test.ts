@@ -148,7 +148,7 @@ describe("Swim.receivePacket", () => {
     );
     expect(bench.view()).toMatchObject({ m2: "alive 1", m3: "alive 1" });
     expect(bench.swim.counters.faults.type).toBe(1);
-    expect(bench.host.lines).toContain("debug not a message");
+    expect(bench.host.lines).toContain("debug failed to decode message");
   });
 
   test("counts undecodable packets by error reason", () => {

@@ -21,7 +21,7 @@ test("readTextFileIfExists returns undefined for a missing file but throws for a
 
 test("readTextFile rejects an oversized file and an endless device", () => {
   const path = join(tempDir({ long: "x".repeat(2 * 1_048_576 + 1) }), "long");
-  const tooLong = new OperatorError("it is longer than 2 MiB");
+  const tooLong = new OperatorError("file is larger than 2 MiB");
   expect(() => readTextFile(path, 2 * 1_048_576)).toThrow(tooLong);
   expect(() => readTextFile("/dev/zero", 2 * 1_048_576)).toThrow(tooLong);
 });

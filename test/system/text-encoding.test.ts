@@ -25,7 +25,7 @@ describe("decodeFileText", () => {
     {
       saved: "Latin-1",
       bytes: Buffer.from('{\n"node_name":\n"Zürich"}', "latin1"),
-      says: /^line 3 is not UTF-8, it may be Windows-1252 or Latin-1; save the file as UTF-8$/,
+      says: /^line 3 is not valid UTF-8 (possibly Windows-1252 or Latin-1); save the file as UTF-8$/,
     },
     {
       saved: "UTF-16LE without a mark",

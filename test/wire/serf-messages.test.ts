@@ -266,7 +266,7 @@ describe("Serf messages", () => {
       payload: "0481ab52656c6179466163746f72cd0100",
       reason: "limit",
     },
-    { what: "a relay without a message", payload: "0980", reason: "truncated" },
+    { what: "a relay message has no payload", payload: "0980", reason: "truncated" },
     {
       what: "a relay to port 65536",
       payload: "0981a84465737441646472" + "81a4506f7274ce0001000005",

@@ -217,7 +217,7 @@ const rejections: RejectionCase[] = [
     what: "compressed, and without its end",
     bytes: "0982a4416c676f00a3427566a20003",
     reason: "compression",
-    peerError: "LZW ends without its end",
+    peerError: "LZW data is missing its end code",
   },
   {
     what: "compressed twice",

@@ -74,12 +74,12 @@ function getHandlerState(
 function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRecord[] {
   const { id, limit = Number.POSITIVE_INFINITY, node, results, script } = params;
   const { within: age = Number.POSITIVE_INFINITY } = params;
-  ensure(id === undefined || typeof id === "number", "id is no number");
-  ensure(typeof limit === "number" && limit >= 0, "limit is no number");
-  ensure(typeof age === "number", "within is no number of milliseconds");
-  ensure(node === undefined || typeof node === "string", "node is no name");
-  ensure(script === undefined || typeof script === "string", "script is no text");
-  ensure(results === undefined || Array.isArray(results), "results is no list");
+  ensure(id === undefined || typeof id === "number", '"id" must be a number');
+  ensure(typeof limit === "number" && limit >= 0, '"limit" must be a non-negative number');
+  ensure(typeof age === "number", '"within" must be a number of milliseconds');
+  ensure(node === undefined || typeof node === "string", '"node" must be a string');
+  ensure(script === undefined || typeof script === "string", '"script" must be a string');
+  ensure(results === undefined || Array.isArray(results), '"results" must be an array');
   const since = Date.now() - age;
   const wanted = results === undefined ? undefined : new Set<RunResult>(results);
   const matching = findRunsByScript(journal, script).filter(
@@ -97,15 +97,18 @@ async function rerun(
   params: RerunParams,
 ): Promise<RerunResult> {
   const { wait = 0 } = params;
-  ensure(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
+  ensure(
+    typeof wait === "number" && wait >= 0,
+    '"wait" must be a non-negative number of milliseconds',
+  );
   const record = findRunToRepeat(hub, params);
   const handler = hub
     .scripts()
     .find((script) => hub.journal.getHandlerRuns(script).includes(record));
-  ensure(handler !== undefined, `'${record.script}' is no handler of this agent any more`);
+  ensure(handler !== undefined, `handler '${record.script}' is no longer configured on this agent`);
   const event = handler.kind === "state" ? undefined : eventForRerun(record, members() ?? []);
   if (event !== undefined && "refusal" in event) {
-    throw new OperatorError(`run ${record.id} cannot be run again: ${event.refusal}`);
+    throw new OperatorError(`cannot rerun handler run ${record.id}: ${event.refusal}`);
   }
   const run =
     event === undefined
@@ -137,20 +140,23 @@ async function rerun(
 function findRunToRepeat(hub: EventHub, { id, script }: RerunParams): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
-    ensure(typeof id === "number", "id is no number");
+    ensure(typeof id === "number", '"id" must be a number');
     const run = journal.getRun(id);
-    ensure(run !== undefined, `there is no run ${id} on record`);
+    ensure(run !== undefined, `run ${id} not found in the handler journal`);
     return run;
   }
-  ensure(script === undefined || typeof script === "string", "script is no text");
+  ensure(script === undefined || typeof script === "string", '"script" must be a string');
   const configuredRuns = new Set(
     hub.scripts().flatMap((handler) => journal.getHandlerRuns(handler)),
   );
   const finished = findRunsByScript(journal, script).filter(({ end }) => end !== undefined);
   const failed = finished.findLast((run) => run.end?.result !== "ok" && configuredRuns.has(run));
-  ensure(failed !== undefined || script !== undefined, "no run on record has failed");
+  ensure(
+    failed !== undefined || script !== undefined,
+    "no failed runs found in the handler journal",
+  );
   const run = failed ?? finished.at(-1);
-  ensure(run !== undefined, `no run of '${script}' is on record`);
+  ensure(run !== undefined, `no runs of '${script}' found in the handler journal`);
   return run;
 }
 

@@ -38,7 +38,10 @@ export function createRpcListener(
       });
     }
     if (isRpcExposed(liveSettings.settings)) {
-      log.warn({ address }, "other machines command this agent without a token, set rpc_auth");
+      log.warn(
+        { address },
+        "RPC is reachable from other hosts without authentication; set rpc_auth",
+      );
     }
   };
   return { listen, stop: () => server.close() };

@@ -141,7 +141,7 @@ function findQuotedValues({ settings, origins }: MergedSettings): string[] {
     const items = value instanceof Map ? [...value.values()] : [value].flat();
     if (!items.some((item) => typeof item === "string" && stripQuotes(item) !== item)) return [];
     const sources = listSources(origins[option.field]).map(describeSource).join(", ");
-    return `Warning: ${formatOptionName(option)} has quotes that belong to its value (${sources})`;
+    return `Warning: the value of ${formatOptionName(option)} includes literal quotes; remove them if they are unintended (${sources})`;
   });
 }
 
@@ -154,11 +154,14 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
   const fail = (from: ConfigSource, message: string): void =>
     onError(new OperatorError(message), [from]);
   if (mdnsInterface !== "" && discover === "") {
-    fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): needs -discover");
+    fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): requires -discover");
   } else if (mdnsInterface !== "" && mdnsDisableIpv4 && mdnsDisableIpv6) {
     // This only applies with -mdns-iface. Without it Serf starts and can be discovered, but
     // discovers no members itself.
-    fail(origins.mdnsDisableIpv6, "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS");
+    fail(
+      origins.mdnsDisableIpv6,
+      "-mdns-iface: mDNS is disabled for both IPv4 and IPv6; enable at least one",
+    );
   }
   if (discover !== "") tryOrReport(onError, () => getMdnsServiceName(discover), [origins.discover]);
 }
@@ -214,7 +217,9 @@ function parseFlagValue(
     case "list":
       return [...((previous as readonly string[] | undefined) ?? []), value];
     case "object":
-      throw new OperatorError(`Error: -${flag} takes no object`);
+      throw new OperatorError(
+        `Error: -${flag} cannot be set on the command line; use a configuration file`,
+      );
     case "tags": {
       const separator = value.indexOf("=");
       if (separator < 1) throw new OperatorError(`Error: Invalid tag: '${value}'`);

@@ -34,7 +34,7 @@ export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefi
   if (settings.dnsAddr.length === 0) return undefined;
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
   return {
-    addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "host:port or a port")),
+    addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "HOST:PORT or PORT")),
     ttl: Math.ceil(dnsTtl / 1_000),
     allow: dnsAllow.map((text) => withPrefix("dns_allow", () => parseIpRange(text))),
     ...(await parseDnsNaming(settings)),
@@ -53,11 +53,13 @@ export async function parseDnsNaming({
   const isValid = domain.split(".").every((label) => labelPattern.test(label));
   if (!isValid || domain.length > maxDomainLength) {
     throw new OperatorError(
-      `dns_domain ${dnsDomain}: a domain has labels of letters, digits and dashes, at most ${maxDomainLength} characters`,
+      `dns_domain ${dnsDomain}: invalid domain (expected dot-separated labels of letters, digits and dashes, at most ${maxDomainLength} characters in total)`,
     );
   }
   if (/(^|\.)local$/.test(domain)) {
-    throw new OperatorError(`dns_domain ${dnsDomain}: .local is for multicast DNS, take another`);
+    throw new OperatorError(
+      `dns_domain ${dnsDomain}: .local is reserved for multicast DNS; choose another domain`,
+    );
   }
   const services = new Map<string, Selector>();
   for (const [name, text] of Object.entries(dnsServices)) {
@@ -66,10 +68,11 @@ export async function parseDnsNaming({
     if (!labelPattern.test(key) || key.startsWith("_") || reservedLabels.includes(key)) {
       const reserved = reservedLabels.join(", ");
       throw new OperatorError(
-        `${errorPrefix}: a name has letters, digits and dashes, and is none of ${reserved}`,
+        `${errorPrefix}: invalid service name (use only letters, digits and dashes; reserved names: ${reserved})`,
       );
     }
-    if (typeof text !== "string") throw new OperatorError(`${errorPrefix}: expected a selector`);
+    if (typeof text !== "string")
+      throw new OperatorError(`${errorPrefix}: expected a selector string such as "role=web"`);
     const { parseSelector } = await lazyImport(() => import("../../lb/selector.js"));
     const selector = withPrefix(errorPrefix, () => parseSelector(text));
     services.set(key, selector);

@@ -62,7 +62,7 @@ export function unknownVariableWarnings(environment: Environment): string[] {
   return unknown.sort().map((name) => {
     const suggestion = suggest(name.slice(prefix.length), known);
     const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
-    return `Warning: the environment variable ${name} is unknown${hint}`;
+    return `Warning: unknown environment variable ${name}${hint}`;
   });
 }
 
@@ -84,7 +84,7 @@ type Fail = (reason: string, found?: string) => never;
 function readVariable(option: SettingOption, text: string): unknown {
   const fail: Fail = (reason, found = text) => {
     throw new OperatorError(
-      `Invalid value ${JSON.stringify(found)} of ${option.variable}: ${reason}`,
+      `Invalid value ${JSON.stringify(found)} for ${option.variable}: ${reason}`,
     );
   };
   switch (option.kind) {
@@ -92,7 +92,7 @@ function readVariable(option: SettingOption, text: string): unknown {
       return text;
     case "integer": {
       const value = parseInteger(text);
-      return typeof value === "number" ? value : fail("expected a whole number");
+      return typeof value === "number" ? value : fail("expected an integer");
     }
     case "switch":
     case "toggle":
@@ -102,7 +102,7 @@ function readVariable(option: SettingOption, text: string): unknown {
       try {
         return parseDuration(text);
       } catch (error) {
-        return fail(`${errorMessage(error)}, expected a duration like 30s or 1m30s`);
+        return fail(`${errorMessage(error)} (expected a duration such as 30s or 1m30s)`);
       }
     case "list":
       return readList(option, text, fail);
@@ -119,7 +119,7 @@ function readList(option: SettingOption, text: string, fail: Fail): string[] {
     const value = parseJson(text);
     return isStringArray(value)
       ? value
-      : fail("expected a JSON array of strings, since it begins with [");
+      : fail("a value that starts with [ must be a JSON array of strings");
   }
   return nonBlank(
     text.split("\n").flatMap((line) => (isAddressList ? splitAddresses(line) : line)),
@@ -141,12 +141,13 @@ function readTags(text: string, fail: Fail): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
     const object = parseObject(text);
     if (object && isStringArray(Object.values(object))) return new Map(Object.entries(object));
-    return fail("expected a JSON object of strings, since it begins with {");
+    return fail("a value that starts with { must be a JSON object with string values");
   }
   const tags = new Map<string, string>();
   for (const item of nonBlank(text.split(/[,\n]/))) {
     const separator = item.indexOf("=");
-    if (separator < 1) fail("expected key=value; a value with a comma needs a JSON object", item);
+    if (separator < 1)
+      fail("expected KEY=VALUE (use a JSON object if a value contains a comma)", item);
     tags.set(item.slice(0, separator), item.slice(separator + 1));
   }
   return tags;

@@ -20,7 +20,7 @@ export async function loadLbConfig(
   if (lbFile !== "" && loadBalancer !== undefined) {
     const [fileSource, sectionSource] = [origins.lbFile, origins.loadBalancer].map(describeSource);
     throw new OperatorError(
-      `-lb (lb_file) and load_balancer say the same thing, only one may be given (${fileSource}, ${sectionSource})`,
+      `-lb (lb_file) and load_balancer are mutually exclusive; remove one of them (${fileSource}, ${sectionSource})`,
     );
   }
   const { decodeLbConfig, readLbConfig } = await lazyImport(

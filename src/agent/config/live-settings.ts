@@ -62,7 +62,7 @@ export class LiveSettings {
       await tags.reconfigure(after.tags);
       logTagChanges(log, before, after);
     } catch (error) {
-      log.error({ reason: asOperatorError(error).message }, "tags could not be changed");
+      log.error({ reason: asOperatorError(error).message }, "failed to update tags");
       // Restore the old tags so that the next reload reports the change again, unless a newer
       // reload has already run.
       if (this.#settings.tags === after.tags) {
@@ -109,7 +109,10 @@ export function logSettingChanges(log: Log, before: Settings, after: Settings): 
     .filter((option) => option.reloadable !== true)
     .map((option) => option.name);
   if (needRestart.length > 0) {
-    log.warn({ settings: needRestart.join(" ") }, "settings changed that need a restart");
+    log.warn(
+      { settings: needRestart.join(" ") },
+      "changed settings require a restart to take effect",
+    );
   }
   if (changed.length === 0) log.info({}, "reload changed nothing");
 }

@@ -192,109 +192,118 @@ export type Settings = {
 export type PartialSettings = Partial<Settings>;
 
 const help: Readonly<Record<keyof Settings, string>> = {
-  bind: "Address to bind the gossip listeners (TCP and UDP) to: host, host:port, [v6] or [v6]:port. The port is 7946 if not given. Default 0.0.0.0:7946.",
+  bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, [IPV6] or [IPV6]:PORT (default 0.0.0.0:7946).",
   interface:
-    "Network interface to bind to. Without a bind address, its first address that is not link-local is taken; with one, the interface must own it.",
+    "Network interface to bind to. Uses the interface's first address that is not link-local, or the -bind address, which must belong to the interface.",
   advertise:
-    "Address to advertise to the other members. If all addresses are listened on, the one on the way to those to join is taken, else a private one. The port is the bind port if not given.",
+    "Address to advertise to other members (default: the bind address and port). When bound to all addresses, the agent advertises the source address of its route to the seeds, or else a private address.",
   configPaths:
-    "JSON file to read configuration from. Can be mixed with -config-dir; later ones win.",
-  nodeName: "Name of this member, unique in the cluster. Default: the host name.",
-  tags: "Tag to attach to this member.",
-  role: "Deprecated: the same as -tag role=ROLE.",
+    "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
+  nodeName: "Name of this member, which must be unique in the cluster (default: the hostname).",
+  tags: "Tag to set on this member.",
+  role: "Deprecated. Use -tag role=ROLE instead.",
   tagsFile:
-    "File that keeps the tags across restarts; it is rewritten when tags change. Tags may then not be given in any other way.",
+    "File in which to persist tags across restarts. It is rewritten whenever the tags change. Cannot be combined with tags from flags, variables or configuration files.",
   encryptKey:
-    "Key that encrypts the gossip: 16, 24 or 32 bytes in base64, the same on all members.",
+    "Gossip encryption key: 16, 24 or 32 bytes, base64-encoded. All members must use the same key.",
   keyringFile:
-    "JSON list of base64 keys; the first one encrypts, all decrypt. Cannot be combined with -encrypt.",
+    "File containing a JSON array of base64-encoded encryption keys. The first key encrypts messages, and any of them can decrypt. Cannot be combined with -encrypt.",
   eventHandlers:
-    "Shell command to run when events occur, for all events or those of a filter, or when a list of members has changed; see below.",
+    "Shell command to run for each event. An optional filter selects event types, or makes it a state handler that runs whenever a set of members changes.",
   handlerTimeout:
-    "How long an event handler may run before it is terminated with all its children. Default 60s; 0 is no limit.",
+    "Maximum run time of an event handler, after which the handler and its child processes are terminated (default 60s; 0 disables the limit).",
   handlerJournal:
-    "File that keeps the record of handler runs across restarts, of at most a few megabytes and readable by the owner alone. Not in Serf.",
+    "File in which to persist the history of handler runs across restarts. It is limited to a few megabytes and readable only by its owner. Not available in Serf.",
   lbFile:
-    "JSON file that says which load balancers are kept in step with the members; the same as the key load_balancer of the agent's own file. Not in Serf.",
-  loadBalancer: "The load balancers that are kept in step with the members, as an object; see -lb.",
-  startJoin: "Member to join at the start; the agent exits if none can be joined.",
-  replayOnJoin: "Deliver the user events that happened before a join.",
+    "JSON file that configures the load balancers to keep in sync with the cluster. Equivalent to the load_balancer configuration key. Not available in Serf.",
+  loadBalancer: "Inline load balancer configuration, in the same format as the -lb file.",
+  startJoin:
+    "Address of a member to join at start-up. The agent exits if it cannot join any of them.",
+  replayOnJoin: "Replay user events that were sent before this agent joined.",
   retryJoin:
-    "Member to join, tried until it succeeds. Looked up and tried again whenever it is missing later. exec=COMMAND runs a shell command that prints addresses; a name that begins with _ stands for its SRV records.",
+    "Address of a seed to join, retrying until it succeeds. The seed is resolved and joined again whenever it goes missing. Use exec=COMMAND to read addresses from a shell command, or a name starting with _ to look up SRV records.",
   retryInterval:
-    "Longest time between two tries of -retry-join; the first come faster. Default 30s, at least 1s.",
+    "Maximum delay between -retry-join attempts; retries back off up to this value (default 30s, minimum 1s).",
   retryMaxAttempts:
-    "After so many -retry-interval in which no -retry-join could be reached the agent exits. Default 0: never.",
-  profile: "Timing of the failure detector and the gossip. Default lan.",
-  protocol: "Serf protocol version to speak, 2 to 5. Default 5.",
-  compression: "Do not compress what is sent.",
+    "Exit if no -retry-join seed has been reached after this many retry intervals (default 0, which retries forever).",
+  profile: "Timing profile for failure detection and gossip (default lan).",
+  protocol: "Serf protocol version to use, from 2 to 5 (default 5).",
+  compression: "Disable compression of outgoing messages.",
   refusalDetection:
-    "Wait for members whose hosts refuse connections as long as for silent ones. Otherwise they are declared failed as soon as others find them so, too. Not in Serf.",
+    'Do not treat "connection refused" as evidence of failure; always wait for the full suspicion timeout. By default, a member fails as soon as other members confirm that its host refuses connections. Not available in Serf.',
   isolationCheck:
-    "Suspect silent members also while nobody at all is heard. Otherwise it is taken for our own fault, and they are given more time. Not in Serf.",
+    "Suspect unresponsive members even when no member is reachable. By default, the agent assumes that it is isolated and gives them more time. Not available in Serf.",
   broadcastTimeout:
-    "How long leave, force-leave and tag changes wait until they were sent. Default 5s, at least 1s.",
-  rpcAddr: "Address to bind the RPC listener to. Default 127.0.0.1:7373.",
-  rpcAuth: "Token that RPC clients must send.",
+    "Maximum time that leave, force-leave and tag changes wait for their broadcast to be sent (default 5s, minimum 1s).",
+  rpcAddr: "Address to bind the RPC listener to (default 127.0.0.1:7373).",
+  rpcAuth: "Token that RPC clients must present to authenticate (default: no authentication).",
   httpAddr:
-    "Address to serve HTTP at: host:port, a port alone for 127.0.0.1, or unix:/path. Off if not given. Not in Serf.",
+    "Address to serve the HTTP API on, as HOST:PORT, PORT (binds to 127.0.0.1) or unix:/PATH (default: disabled). Not available in Serf.",
   httpToken:
-    "Token that HTTP clients must send, as a bearer, for what changes anything. Without one that is only possible over a Unix socket.",
+    "Bearer token required for HTTP requests that change state. If it is not set, such requests are accepted only over a Unix socket.",
   httpHosts:
-    "Names by which browsers may call the HTTP server, beside those of this machine and its network.",
+    "Additional hostnames that browsers may use to reach the HTTP server. The names of this host and its local network are always allowed.",
   dnsAddr:
-    "Address to answer DNS at, by UDP and TCP: host:port, or a port alone for 127.0.0.1. Then web.gossipd has the addresses of the ready members of role web. Off if not given. Not in Serf.",
-  dnsDomain: "Domain under which the members have their names. Default gossipd.",
-  dnsTtl: "How long others may remember what DNS answers. Default 0: not at all.",
+    "Address to serve DNS on over UDP and TCP, as HOST:PORT or PORT (binds to 127.0.0.1). For example, web.gossipd resolves to the ready members with the role web (default: disabled). Not available in Serf.",
+  dnsDomain: "Domain under which DNS names are served (default gossipd).",
+  dnsTtl: "TTL of DNS responses (default 0, which disables caching).",
   dnsServices:
-    'More names in DNS, each with a selector as pools of balancers have it: {"writes": "app=db,role=primary"}.',
+    'Additional DNS service names, each mapped to a member selector in the same syntax as load balancer pools, for example {"writes": "app=db,role=primary"}.',
   dnsAllow:
-    "Addresses and networks, such as 10.0.0.0/8, that are answered by DNS. Default: this machine and private networks.",
-  logLevel: "trace, debug, info, warn or err. Default info.",
-  leaveOnTerminate: "Leave the cluster gracefully on SIGTERM. Serf's default is false.",
-  skipLeaveOnInterrupt: "Stop at once on SIGINT.",
+    "IP addresses and CIDR ranges, such as 10.0.0.0/8, that may query the DNS server (default: this host and private networks).",
+  logLevel: "Log level: trace, debug, info, warn or err (default info).",
+  leaveOnTerminate:
+    "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
+  skipLeaveOnInterrupt: "Stop immediately on SIGINT without leaving the cluster (default false).",
   drainTimeout:
-    "How long a graceful leave waits until the load balancers of the cluster, members with a tag balancer, send no requests here any more. Default 6s; 0 is not at all. Not in Serf.",
-  reconnectInterval: "Time between two attempts to reach a failed member.",
-  reconnectTimeout: "How long a failed member is remembered.",
-  tombstoneTimeout: "How long a member that left is remembered.",
+    "Maximum time that a graceful leave waits for the cluster's load balancers (members with a balancer tag) to drain this member (default 6s; 0 disables draining). Not available in Serf.",
+  reconnectInterval: "Interval between attempts to reconnect to failed members (default 30s).",
+  reconnectTimeout:
+    "How long a failed member stays in the member list before it is reaped (default 24h).",
+  tombstoneTimeout:
+    "How long a member that has left stays in the member list before it is reaped (default 24h).",
   disableNameResolution:
-    "Do not let the members vote on who stays when another member uses our name; only warn.",
-  disableCoordinates: "Do not compute network coordinates.",
-  validateNodeNames: "Allow only letters, digits, dashes and dots in names, at most 128.",
-  msgpackTimeFormat: "Accepted because Serf does; no message carries a time.",
-  userEventSizeLimit: "Longest user event in bytes, at most 9216.",
-  querySizeLimit: "Longest query in bytes.",
-  queryResponseSizeLimit: "Longest response to a query in bytes.",
-  snapshotPath: "File that keeps members and clocks across restarts.",
-  rejoinAfterLeave: "Rejoin the cluster of the snapshot even after a leave.",
+    "Only log a name conflict, instead of resolving it by a majority vote of the members (default false).",
+  disableCoordinates: "Disable network coordinates (default false).",
+  validateNodeNames:
+    "Require node names to contain only letters, digits, dashes and dots, and to be at most 128 characters long (default false).",
+  msgpackTimeFormat:
+    "Accepted for compatibility with Serf. Has no effect, because no message contains a timestamp.",
+  userEventSizeLimit: "Maximum size of a user event in bytes (default 512, maximum 9216).",
+  querySizeLimit: "Maximum size of a query in bytes (default 1024).",
+  queryResponseSizeLimit: "Maximum size of a query response in bytes (default 1024).",
+  snapshotPath:
+    "File in which to persist known members and Lamport clocks, so that the agent rejoins the cluster after a restart.",
+  rejoinAfterLeave: "Rejoin the cluster recorded in the snapshot even after a graceful leave.",
   discover:
-    "Name of a cluster of which members are found in the local network, by multicast DNS, and joined.",
+    "Cluster name to use for discovering and joining members on the local network with multicast DNS (mDNS).",
   mdnsInterface:
-    "Network interface for multicast DNS. Default: that of -iface, else all to answer on and that of the default route to ask on.",
-  mdnsDisableIpv4: "No multicast DNS over IPv4.",
-  mdnsDisableIpv6: "No multicast DNS over IPv6.",
-  enableSyslog: "Send the log to syslog as well, under the name serf.",
-  syslogFacility: "Facility for syslog, such as LOCAL0 or DAEMON. Default LOCAL0.",
-  statsiteAddr: "Address, host:port, of a statsite server that is sent metrics over TCP.",
-  statsdAddr: "Address, host:port, of a statsd server that is sent metrics over UDP.",
+    "Network interface to use for mDNS (default: the -iface interface; otherwise the agent responds on all interfaces and queries on the default route).",
+  mdnsDisableIpv4: "Disable mDNS over IPv4.",
+  mdnsDisableIpv6: "Disable mDNS over IPv6.",
+  enableSyslog: 'Also send logs to syslog, with the tag "serf".',
+  syslogFacility: "Syslog facility, such as LOCAL0 or DAEMON (default LOCAL0).",
+  statsiteAddr: "Address (HOST:PORT) of a statsite server to send metrics to over TCP.",
+  statsdAddr: "Address (HOST:PORT) of a statsd server to send metrics to over UDP.",
   checkTcp:
-    "The application is ready when a TCP connection to this port is accepted. HOST is 127.0.0.1 if not given.",
-  checkHttp: "The application is ready when this is answered with a status of 200 to 399.",
-  checkExec: "The application is ready when this shell command ends with 0.",
+    "Readiness check that passes when this port accepts a TCP connection. HOST defaults to 127.0.0.1.",
+  checkHttp: "Readiness check that passes when a GET request returns a status from 200 to 399.",
+  checkExec: "Readiness check that passes when this shell command exits with status 0.",
   checkInterval:
-    "Time between two checks; until the application is ready 200ms if that is less. Default 1s.",
-  checkTimeout: "A check that takes longer has failed. Default 1s.",
-  checkRise: "So many checks that passed in a row make the application ready. Default 1.",
-  checkFall: "So many checks that failed in a row take that back. Default 3.",
+    "Interval between readiness checks (default 1s). Until the application is ready, checks run at least every 200ms.",
+  checkTimeout: "Timeout for each readiness check (default 1s).",
+  checkRise:
+    "Number of consecutive successful checks required to mark the application ready (default 1).",
+  checkFall:
+    "Number of consecutive failed checks required to mark the application not ready (default 3).",
   restart:
-    "Whether an application that ended by itself is started again: after 0.1s, then after rests that double up to 30s; 10s of life begin anew. N is how often in a row. Default no.",
+    "Restart policy for when the application exits (default no). Restarts use exponential backoff from 0.1s to 30s, reset after 10s of uptime. N limits the number of consecutive restarts.",
   stopSignal:
-    "What the application and all in its process group are told to end by, a name or number. Sent to gossipd it ends both, as TERM and INT do. Default TERM.",
+    "Signal, by name or number, that is sent to the application's process group to stop it (default TERM). Sending this signal to gossipd shuts down both, like TERM and INT.",
   stopDelay:
-    "So long the member says draining at least before the application is told to end: for balancers that follow but do not acknowledge, such as Serf's scripts. Default 0.",
+    "Minimum time to stay in the draining state before the stop signal is sent (default 0). Use it with load balancers that do not acknowledge a drain, such as those driven by Serf handler scripts.",
   stopTimeout:
-    "After so long an application that was told to end is killed. Default: what the drain leaves of 7s, at least 1s, which fits into the 10s that Docker gives.",
+    "Time to wait after the stop signal before killing the application (default: 7s minus the time spent draining, at least 1s, to fit within Docker's 10s grace period).",
 };
 
 /**
@@ -323,7 +332,7 @@ export type SettingOption = {
 
 const configDirAlias = {
   flag: "config-dir",
-  help: "Directory of which every file that ends in .json is read, in alphabetical order.",
+  help: "Directory of configuration files. Every file ending in .json is loaded, in alphabetical order.",
 };
 
 /** All settings, in the order in which the help lists them. */

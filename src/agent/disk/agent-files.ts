@@ -44,12 +44,12 @@ export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, str
 
 function decodeTags(value: unknown): ReadonlyMap<string, string> {
   if (typeof value !== "object" || Array.isArray(value)) {
-    throw new OperatorError("expected an object of strings");
+    throw new OperatorError("expected a JSON object with string values");
   }
   const tags = Object.entries(value ?? {});
   const invalid = tags.find(([, tagValue]) => typeof tagValue !== "string");
   if (invalid !== undefined)
-    throw new OperatorError(`the value of ${JSON.stringify(invalid[0])} is no string`);
+    throw new OperatorError(`the value of tag ${JSON.stringify(invalid[0])} must be a string`);
   return new Map(tags);
 }
 

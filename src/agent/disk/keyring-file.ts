@@ -55,7 +55,9 @@ function readKeyringFile(path: string, warn?: Warn): readonly string[] {
   warnOfTrailingData({ path, text }, warn);
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
   if (isStringArray(value)) return value;
-  throw new OperatorError("Failed to decode keyring file: expected a list of strings");
+  throw new OperatorError(
+    "Failed to decode keyring file: expected a JSON array of base64-encoded keys",
+  );
 }
 
 /**

@@ -43,7 +43,7 @@ export const systemDisk = {
   /** Reads a whole file. Throws if it is larger than `limit` bytes. */
   read(path: string, limit: number): Bytes {
     const { size } = statSync(path);
-    if (size > limit) throw new OperatorError(`${size} bytes are too many for a snapshot`);
+    if (size > limit) throw new OperatorError(`file is too large to be a snapshot (${size} bytes)`);
     return readFileSync(path);
   },
   realPath: (path: string): string => realpathSync(path),

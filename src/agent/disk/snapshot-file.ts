@@ -107,12 +107,12 @@ export class SnapshotFile {
     this.#open = open;
     const createTracker = (action: string): DiskErrorTracker =>
       new DiskErrorTracker(deps.log, open.path, {
-        failed: `snapshot could not be ${action}`,
-        stillFailing: `snapshot is still not ${action}`,
-        recovered: `snapshot is ${action} again`,
+        failed: `failed to ${action} snapshot`,
+        stillFailing: `still unable to ${action} snapshot`,
+        recovered: `able to ${action} snapshot again`,
       });
-    this.#writeErrors = createTracker("written");
-    this.#compactionErrors = createTracker("compacted");
+    this.#writeErrors = createTracker("write");
+    this.#compactionErrors = createTracker("compact");
   }
 
   /**

@@ -91,7 +91,7 @@ export function openSnapshot(
     log.warn({}, `Unrecognized snapshot line: ${excerpt}`);
   }
   const isTorn = bytes.length > end;
-  if (isTorn) log.warn({ path }, "last snapshot line was not written to its end, left out");
+  if (isTorn) log.warn({ path }, "ignoring incomplete last line of snapshot");
   if (content === undefined && !quarantineSnapshot(ctx)) return { state, file: undefined };
   try {
     const isDamaged = state.unknown.length > 0 || (content !== undefined && bytes !== content);
@@ -107,7 +107,10 @@ export function openSnapshot(
   } catch (error) {
     if (isNew) throw createSetupError(path, error);
     const fields = { path, reason: describeOrRethrow(error) };
-    log.error(fields, "snapshot cannot be continued, nothing is recorded until the next start");
+    log.error(
+      fields,
+      "failed to open snapshot for writing; snapshots are disabled until the agent restarts",
+    );
     return { state, file: undefined };
   }
 }
@@ -122,7 +125,7 @@ function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
     // Serf may have crashed between removing the old file and renaming the compacted one.
     if (disk.kindOf(getCompactPath(path)) !== "file") return true;
     disk.rename(getCompactPath(path), path);
-    log.warn({ path }, "snapshot was missing, a compacted one takes its place");
+    log.warn({ path }, "snapshot is missing; recovered it from an interrupted compaction");
     return false;
   } catch (error) {
     throw createSetupError(path, error);
@@ -133,7 +136,7 @@ function readSnapshot({ disk, log, path }: RecoveryContext): Bytes | undefined {
   try {
     return disk.read(path, maxSnapshotBytes);
   } catch (error) {
-    log.error({ path, reason: describeOrRethrow(error) }, "snapshot could not be read");
+    log.error({ path, reason: describeOrRethrow(error) }, "failed to read snapshot");
     return undefined;
   }
 }
@@ -143,11 +146,17 @@ function quarantineSnapshot({ disk, log, path }: RecoveryContext): boolean {
   try {
     const backupPath = findBackupPath(disk, path);
     disk.rename(path, backupPath);
-    log.warn({ path, kept: backupPath }, "snapshot kept aside, a new one is begun");
+    log.warn(
+      { path, backup: backupPath },
+      "moved unusable snapshot to a backup file; starting a new snapshot",
+    );
     return true;
   } catch (error) {
     const reason = describeOrRethrow(error);
-    log.error({ path, reason }, "snapshot could not be kept aside, nothing is recorded");
+    log.error(
+      { path, reason },
+      "failed to back up unusable snapshot; snapshots are disabled until the agent restarts",
+    );
     return false;
   }
 }
@@ -176,7 +185,7 @@ function replaceDamaged(
     writeAndSync(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));
     disk.rewrite(path, bytes);
   }
-  log.warn({ path, kept: backupPath }, "damaged snapshot kept aside");
+  log.warn({ path, backup: backupPath }, "saved a backup of the corrupt snapshot");
   return bytes.length;
 }
 

@@ -46,7 +46,7 @@ export class Syslog {
   /** Streams by priority. A shared transport uses the single key 0. */
   readonly #streams = new Map<number, { socket?: Socket | undefined; retryAt: number }>();
   readonly #writer = new NonBlockingWriter(
-    (lost) => `${this.#lastHeader}agent: lines for syslog were dropped count=${lost}\n`,
+    (lost) => `${this.#lastHeader}agent: dropped syslog messages count=${lost}\n`,
   );
   /** The header of the most recent line, reused for the notice about dropped lines. */
   #lastHeader = "";
@@ -116,7 +116,9 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
     // listening.
     if (errnoCode(error) === "EPROTOTYPE") return createLoggerTransport(path, tag);
   }
-  throw new OperatorError(`Unix syslog delivery error: nobody listens at ${paths.join(", ")}`);
+  throw new OperatorError(
+    `Unix syslog delivery error: no syslog daemon is listening on ${paths.join(", ")}`,
+  );
 }
 
 /** Creates a transport for a daemon on a stream socket, as syslog-ng can be configured to use. */
@@ -147,7 +149,7 @@ export function createLoggerTransport(path: string, tag: string): Transport {
   const { error, stdout } = spawnSync("logger", ["--version"], { encoding: "utf8" });
   if (error !== undefined) {
     throw new OperatorError(
-      `${path} takes datagrams, which are sent with the program "logger" (of util-linux or busybox), and it cannot be run: ${error.message}`,
+      `${path} is a datagram socket, which requires the "logger" program; install util-linux or busybox (${error.message})`,
       { cause: error },
     );
   }

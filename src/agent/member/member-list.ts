@@ -75,9 +75,12 @@ export function compileMemberFilter(filter: MemberFilter): (member: Member) => b
 function compileAnchored(field: string, text: string): (value: string) => boolean {
   if (text === "") return () => true;
   if (text.length > maxPatternLength) {
-    throw new OperatorError(`Failed to compile regex for ${field}: too long`, {
-      code: "GOSSIPD_ERR_INVALID_FILTER",
-    });
+    throw new OperatorError(
+      `Failed to compile regex for ${field}: pattern is longer than ${maxPatternLength} characters`,
+      {
+        code: "GOSSIPD_ERR_INVALID_FILTER",
+      },
+    );
   }
   try {
     const pattern = compilePattern(`^${text}$`);

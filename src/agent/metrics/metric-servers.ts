@@ -144,8 +144,8 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): Batching
     if (error === null || sink.isClosed) return;
     const fields = { server: formatHostPort(host, port), reason: describeSystemError(error) };
     const now = performance.now();
-    if (now - lastErrorAt > outageResetTime) log.warn(fields, "statsd server cannot be reached");
-    else log.debug(fields, "statsd server still cannot be reached");
+    if (now - lastErrorAt > outageResetTime) log.warn(fields, "statsd server is unreachable");
+    else log.debug(fields, "statsd server is still unreachable");
     lastErrorAt = now;
   };
   const fail = (error: Error): void => {
@@ -193,7 +193,7 @@ export function openStatsite(
   const server = formatHostPort(host, port);
   const sink = new BatchingSink(chunkBytes);
   const writer = new NonBlockingWriter((packets) => {
-    log.warn({ server, packets }, "statsite server was too slow, metrics lost");
+    log.warn({ server, packets }, "dropped metrics because the statsite server is too slow");
     return "";
   }, maxBufferedBytes);
   let failures = 0;
@@ -204,7 +204,7 @@ export function openStatsite(
         send: (text) => writer.write(socket, text),
         close: () => socket.destroySoon(),
       });
-      if (failures > 0 && !sink.isClosed) log.info({ server }, "statsite server is reached again");
+      if (failures > 0 && !sink.isClosed) log.info({ server }, "reconnected to statsite server");
       failures = 0;
     });
     // Discard incoming data. The socket only emits `close` if it is being read.
@@ -213,7 +213,7 @@ export function openStatsite(
     socket.on("close", () => {
       if (sink.isClosed) return;
       const reason = socket.errored ? describeSystemError(socket.errored) : "connection closed";
-      if (failures === 0) log.warn({ server, reason }, "statsite server cannot be reached");
+      if (failures === 0) log.warn({ server, reason }, "statsite server is unreachable");
       sink.redial(dial, Math.min(baseDelay * 2 ** failures, maxBackoff));
       failures += 1;
     });

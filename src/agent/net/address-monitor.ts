@@ -110,7 +110,10 @@ export class AddressMonitor {
       else await this.#reportLostAddress();
     } catch (error) {
       // This is expected between losing the old address and getting a new one.
-      log.debug({ reason: asOperatorError(error).message }, "this host has no other address yet");
+      log.debug(
+        { reason: asOperatorError(error).message },
+        "waiting for the host to get a new address",
+      );
     }
     if (this.#cancelPoll !== undefined) this.#schedulePoll();
   }
@@ -150,7 +153,7 @@ export class AddressMonitor {
     const [held, seen] = [formatAddress(this.advertised), formatAddress(this.#successor)];
     log.warn(
       { advertised: held, address: seen },
-      "this host has another address than the one that -bind or -advertise says: others do not reach this agent; start it with the new one, or without, and it follows",
+      "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart it with the new address, or omit the option to follow address changes automatically",
     );
     history.record({ kind: "strayed", node: serf.local.name, held, seen });
   }
@@ -175,7 +178,7 @@ export class AddressMonitor {
     const { log, move } = this.#deps;
     const address = { ip, port: this.advertised.port };
     const [from, to] = [this.advertised, address].map(formatAddress);
-    log.info({}, `This host's address has changed: the others are told ${to}, not ${from}`);
+    log.info({}, `Host address changed from ${from} to ${to}; advertising the new address`);
     move(address);
   }
 

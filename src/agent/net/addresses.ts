@@ -27,7 +27,7 @@ export function splitHostPort(text: string): { host: string; port: number | unde
   if (bracketed !== null) return { host: bracketed[1] as string, port: parsePort(bracketed[2]) };
   const colons = text.split(":").length - 1;
   if (colons > 1 || /[[\]]/.test(text)) {
-    const reason = colons > 1 ? "too many colons in address" : "brackets do not match";
+    const reason = colons > 1 ? "too many colons in address" : "mismatched brackets in address";
     throw new OperatorError(`address ${text}: ${reason}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
   }
   const [host, port] = text.split(":") as [string, string | undefined];
@@ -114,7 +114,7 @@ export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): A
   if (ip === undefined) {
     const boundText = formatAddress(bound);
     throw new OperatorError(
-      `no address to advertise was found while bound to ${boundText}: give -advertise or -bind`,
+      `cannot determine an address to advertise while bound to ${boundText}; set -advertise or -bind to a specific address`,
     );
   }
   // Serf advertises an automatically chosen IPv4 address in its 16-byte form, and treats the two
@@ -160,7 +160,7 @@ const defaultHost = "127.0.0.1";
  */
 export function parseHttpAddress(text: string): HttpAddress {
   if (text.startsWith("unix:")) return { kind: "unix", path: parseSocketPath(text) };
-  const forms = "host:port, a port, or unix:/path";
+  const forms = "HOST:PORT, PORT or unix:/PATH";
   return { kind: "tcp", ...parseListenAddress("-http-addr", text, forms) };
 }
 
@@ -171,7 +171,7 @@ export function parseHttpAddress(text: string): HttpAddress {
 export function parseListenAddress(flag: string, text: string, forms: string) {
   return withPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
-    if (port === undefined) throw new OperatorError(`no port: say ${forms}`);
+    if (port === undefined) throw new OperatorError(`missing port (expected ${forms})`);
     return { host: host === "" ? defaultHost : host, port };
   });
 }
@@ -183,6 +183,8 @@ function parseSocketPath(text: string): string {
   const path = text.slice("unix:".length);
   const isAbsolute = path.startsWith("/");
   if (isAbsolute && Buffer.byteLength(path) <= maxPathBytes && !path.includes("\0")) return path;
-  const requirement = isAbsolute ? `at most ${maxPathBytes} bytes` : "absolute, as in unix:/path";
-  throw new OperatorError(`-http-addr ${text}: the path has to be ${requirement}`);
+  const requirement = isAbsolute
+    ? `at most ${maxPathBytes} bytes long`
+    : "absolute, for example unix:/run/gossipd.sock";
+  throw new OperatorError(`-http-addr ${text}: the socket path must be ${requirement}`);
 }

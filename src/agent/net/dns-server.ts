@@ -87,7 +87,7 @@ export class DnsServer {
       limit: maxConnections,
       canEvict: () => true,
       evict: (socket) => socket.destroy(),
-      onFull: () => host.log.warn({}, "too many dns connections, silent ones are closed"),
+      onFull: () => host.log.warn({}, "too many DNS connections; closing idle connections"),
     });
   }
 
@@ -109,13 +109,16 @@ export class DnsServer {
         });
       });
       const logError = (error: Error): void => {
-        this.#host.log.debug({ reason: describeSystemError(error) }, "dns socket has trouble");
+        this.#host.log.debug({ reason: describeSystemError(error) }, "DNS socket error");
       };
       server.on("error", logError);
       udp.on("error", logError);
       return formatHostPort(address, bound);
     } catch (error) {
-      const hint = errnoCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
+      const hint =
+        errnoCode(error) === "EACCES"
+          ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE, so use a higher port such as 8600"
+          : "";
       const listenAddress = formatHostPort(host, port);
       const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;
       throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
@@ -194,7 +197,7 @@ export class DnsServer {
     this.stats.dropped.limit += 1;
     if (!this.#isFlooded) {
       const fields = { limit: maxQueriesPerSecond };
-      this.#host.log.warn(fields, "too many dns questions in a second, the rest gets no answer");
+      this.#host.log.warn(fields, "DNS rate limit exceeded; dropping queries");
     }
     this.#isFlooded = true;
     return true;

@@ -44,7 +44,7 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
     return networkInterfaces();
   } catch (error) {
     // Listing interfaces needs a socket, so it fails if we ran out of file descriptors.
-    const reason = `the addresses of this host cannot be read: ${errorMessage(error)}`;
+    const reason = `cannot list this host's network addresses: ${errorMessage(error)}`;
     throw new OperatorError(reason, { cause: error });
   }
 }

@@ -45,7 +45,9 @@ export function parseIpRange(text: string): IpRange {
   const ip = parseIp(address);
   const bits = Number(length ?? 8 * (ip?.length ?? 0));
   if (ip !== undefined && bits <= 8 * ip.length) return { ip, bits };
-  throw new OperatorError(`${text} is no address and no network such as 10.0.0.0/8`);
+  throw new OperatorError(
+    `invalid IP address or CIDR range "${text}" (expected a value such as 10.0.0.0/8)`,
+  );
 }
 
 export function isInRanges(ranges: readonly IpRange[], address: Bytes): boolean {

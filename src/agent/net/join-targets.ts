@@ -137,7 +137,7 @@ async function resolveService(service: string): Promise<Address[]> {
  */
 export function parseTarget(text: string, defaultPort: number) {
   if (parseSeedCommand(text) !== undefined) {
-    throw new OperatorError("only the agent's own -retry-join may be a command");
+    throw new OperatorError("exec= addresses are only supported by the agent's -retry-join option");
   }
   const slash = text.indexOf("/");
   if (slash === 0) throw new OperatorError("empty node name provided");
@@ -162,7 +162,7 @@ export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Add
     if (seedIp === undefined || !(isLoopback(seedIp) || sameIp(seedIp, ip))) return [];
     const suggestion = formatHostPort(host, defaultGossipPort);
     return [
-      `Warning: ${text} is this agent itself: without a port a seed is sought at its own, ${port}. Did you mean ${suggestion}?`,
+      `Warning: seed ${text} is this agent's own address, because a seed without a port uses this agent's port (${port}). Did you mean ${suggestion}?`,
     ];
   });
 }

@@ -31,7 +31,7 @@ export function getMdnsServiceName(cluster: string): string {
   const fitsName = Buffer.byteLength(name) + maxInstanceBytes <= maxNameBytes;
   if (fitsName && name.split(".").every(fits)) return name;
   throw new OperatorError(
-    `-discover: '${cluster}' cannot be part of a DNS name: parts between dots have 1 to ${maxLabelBytes} bytes, "_serf_" included`,
+    `-discover: '${cluster}' is not valid in a DNS name (each dot-separated label must be 1 to ${maxLabelBytes} bytes long, including the "_serf_" prefix)`,
   );
 }
 

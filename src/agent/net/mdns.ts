@@ -99,9 +99,10 @@ export async function startDiscovery(options: DiscoveryOptions) {
     const results = await Promise.allSettled(sends);
     const failures = results.filter((result) => result.status === "rejected");
     for (const { reason } of failures) {
-      log.debug({ reason: describeSystemError(reason) }, "nobody could be asked");
+      log.debug({ reason: describeSystemError(reason) }, "failed to send mDNS query");
     }
-    if (failures.length === results.length) throw failures[0]?.reason ?? new Error("no interface");
+    if (failures.length === results.length)
+      throw failures[0]?.reason ?? new Error("no usable network interface");
   };
   const close = (): void => {
     for (const socket of [...querySockets.splice(0), ...responders]) socket.close();
@@ -173,12 +174,12 @@ async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
       responders.push(await openResponder(link, responder, options.log));
     } catch (error) {
       const reason = describeSystemError(error);
-      options.log.debug({ group: link.group, reason }, "multicast group cannot be listened to");
+      options.log.debug({ group: link.group, reason }, "failed to join mDNS multicast group");
       failures.push(`listen ${link.type} ${link.group}:${port}: ${reason}`);
     }
   }
   if (responders.length > 0) return responders;
-  const reason = failures.join("; ") || "no interface for multicast";
+  const reason = failures.join("; ") || "no network interface supports multicast";
   throw new OperatorError(`Error starting mDNS listener: ${reason}`);
 }
 
@@ -236,7 +237,7 @@ function prepareToSend(socket: Socket, link: MulticastLink, log: Log): void {
 }
 
 function logSocketError(log: Log, error: unknown): void {
-  log.debug({ reason: describeSystemError(error) }, "mdns socket has trouble");
+  log.debug({ reason: describeSystemError(error) }, "mDNS socket error");
 }
 
 /**

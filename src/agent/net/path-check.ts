@@ -98,7 +98,7 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
       log.warn(problem.fields, problem.message);
     } catch (error) {
       // The lazy import can fail if an upgrade has replaced the program's files.
-      log.debug({ reason: errorMessage(error) }, "the way to a member was not looked at");
+      log.debug({ reason: errorMessage(error) }, "failed to diagnose the network path to a member");
     } finally {
       isDiagnosing = false;
     }
@@ -153,12 +153,12 @@ export function diagnosePath(
 }
 
 const natMessage =
-  "others see this agent at another address than it advertises, and do not reach it there: there is address translation (NAT) on the way. Give -advertise an address at which they reach it, and lead its port here over TCP and UDP";
+  "advertised address is unreachable, and other members see this agent at a different address (NAT); set -advertise to an address that they can reach, and forward its TCP and UDP port to this agent";
 const wrongAddressMessage =
-  "others see this agent at another of its addresses than it advertises, and do not reach it there: give -advertise the address of the network that it shares with them";
+  "advertised address is unreachable, and other members see this agent at another of its local addresses; set -advertise to the address on the network shared with them";
 const inboundBlockedMessage =
-  "datagrams to the advertised address do not arrive here, though answers to other ports do: let UDP in to its port, or give -advertise an address at which others reach this agent";
+  "inbound UDP to the advertised address is blocked, although other ports receive replies; allow UDP to the gossip port, or set -advertise to an address that other members can reach";
 const outboundBlockedMessage =
-  "datagrams of this agent do not reach another member, while its own arrive here and TCP works: let UDP through to the port of that member";
+  "outbound UDP to a member is blocked, although inbound UDP and TCP work; allow UDP to that member's gossip port";
 const udpBlockedMessage =
-  "datagrams of another member do not arrive here, only TCP works: let UDP through to the gossip port, in both directions";
+  "no UDP packets are arriving from a member, although TCP works; allow UDP on the gossip port in both directions";

@@ -71,7 +71,7 @@ export function startSeedDiscovery(context: SeedDeps): void {
   if (mdns.find !== undefined) others.push(createSource(`mDNS cluster ${discover}`, mdns.find));
   if (awaited.length + others.length === 0) return;
   const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = liveSettings.settings;
-  const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
+  const onGiveUp = (): void => exit("failed", "could not reach any -retry-join address");
   const plan = {
     required: awaited,
     optional: others,
@@ -117,11 +117,7 @@ async function runSeedCommand(command: string): Promise<string[]> {
   const { spawnError, signal, status } = await child.closed;
   const lastErrorLine = tailToString(errors).trim().split("\n").at(-1);
   const exit = signal ?? (spawnError ? describeSystemError(spawnError) : `exit status ${status}`);
-  const parts = [
-    `exec=${command}`,
-    result === undefined ? "it took too long" : exit,
-    lastErrorLine,
-  ];
+  const parts = [`exec=${command}`, result === undefined ? "timed out" : exit, lastErrorLine];
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 

@@ -80,7 +80,7 @@ export class UdpSocket {
     this.#socket = socket;
     this.#ipCache = ipCache;
     this.#log = log;
-    socket.on("error", (error) => this.#recordError(error, "udp socket failed"));
+    socket.on("error", (error) => this.#recordError(error, "UDP socket error"));
   }
 
   /** Binds to the same address as the TCP listener. Rejects with the system error. */
@@ -102,7 +102,7 @@ export class UdpSocket {
       this.#socket.send(payload, to.port, this.#ipCache.format(to.ip), this.#onSent);
     } catch (error) {
       // `send` throws synchronously if a peer advertised an invalid port or address.
-      this.#recordError(error, "packet could not be sent");
+      this.#recordError(error, "failed to send packet");
     }
   }
 
@@ -111,7 +111,7 @@ export class UdpSocket {
   }
 
   readonly #onSent = (error: Error | null): void => {
-    if (error !== null) this.#recordError(error, "packet could not be sent");
+    if (error !== null) this.#recordError(error, "failed to send packet");
   };
 
   #recordError(error: unknown, message: string): void {

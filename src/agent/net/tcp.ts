@@ -70,14 +70,14 @@ export class TcpStreams {
       evict: (socket) => socket.destroy(),
       onFull: () => {
         const fields = { connections: limits.gossip };
-        log.warn(fields, "too many connections to the gossip port, silent ones are closed");
+        log.warn(fields, "too many connections to the gossip port; closing idle connections");
       },
     });
     this.bound = bound;
     this.#ipCache = new IpStringCache(bound.dual);
     server.on("connection", (socket) => this.#accept(socket));
     server.on("error", (error) => {
-      log.error({ reason: describeSystemError(error) }, "stream could not be accepted");
+      log.error({ reason: describeSystemError(error) }, "failed to accept TCP connection");
     });
   }
 

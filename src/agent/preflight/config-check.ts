@@ -125,7 +125,7 @@ export async function checkConfig(inputs: ConfigInputs) {
     }
   }
   const { rpcAddr } = config.settings;
-  const rpcWarning = `Warning: rpc_addr ${rpcAddr} lets other machines command the agent without a token; set rpc_auth`;
+  const rpcWarning = `Warning: rpc_addr ${rpcAddr} is reachable from other hosts without authentication; set rpc_auth`;
   const warnings = [
     ...trailingData,
     ...config.warnings,

@@ -66,7 +66,7 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
   const isAddressUnset = advertise.ip === undefined && isUnspecified(bind.ip);
   const source = isAddressUnset ? await findAddressForSeeds(seeds) : undefined;
   const routeNotice =
-    source && `Advertising '${formatIp(source)}', the address on the way to the seeds`;
+    source && `Advertising '${formatIp(source)}', the source address of the route to the seeds`;
   // Validate `-encrypt` early. The keyring itself is loaded later.
   keyringFromKey(settings.encryptKey);
   const timing = getProfileTiming(settings);

@@ -10,37 +10,37 @@ import { fieldFamilies, type MetricFamilies, type MetricFamily } from "./family.
  */
 export const processFamilies: MetricFamilies = {
   "gossipd_build_info{version,node_version}": {
-    help: "Always 1: the versions of this program and of what runs it",
+    help: "Constant 1, labelled with the gossipd and Node.js versions.",
     read: () => ({ [packageVersion]: { [process.versions.node]: 1 } }),
   },
   "gossipd_node_info{node}": {
-    help: "Always 1: the name of our own member",
+    help: "Constant 1, labelled with the name of the local member.",
     read: ({ serf }) => ({ [serf.local.name]: 1 }),
   },
   "gossipd_event_loop_delay_seconds{percentile}": {
-    help: "How late timers came in the last minute",
+    help: "Event loop delay over the last minute in seconds, by percentile.",
     read: ({ loop }) => {
       const { max, p50, p99 } = loop.delays();
       return { 50: p50 / 1_000, 99: p99 / 1_000, 100: max / 1_000 };
     },
   },
   process_start_time_seconds: {
-    help: "When the process began, in seconds since 1970",
+    help: "Start time of the process since the Unix epoch in seconds.",
     read: () => performance.timeOrigin / 1_000,
   },
   process_cpu_seconds_total: {
-    help: "Time that processors worked for the process",
+    help: "Total user and system CPU time spent in seconds.",
     read: () => {
       const { system, user } = process.cpuUsage();
       return (system + user) / 1e6;
     },
   },
   process_resident_memory_bytes: {
-    help: "Memory of the process that is in RAM",
+    help: "Resident memory size in bytes.",
     read: () => process.memoryUsage.rss(),
   },
   process_open_fds: {
-    help: "Files and connections that the process has open",
+    help: "Number of open file descriptors.",
     read: countOpenFiles,
   },
 };
@@ -54,43 +54,43 @@ const maxScriptLength = 120;
 /** Event handler metrics. Run durations are recorded separately from the event history. */
 export const handlerFamilies: MetricFamilies = {
   "gossipd_handler_runs_total{script}": {
-    help: "Runs of event handlers that have ended",
+    help: "Total number of completed event handler runs.",
     read: perScript(({ counts }) => counts.runs),
   },
   "gossipd_handler_failures_total{script}": {
-    help: "Runs of event handlers that failed, those that ran too long included",
+    help: "Total number of failed event handler runs, including timeouts.",
     read: perScript(({ counts }) => counts.failures),
   },
   "gossipd_handler_timeouts_total{script}": {
-    help: "Runs of event handlers that were ended because they ran too long",
+    help: "Total number of event handler runs terminated for exceeding the handler timeout.",
     read: perScript(({ counts }) => counts.timeouts),
   },
   "gossipd_handler_retries_total{script}": {
-    help: "Runs of event handlers that repeated one that had failed",
+    help: "Total number of event handler runs that retried a failed run.",
     read: perScript(({ counts }) => counts.retries),
   },
   "gossipd_handler_given_up_total{script}": {
-    help: "Events that a handler failed at as often as they may be tried",
+    help: "Total number of events abandoned after a handler exhausted its retries.",
     read: perScript(({ counts }) => counts.givenUp),
   },
   "gossipd_handler_waiting{script}": {
-    help: "Members and messages that wait for a handler",
+    help: "Number of member changes, user events and queries queued for the handler.",
     read: perScript(({ waiting }) => waiting),
   },
   "gossipd_handler_running{script}": {
-    help: "1 while the handler runs",
+    help: "Whether the handler is currently running (1) or not (0).",
     read: perScript(({ running }) => Number(running !== null)),
   },
   "gossipd_handler_failing{script}": {
-    help: "1 if the run that ended last failed",
+    help: "Whether the handler's most recent run failed (1) or not (0).",
     read: perScript(({ lastRun }) => Number(lastRun !== null && lastRun.result !== "ok"), Math.max),
   },
   "gossipd_handler_events_lost_total{reason}": {
-    help: "Events that no handler was told of: there was no room, or the time of a query was over",
+    help: "Total number of events not delivered to a handler because its queue was full (dropped) or the query deadline had passed (expired).",
     read: ({ hub: { counters } }) => ({ dropped: counters.dropped, expired: counters.expired }),
   },
   gossipd_handler_changes_merged_total: {
-    help: "Changes of members that newer ones replaced while they waited for a handler",
+    help: "Total number of queued member changes that were superseded by a newer change before the handler ran.",
     read: ({ hub }) => hub.counters.merged,
   },
 };
@@ -122,27 +122,27 @@ function perScript(
 /** Metrics for RPC, HTTP and DNS clients. */
 export const clientFamilies: MetricFamilies = {
   gossipd_rpc_clients: {
-    help: "RPC clients that are connected",
+    help: "Number of connected RPC clients.",
     read: ({ rpc }) => rpc.connections,
   },
   "gossipd_rpc_clients_total{result}": {
-    help: "RPC clients that connected",
+    help: "Total number of RPC client connections, by result.",
     read: ({ rpc: { counters } }) => ({ accepted: counters.accepted, refused: counters.refused }),
   },
   ...fieldFamilies(({ rpc }) => rpc.counters, {
-    requests: "gossipd_rpc_requests_total Commands of RPC clients",
+    requests: "gossipd_rpc_requests_total Total number of RPC requests received.",
     droppedRecords:
-      "gossipd_rpc_records_dropped_total Records of streams that slow RPC clients did not take",
+      "gossipd_rpc_records_dropped_total Total number of stream records dropped because an RPC client was too slow.",
   }),
   ...fieldFamilies(({ http }) => http?.stats, {
-    connections: "gossipd_http_clients HTTP connections that are open",
-    streams: "gossipd_http_streams Event streams over HTTP that are open",
+    connections: "gossipd_http_clients Number of open HTTP connections.",
+    streams: "gossipd_http_streams Number of open HTTP event streams.",
     streamsCut:
-      "gossipd_http_streams_cut_total Event streams over HTTP that were ended because the reader was too slow",
-    answers: "gossipd_http_answers_total{status} Answers over HTTP by the class of their status",
+      "gossipd_http_streams_cut_total Total number of HTTP event streams closed because the client was too slow.",
+    answers: "gossipd_http_answers_total{status} Total number of HTTP responses, by status class.",
   }),
   "gossipd_dns_answers_total{protocol,rcode}": {
-    help: "Answers in DNS by protocol and response code",
+    help: "Total number of DNS responses, by protocol and response code.",
     read: ({ dns }) =>
       Array.from(dns.figures?.answers ?? [], ([key, value]) => {
         const [protocol = "", rcode = ""] = key.split(" ");
@@ -151,8 +151,8 @@ export const clientFamilies: MetricFamilies = {
   },
   ...fieldFamilies(({ dns }) => dns.figures, {
     truncated:
-      "gossipd_dns_truncated_total Answers in DNS that told of a part of the members only, as not all fitted",
+      "gossipd_dns_truncated_total Total number of DNS responses that omitted members because of the message size limit.",
     dropped:
-      "gossipd_dns_dropped_total{reason} Questions in DNS without an answer, as there were too many or the asker may not ask",
+      "gossipd_dns_dropped_total{reason} Total number of DNS queries dropped by the rate limit or by dns_allow, by reason.",
   }),
 };

@@ -27,78 +27,81 @@ const servedStates = ["ready", "drain", "maint", "down"] as const;
 
 const poolFamilies: MetricFamilies<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
-    help: "Servers that a pool should have, by what they should get",
+    help: "Number of servers in the pool's desired state, by admin state.",
     read: ({ servers }) => countByLabel(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
-    help: "Servers that a pool should have, by why they should get what they get",
+    help: "Number of servers in the pool's desired state, by the cause of their admin state.",
     read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
-    help: "Servers of a pool as the proxy has them",
+    help: "Number of servers in the pool as reported by the running proxy, by state.",
     read: ({ servers }) => countByLabel(servedStates, servers, servedState),
   },
   gossipd_balancer_servers_missing: {
-    help: "Servers that should get requests and do not",
+    help: "Number of servers that should be receiving traffic but are not.",
     read: ({ servers }) => servers.filter(isMissing).length,
   },
   gossipd_balancer_slots_free: {
-    help: "Places of a pool that a server can take without a reload",
+    help: "Number of free server slots in the pool that can be filled without a reload.",
     read: ({ free }) => free,
   },
 };
 
 const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
   gossipd_balancer_in_step: {
-    help: "1 if the proxy was seen to serve what the members say",
+    help: "Whether the running proxy is confirmed to be in sync with the cluster (1) or not (0).",
     read: (balancer) => (balancer.dryRun ? undefined : isInSync(balancer)),
   },
   gossipd_balancer_ok: {
-    help: "0 if the last round failed or the proxy cannot be asked",
+    help: "Whether the last reconciliation succeeded and the proxy is reachable (1) or not (0).",
     read: ({ ok }) => ok,
   },
   gossipd_balancer_applied_timestamp_seconds: {
-    help: "When a change was last confirmed by the proxy, in seconds since 1970",
+    help: "Time at which the proxy last confirmed a change, in seconds since the Unix epoch.",
     read: ({ appliedAt }) => (appliedAt === null ? undefined : Date.parse(appliedAt) / 1_000),
   },
   "gossipd_balancer_condition{condition}": {
-    help: "1 of the condition that the balancer is in, 0 of the others",
+    help: "Condition of the load balancer: 1 for the current condition and 0 for all others.",
     read: ({ condition }) =>
       balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
   ...fieldFamilies(({ counters }: BalancerStatus) => counters, {
     passes:
-      "gossipd_balancer_rounds_total Times that the proxy was compared with what the members say",
-    changes: "gossipd_balancer_changes_total Rounds that changed the file or the proxy",
-    failures: "gossipd_balancer_failures_total Rounds that failed",
-    refusals: "gossipd_balancer_refusals_total Files that the checker of the proxy refused",
-    reloads: "gossipd_balancer_reloads_total Reloads of the proxy that were confirmed",
-    reloadFailures: "gossipd_balancer_reload_failures_total Reloads of the proxy that failed",
-    rollbacks: "gossipd_balancer_rollbacks_total Times that the last good file was put back",
+      "gossipd_balancer_rounds_total Total number of reconciliations of the proxy with the cluster.",
+    changes:
+      "gossipd_balancer_changes_total Total number of reconciliations that changed the config file or the running proxy.",
+    failures: "gossipd_balancer_failures_total Total number of failed reconciliations.",
+    refusals:
+      "gossipd_balancer_refusals_total Total number of generated config files that failed the proxy's validation.",
+    reloads: "gossipd_balancer_reloads_total Total number of confirmed proxy reloads.",
+    reloadFailures: "gossipd_balancer_reload_failures_total Total number of failed proxy reloads.",
+    rollbacks:
+      "gossipd_balancer_rollbacks_total Total number of rollbacks to the last known good config file.",
     runtimeSteps:
-      "gossipd_balancer_runtime_steps_total Changes of the running proxy without a reload",
+      "gossipd_balancer_runtime_steps_total Total number of changes applied through the proxy's runtime API without a reload.",
     drift:
-      "gossipd_balancer_drift_total Times that the proxy or the file was not as it was left, and repaired",
+      "gossipd_balancer_drift_total Total number of external changes to the proxy or its config file that were detected and repaired.",
   }),
   ...familiesPerItem("pool", ({ pools }: BalancerStatus) => pools.slice(0, maxPools), poolFamilies),
   gossipd_balancer_waits: {
-    help: "What only time ends, such as requests under way on a server that drains",
+    help: "Number of conditions that the load balancer is waiting on, such as in-flight requests on a draining server.",
     read: ({ waits }) => waits.length,
   },
   gossipd_balancer_holds: {
-    help: "Pools that are kept from what the members say, such as one that would become empty",
+    help: "Number of pools whose changes are held back by a safeguard, for example because the pool would become empty.",
     read: ({ holds }) => holds.length,
   },
   gossipd_balancer_members_refused: {
-    help: "Members that match a pool and cannot be in it",
+    help: "Number of members that match a pool's selector but were rejected from the pool.",
     read: ({ refused }) => refused.length,
   },
   gossipd_balancer_members_damped: {
-    help: "Members that are held out because they came and went too often",
+    help: "Number of members kept out of rotation by flap damping.",
     read: ({ damped }) => damped.filter(({ until }) => until !== null).length,
   },
   gossipd_balancer_old_workers: {
-    help: "Old workers of the proxy that still serve their last connections",
+    help: "Number of old proxy workers that are still finishing connections after a reload.",
     read: ({ lingering }) => lingering,
   },
 };
@@ -106,19 +109,19 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
 /** Virtual IP metrics: which node holds the address and how often it has moved. */
 const virtualIpFamilies: MetricFamilies<VirtualIpStatus> = {
   gossipd_virtual_ip_held: {
-    help: "1 if the address is on an interface of this node",
+    help: "Whether the virtual IP is assigned to an interface on this node (1) or not (0).",
     read: ({ state }) => state === "holds" || state === "yields",
   },
   gossipd_virtual_ip_holders: {
-    help: "Members that say that they have the address, this node included; 1 is right",
+    help: "Number of members that claim to hold the virtual IP, including this node. The expected value is 1.",
     read: ({ holder, rivals }) => Number(holder !== null) + rivals.length,
   },
   gossipd_virtual_ip_fit: {
-    help: "1 if this node has the address or could take it now",
+    help: "Whether this node holds the virtual IP or is eligible to take it over (1) or not (0).",
     read: ({ state }) => state !== "unfit" && state !== "waiting",
   },
   gossipd_virtual_ip_moves_total: {
-    help: "Times that the address was put on an interface of this node or taken off",
+    help: "Total number of times the virtual IP was added to or removed from this node.",
     read: ({ moves }) => moves,
   },
 };

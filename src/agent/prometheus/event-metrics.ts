@@ -25,31 +25,31 @@ interface EventCounter {
 
 const eventCounters: Readonly<Record<string, EventCounter>> = {
   "gossipd_probe_troubles_total{outcome}": {
-    help: "Probes that the direct ping alone did not answer in time, by what became of them",
+    help: "Total number of probes whose direct ping was not acknowledged in time, by final outcome.",
     values: ["late", "helped", "tcp", "lost"],
     read: (event) => event.kind === "probe" && event.outcome,
   },
   "gossipd_suspicions_total{by}": {
-    help: "Suspicions that began here, by whose verdict they were",
+    help: "Total number of suspicions recorded by this node, by whether it or another member raised them.",
     values: ["self", "others"],
     read: (event, self) => event.kind === "suspected" && (event.by === self ? "self" : "others"),
   },
   gossipd_suspicion_confirmations_total: {
-    help: "Other members that suspected a suspect as well",
+    help: "Total number of suspicion confirmations received from other members.",
     read: (event) => event.kind === "confirmed",
   },
   "gossipd_suspicions_cleared_total{why}": {
-    help: "Suspicions that were over with the member still there",
+    help: "Total number of suspicions cleared without the member failing, by reason.",
     values: ["refuted", "we were cut off"],
     read: (event) => event.kind === "cleared" && event.why,
   },
   "gossipd_members_failed_total{why}": {
-    help: "Members that counted as failed from then on, by what decided it",
+    help: "Total number of members declared failed, by reason.",
     values: ["timeout", "refused", "told"],
     read: (event) => event.kind === "gone" && event.state === "failed" && event.why,
   },
   "gossipd_stalls_total{how}": {
-    help: "Times that our own process did not run for a while",
+    help: "Total number of times the agent process stalled, by cause.",
     values: ["paused", "busy", "clock"],
     read: (event) => event.kind === "stalled" && event.how,
   },
@@ -63,7 +63,7 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
   const registers = [registry];
   const roundTrips = new Histogram({
     name: "gossipd_probe_round_trip_seconds",
-    help: "How long the acks of direct pings took that came in time",
+    help: "Round-trip time in seconds of direct pings that were acknowledged in time.",
     buckets: roundTripBuckets,
     registers,
   });
@@ -75,7 +75,7 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
   });
   const handlerSeconds = new Histogram({
     name: "gossipd_handler_run_seconds",
-    help: "How long runs of event handlers took",
+    help: "Duration of event handler runs in seconds.",
     labelNames: ["script"],
     buckets: handlerBuckets,
     registers,

@@ -6,15 +6,15 @@ const statuses = ["alive", "leaving", "left", "failed"] as const;
 export const gossipFamilies: MetricFamilies = {
   // Membership and local health.
   "gossipd_members{status}": {
-    help: "Members that are remembered, ourselves included, by status",
+    help: "Number of known members, including the local member, by status.",
     read: ({ serf }) => countByLabel(statuses, serf.members(), ({ status }) => status),
   },
   gossipd_members_suspected: {
-    help: "Members that are suspected of having failed",
+    help: "Number of members currently suspected of having failed.",
     read: ({ serf }) => serf.countByState().suspect,
   },
   "gossipd_member_changes_total{change}": {
-    help: "What became known of members since the start; a flap is one that came back soon after it had failed",
+    help: "Total number of membership changes, by type. A flap is a member that rejoined shortly after failing.",
     read: ({ serf: { counters } }) => ({
       join: counters.joins,
       leave: counters.leaves,
@@ -26,25 +26,28 @@ export const gossipFamilies: MetricFamilies = {
   },
   ...fieldFamilies(({ joinState }) => joinState, {
     hasJoined:
-      "gossipd_joined 1 if the members that are seen are all there is, 0 while there is a seed to join",
+      "gossipd_joined Whether the agent has joined the cluster or has no seeds to join (1), or is still trying to join (0).",
     isSettled:
-      "gossipd_settled 1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
+      "gossipd_settled Whether membership is stable (1) or not (0). Stable means joined, with no suspects and no changes for two seconds.",
   }),
   ...fieldFamilies(({ now, serf }) => serf.health(now()), {
-    isolated: "gossipd_isolated 1 if there should be others and nobody is heard",
-    awareness: "gossipd_health_score Lifeguard's score of our own health: 0 is well, 8 the worst",
+    isolated:
+      "gossipd_isolated Whether the agent expects other members but cannot reach any of them (1) or not (0).",
+    awareness:
+      "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 8 (most degraded).",
   }),
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
-    conflicts: "gossipd_name_conflicts_total Claims that a name which is taken is somewhere else",
+    conflicts:
+      "gossipd_name_conflicts_total Total number of conflicts in which a member's name was claimed from a different address.",
   }),
   ...fieldFamilies(({ serf }) => serf.counters, {
     membersRefused:
-      "gossipd_members_refused_total Names that the full table of members had no place for",
+      "gossipd_members_refused_total Total number of new members rejected because the member table was full.",
   }),
 
   // Failure detector. Probe outcomes are counted separately from the event history.
   "gossipd_claims_total{claim}": {
-    help: "Claims of others that were believed",
+    help: "Total number of alive, suspect and dead messages accepted from other members, by type.",
     read: ({ serf: { swimCounters: counters } }) => ({
       alive: counters.aliveClaims,
       suspect: counters.suspectClaims,
@@ -53,68 +56,70 @@ export const gossipFamilies: MetricFamilies = {
   },
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
     claimsRefused:
-      "gossipd_claims_refused_total Claims that no member could have made, and names that found no place",
-    probes: "gossipd_probes_total Probes of members that were begun",
+      "gossipd_claims_refused_total Total number of membership updates rejected because they were invalid or the member table was full.",
+    probes: "gossipd_probes_total Total number of probes started.",
     probesFailed:
-      "gossipd_probes_failed_total Probes that nobody got an answer to: the member is suspected",
+      "gossipd_probes_failed_total Total number of probes that received no direct or indirect ack, making the target a suspect.",
     probesDegraded:
-      "gossipd_probes_degraded_total Probes whose interval was stretched because of our own bad health",
+      "gossipd_probes_degraded_total Total number of probes whose interval was extended because local health was degraded.",
     suspicionsDegraded:
-      "gossipd_suspicions_unconfirmed_total Suspicions that ran out before all the confirmations came that were hoped for",
+      "gossipd_suspicions_unconfirmed_total Total number of suspicions that timed out with fewer confirmations than expected.",
     suspicionsShortened:
-      "gossipd_suspicions_shortened_total Suspicions that ended early because the host of the member refused connections",
-    refutations: "gossipd_refutations_total Claims that we ourselves had failed which we refuted",
-    pingsRelayed: "gossipd_pings_relayed_total Pings that we sent for other members",
+      "gossipd_suspicions_shortened_total Total number of suspicions that ended early because the member's host refused connections.",
+    refutations:
+      "gossipd_refutations_total Total number of times this node refuted a report that it was suspect or dead.",
+    pingsRelayed:
+      "gossipd_pings_relayed_total Total number of indirect pings sent on behalf of other members.",
   }),
 
   // Network traffic and broadcast queues.
   "gossipd_packets_total{direction,kind}": {
-    help: "Gossip packets over UDP, by what their first message is for",
+    help: "Total number of UDP gossip packets, by direction and the kind of their first message.",
     read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "count"),
   },
   "gossipd_packet_bytes_total{direction,kind}": {
-    help: "Bytes of gossip packets over UDP, without the headers of IP and UDP",
+    help: "Total size of UDP gossip packets in bytes, excluding IP and UDP headers.",
     read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "bytes"),
   },
   gossipd_packet_send_errors_total: {
-    help: "Packets that our own machine did not send",
+    help: "Total number of UDP packets that could not be sent because of a local error.",
     read: ({ driver }) => driver.sendErrors,
   },
   "gossipd_decode_failures_total{reason}": {
-    help: "Packets and streams that were no message, by what was wrong with them",
+    help: "Total number of packets and streams that could not be decoded, by reason.",
     read: ({ serf: { counters, swimCounters } }) => ({
       ...swimCounters.faults,
       payload: counters.undecodable,
     }),
   },
   "gossipd_streams_total{direction}": {
-    help: "Gossip connections over TCP, by who began them",
+    help: "Total number of TCP gossip connections, by direction.",
     read: ({ serf: { swimCounters: counters } }) => ({
       accepted: counters.streamsAccepted,
       dialled: counters.streamsDialled,
     }),
   },
   gossipd_streams: {
-    help: "Gossip connections that are open",
+    help: "Number of open TCP gossip connections.",
     read: ({ serf }) => serf.resourceCounts().openStreams,
   },
   "gossipd_stream_bytes_total{direction}": {
-    help: "Bytes of gossip over TCP",
+    help: "Total number of bytes transferred over TCP gossip connections, by direction.",
     read: ({ serf: { swimCounters: counters } }) => ({
       received: counters.streamBytesReceived,
       sent: counters.streamBytesSent,
     }),
   },
   "gossipd_stream_messages_total{direction,kind}": {
-    help: "Whole messages of gossip over TCP",
+    help: "Total number of complete gossip messages transferred over TCP, by direction and kind.",
     read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "count"),
   },
   "gossipd_stream_message_bytes_total{direction,kind}": {
-    help: "Bytes of whole messages of gossip over TCP",
+    help: "Total size in bytes of complete gossip messages transferred over TCP, by direction and kind.",
     read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "bytes"),
   },
   "gossipd_queue_depth{queue}": {
-    help: "What waits to be gossiped",
+    help: "Number of messages waiting to be broadcast, by queue.",
     read: ({ serf }) => {
       const { eventQueue: event, intentQueue: intent, queryQueue: query } = serf.stats();
       return { claim: serf.queuedBroadcasts, event, intent, query };
@@ -122,15 +127,16 @@ export const gossipFamilies: MetricFamilies = {
   },
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
     streamsRefused:
-      "gossipd_streams_refused_total Gossip connections that were refused or cut because there were too many",
-    pushPulls: "gossipd_push_pulls_total Exchanges of the whole state that we began",
+      "gossipd_streams_refused_total Total number of TCP gossip connections rejected or closed because of the connection limit.",
+    pushPulls:
+      "gossipd_push_pulls_total Total number of push/pull state syncs initiated by this node.",
     pushPullsFailed:
-      "gossipd_push_pulls_failed_total Exchanges of the whole state that we began and that failed",
+      "gossipd_push_pulls_failed_total Total number of failed push/pull state syncs initiated by this node.",
   }),
 
   // User events, queries and responses.
   "gossipd_messages_ignored_total{reason}": {
-    help: "User events and queries that were heard before, came too late or found no room",
+    help: "Total number of user events and queries ignored as duplicates, as too old, or because a buffer was full.",
     read: ({ serf: { counters } }) => ({
       duplicate: counters.duplicates,
       late: counters.tooOld,
@@ -138,31 +144,32 @@ export const gossipFamilies: MetricFamilies = {
     }),
   },
   "gossipd_query_answers_received_total{answer}": {
-    help: "Answers to queries of ours, each counted once",
+    help: "Total number of acks and responses received for this node's queries, excluding duplicates.",
     read: ({ serf: { counters } }) => ({
       ack: counters.queryAcks,
       response: counters.queryResponses,
     }),
   },
   "gossipd_query_answers_sent_total{answer}": {
-    help: "Answers of ours to queries",
+    help: "Total number of query acks and responses sent by this node.",
     read: ({ serf: { counters } }) => ({
       ack: counters.acksSent,
       response: counters.responsesSent,
     }),
   },
   gossipd_queries_running: {
-    help: "Queries of ours whose answers are awaited",
+    help: "Number of this node's queries that are still awaiting responses.",
     read: ({ serf }) => serf.resourceCounts().queriesRunning,
   },
   gossipd_coordinates_rejected_total: {
-    help: "Coordinates and round-trip times of others that cannot be",
+    help: "Total number of network coordinate updates rejected for an invalid coordinate or round-trip time.",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
   ...fieldFamilies(({ serf }) => serf.counters, {
-    userEvents: "gossipd_user_events_total User events that were delivered here",
-    queries: "gossipd_queries_total Queries that were taken in here",
-    unsendable: "gossipd_messages_unsendable_total Messages that are too long for any packet",
+    userEvents: "gossipd_user_events_total Total number of user events delivered to this node.",
+    queries: "gossipd_queries_total Total number of queries received by this node.",
+    unsendable:
+      "gossipd_messages_unsendable_total Total number of messages dropped because they were too large for a packet.",
   }),
 };
 

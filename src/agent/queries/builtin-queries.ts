@@ -42,7 +42,7 @@ export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent)
     if (query.name === "lb-state") return handleStateQuery(query);
     const response = lbComponent.handleQuery(query.name, query.payload);
     if (response === undefined) return false;
-    log.debug({ query: query.name, from: query.from }, "answered a query about load balancing");
+    log.debug({ query: query.name, from: query.from }, "responded to load balancer query");
     respond(query, response);
     return true;
   };
@@ -52,12 +52,12 @@ export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent)
     try {
       const payload = await handler(query.payload, query.from);
       if (payload === undefined) return;
-      log.debug(fields, "answered another agent");
+      log.debug(fields, "responded to built-in query");
       respond(query, payload);
     } catch (error) {
       if (error instanceof OperatorError) respond(query, `error: ${error.message}\n`);
       // Any cluster member can send a query, so an error must not crash the agent.
-      else log.error({ ...fields, reason: errorMessage(error) }, "query could not be answered");
+      else log.error({ ...fields, reason: errorMessage(error) }, "failed to handle built-in query");
     }
   }
 
@@ -76,9 +76,11 @@ export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent)
     try {
       if (!validStates.includes(state)) {
         const quoted = JSON.stringify(state.slice(0, 100));
-        throw new OperatorError(`there is no state ${quoted}, but ${validStates.join(", ")}`);
+        throw new OperatorError(
+          `invalid state ${quoted} (expected one of: ${validStates.join(", ")})`,
+        );
       }
-      log.info({ state, from: query.from }, "state set by another member");
+      log.info({ state, from: query.from }, "state changed by another member");
       // A member without a state tag counts as ready.
       if (state === "ready") await tags.update(new Map(), [stateTag]);
       else await tags.update(new Map([[stateTag, state]]), []);
@@ -92,7 +94,10 @@ export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent)
     try {
       deps.respond(id, typeof response === "string" ? encodeText(response) : response);
     } catch (error) {
-      log.debug({ query: name, reason: asOperatorError(error).message }, "query was not answered");
+      log.debug(
+        { query: name, reason: asOperatorError(error).message },
+        "failed to send query response",
+      );
     }
   }
 }

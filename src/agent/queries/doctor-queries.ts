@@ -52,7 +52,7 @@ export function registerDoctorQueries(
   topics.on("setup", setup);
   topics.on("application", () => ({ application: application() ?? null }));
   topics.on("reach", async ({ node }) => {
-    if (typeof node !== "string") throw new OperatorError("node is no name");
+    if (typeof node !== "string") throw new OperatorError('"node" must be a string');
     return { reach: await probeMember(node) };
   });
   peerQueries.set(reachQuery, async (payload, from) => {

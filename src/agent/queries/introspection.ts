@@ -59,8 +59,10 @@ export function createIntrospection(): Introspection {
   const history = new EventHistory(() => Date.now());
   const topics = new TopicRouter();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
-    if (node !== undefined && typeof node !== "string") throw new OperatorError("node is no name");
-    if (typeof within !== "number") throw new OperatorError("within is no number of milliseconds");
+    if (node !== undefined && typeof node !== "string")
+      throw new OperatorError('"node" must be a string');
+    if (typeof within !== "number")
+      throw new OperatorError('"within" must be a number of milliseconds');
     const entries = history.since(Date.now() - within);
     return { entries: node === undefined ? entries : filterEntriesByNode(entries, node) };
   });

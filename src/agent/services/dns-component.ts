@@ -65,10 +65,13 @@ export class DnsComponent implements Component {
       const ip = parseIp(address.host);
       this.addresses.push(await listener.server.listen(address));
       if (ip !== undefined && isPublic(ip) && !isUnspecified(ip)) {
-        log.warn({ address: address.host }, "dns is answered at a public address, see dns_allow");
+        log.warn(
+          { address: address.host },
+          "DNS server is listening on a public address; check that dns_allow restricts its clients",
+        );
       }
     }
-    log.info({ addresses: this.addresses.join(" "), domain: plan.domain }, "answering dns");
+    log.info({ addresses: this.addresses.join(" "), domain: plan.domain }, "DNS server started");
   }
 
   /** The DNS server's counters, or undefined if DNS is disabled. */
@@ -93,7 +96,10 @@ export class DnsComponent implements Component {
       this.onMembersChanged();
     } catch (error) {
       const reason = asOperatorError(error).message;
-      this.#deps.log.error({ reason }, "dns configuration refused, the old one stays");
+      this.#deps.log.error(
+        { reason },
+        "invalid DNS configuration; keeping the previous configuration",
+      );
     }
   }
 

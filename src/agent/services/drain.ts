@@ -57,22 +57,31 @@ export class Drain {
     if (app !== undefined) this.#setDrainingTag();
     const balancers = timeout > 0 ? this.#findBalancers().map(({ name }) => name) : [];
     if (balancers.length === 0) return;
-    log.info({ balancers }, "waiting until load balancers send no requests here");
+    log.info({ balancers }, "waiting for load balancers to drain this member");
     const startedAt = now();
     this.#setDrainingTag();
     try {
       const acks = await this.#waitForAcks(timeout);
-      const took = Math.round(now() - startedAt);
+      const elapsedMs = Math.round(now() - startedAt);
       for (const { balancer, done, inUse, member, state } of acks) {
         if (done)
-          log.info({ balancer, member, state, took }, "load balancer sends no requests here");
+          log.info(
+            { balancer, member, state, elapsedMs },
+            "load balancer finished draining this member",
+          );
         else
-          log.warn({ balancer, member, state, inUse, took }, "load balancer did not take us out");
+          log.warn(
+            { balancer, member, state, inUse, elapsedMs },
+            "load balancer did not finish draining this member",
+          );
       }
     } catch (error) {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
       // is too small.
-      log.warn({ reason: asOperatorError(error).message }, "load balancers cannot be asked");
+      log.warn(
+        { reason: asOperatorError(error).message },
+        "failed to send drain query to load balancers",
+      );
     }
   }
 
@@ -85,7 +94,7 @@ export class Drain {
     const { log, serf, tags } = this.#context;
     if (isOutOfService(serf.local.tags)) return;
     tags.setTransient(new Map([[stateTag, "draining"]])).catch((error: unknown) => {
-      log.warn({ reason: String(error) }, "tag state could not be set");
+      log.warn({ reason: String(error) }, "failed to set the state tag");
     });
   }
 

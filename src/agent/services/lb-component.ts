@@ -99,8 +99,8 @@ export class LbComponent {
         if (!(error instanceof OperatorError)) throw error;
         const message =
           this.#instance === undefined
-            ? "load balancer configuration refused"
-            : "load balancer configuration refused, the old one stays";
+            ? "invalid load balancer configuration"
+            : "invalid load balancer configuration; keeping the previous configuration";
         for (const reason of error.message.split("\n")) log.error({ reason }, message);
       }
     });
@@ -124,7 +124,8 @@ export class LbComponent {
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
   runCommand(json: string): string {
     const instance = this.#getFreshInstance();
-    if (instance === undefined) throw new OperatorError("no load balancer is kept here");
+    if (instance === undefined)
+      throw new OperatorError("no load balancer is configured on this agent");
     return instance.loadBalancer.execute(instance.questions.parseLbCommand(json, this.#deps.now()));
   }
 
@@ -179,7 +180,10 @@ export class LbComponent {
     // Wait for a pending reload, which may open a new load balancer.
     const stopped = this.#reloadQueue.then(() => this.#instance?.loadBalancer.stop());
     if (!(await resolvesWithin(stopTimeout, stopped))) {
-      this.#deps.log.warn({}, "load balancer is cut off in the middle of a round");
+      this.#deps.log.warn(
+        {},
+        "timed out waiting for the load balancer to finish reconciling; stopping anyway",
+      );
     }
   }
 
@@ -210,7 +214,7 @@ export class LbComponent {
     if (this.#stopped !== undefined) return;
     try {
       this.#instance = config && (await this.#createInstance(config));
-      log.info({ balancers: this.names.join(",") }, "load balancer configuration taken over");
+      log.info({ balancers: this.names.join(",") }, "load balancer configuration applied");
     } catch (error) {
       this.#instance = previous && (await this.#reopen(previous.config));
       throw error;
@@ -232,7 +236,10 @@ export class LbComponent {
       return await this.#createInstance(config);
     } catch (error) {
       const fields = { reason: asOperatorError(error).message };
-      this.#deps.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
+      this.#deps.log.error(
+        fields,
+        "failed to restore the previous load balancer configuration; proxies are no longer being updated",
+      );
       return undefined;
     }
   }
@@ -243,7 +250,10 @@ export class LbComponent {
     // Dry-run balancers are not advertised, so that draining members do not wait for them.
     tags.setTransient(new Map([[balancerTag, this.names.join(",")]])).catch((error: unknown) => {
       const reason = errorMessage(error);
-      log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
+      log.warn(
+        { reason },
+        "failed to set the balancer tag; draining members will not wait for this load balancer",
+      );
     });
   }
 
@@ -252,7 +262,7 @@ export class LbComponent {
     tags.setTransient(new Map([["vip", value]])).catch((error: unknown) => {
       log.error(
         { reason: errorMessage(error) },
-        "tag vip cannot be set, others may take the address",
+        "failed to set the vip tag; another member may take over the virtual IP",
       );
     });
   }

@@ -112,12 +112,14 @@ function roundRtt(rtt: Millis | undefined): Millis | null {
 }
 
 function parsePattern(field: string, value: unknown = ""): string {
-  if (typeof value !== "string") throw new OperatorError(`${field} is no expression`);
+  if (typeof value !== "string")
+    throw new OperatorError(`the ${field} filter must be a regular expression string`);
   return value;
 }
 
 function parseTagPatterns(value: unknown = {}): ReadonlyMap<string, string> {
-  if (!isObject(value)) throw new OperatorError("tags is no object of expressions");
+  if (!isObject(value))
+    throw new OperatorError('"tags" must be an object that maps tag names to regular expressions');
   return new Map(
     Object.entries(value).map(([tag, text]) => [tag, parsePattern(`tag ${tag}`, text)]),
   );

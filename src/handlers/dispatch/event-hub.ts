@@ -178,9 +178,9 @@ export class EventHub {
           .find(({ filter }) => matchesFilter(filter, replay.event));
         if (handler === undefined) continue;
         if (worker.requestRerun({ ...replay, handler, done })) return;
-        throw new OperatorError(`too much is waiting for '${script}' already`);
+        throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
       }
-      throw new OperatorError(`no handler runs '${script}' for this event any more`);
+      throw new OperatorError(`handler '${script}' is no longer configured for this event`);
     });
   }
 
@@ -192,7 +192,8 @@ export class EventHub {
       (sum, worker) => sum + worker.stop(),
       0,
     );
-    if (waiting > 0) this.#context.log.warn({ waiting }, "stopping, waiting events were dropped");
+    if (waiting > 0)
+      this.#context.log.warn({ waiting }, "dropped queued handler events during shutdown");
     await this.#context.runner.stop();
     this.journal.close();
   }
@@ -214,7 +215,10 @@ export class EventHub {
     if (spec === undefined || kind === "state" || kind === "member-join") return;
     const event = eventForRerun(record, members);
     if ("refusal" in event) {
-      log.info({ run: id, script: name, reason: event.refusal }, "run is not made up for");
+      log.info(
+        { run: id, script: name, reason: event.refusal },
+        "skipping replay of interrupted handler run",
+      );
       return;
     }
     if (
@@ -223,13 +227,13 @@ export class EventHub {
       )
     )
       return;
-    log.info({ run: id, script: name, event: kind }, "run was left undone, runs again");
+    log.info({ run: id, script: name, event: kind }, "replaying interrupted handler run");
     try {
       await this.rerun(spec.script, { event, cause: "recovery", originalRunId: id });
     } catch (error) {
       log.warn(
         { run: id, script: name, reason: asOperatorError(error).message },
-        "run is not made up for",
+        "failed to replay interrupted handler run",
       );
     }
   }

@@ -107,7 +107,7 @@ export function parseStateSpec(text: string): StateHandlerSpec | undefined {
   const pairs = terms?.split(",").map((pair) => pair.split("=")) ?? [];
   const tags = new Map(pairs.map(([tag = "", value = ""]) => [tag, value]));
   if (script.trim() === "" || tags.size < pairs.length) {
-    throw new OperatorError(`Invalid event script: '${text}' is not of the form ${stateSyntax}`);
+    throw new OperatorError(`Invalid event script: '${text}': expected ${stateSyntax}`);
   }
   return { filter: text.slice(0, -script.length - 1), tags, json: format !== undefined, script };
 }
@@ -122,7 +122,7 @@ export type AnyHandlerSpec = HandlerSpec | StateHandlerSpec;
 export function parseHandler(text: string): AnyHandlerSpec[] {
   if (/^retry:state(\+json)?[:=]/.test(text)) {
     throw new OperatorError(
-      `Invalid event script: '${text}': a state handler always runs again until it succeeds, leave retry: out`,
+      `Invalid event script: '${text}': state handlers are always retried until they succeed; remove the "retry:" prefix`,
     );
   }
   const state = parseStateSpec(text);

@@ -131,7 +131,8 @@ export class HandlerWorker {
     if (this.#backoff !== undefined && !scripts.has(this.#backoff.script)) this.#backoff.end();
     if (this.#handlers.length > 0) return;
     const waiting = this.#queue.clear();
-    if (waiting > 0) this.#context.log.info({ waiting }, "dropped events of removed handlers");
+    if (waiting > 0)
+      this.#context.log.info({ waiting }, "dropped queued events for removed handlers");
   }
 
   /**
@@ -214,7 +215,7 @@ export class HandlerWorker {
     const delay = backoffDelay(attempts);
     const until = now() + delay;
     if (event.kind === "query" && event.deadline <= until) return false;
-    log.warn({ script, rest: formatDuration(delay) }, "handler failed, runs again");
+    log.warn({ script, retryIn: formatDuration(delay) }, "handler failed; retrying");
     const interrupted = new Promise<void>((end) => {
       this.#backoff = { script, run, attempt: attempts + 1, until, end };
     });
@@ -255,7 +256,7 @@ export class HandlerWorker {
     const scripts = [...this.#scripts];
     this.#context.log.warn(
       { scripts, dropped: dropped - last.dropped, expired: expired - last.expired },
-      "handler is behind, events were dropped",
+      "handler is falling behind; dropped events",
     );
     this.#lastDropWarning = { at, dropped, expired };
   }

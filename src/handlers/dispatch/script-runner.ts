@@ -97,7 +97,7 @@ export class ScriptRunner {
       environment: buildHandlerEnvironment(event, self(), environment()),
       timeout,
       schedule,
-      onTimeout: () => log.error({ script, timeout }, "script exceeds its time limit, ending it"),
+      onTimeout: () => log.error({ script, timeout }, "handler timed out; terminating it"),
     });
     this.#running.add(run);
     const startedAt = now();
@@ -118,7 +118,7 @@ export class ScriptRunner {
   giveUp(script: string, event: SerfEvent): void {
     const { journal, log } = this.#host;
     journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
-    log.error({ script, event: event.kind }, "handler failed too often, event is given up");
+    log.error({ script, event: event.kind }, "handler failed after all retries; dropping event");
   }
 
   /**
@@ -134,7 +134,7 @@ export class ScriptRunner {
     for (const run of this.#running) run.stop(killGrace);
     if (await this.#waitForRunning(killGrace + postKillWait)) return;
     const scripts = this.#running.size;
-    this.#host.log.error({ scripts }, "scripts that cannot be ended are left behind");
+    this.#host.log.error({ scripts }, "abandoning handler processes that could not be killed");
   }
 
   async #waitForRunning(timeout: Millis): Promise<boolean> {
@@ -146,7 +146,10 @@ export class ScriptRunner {
     const { journal, log, respond } = this.#host;
     const { failure, output, writtenBytes } = result;
     if (writtenBytes > output.length) {
-      log.debug({ script, writtenBytes, kept: output.length }, "script output was cut to its end");
+      log.debug(
+        { script, writtenBytes, keptBytes: output.length },
+        "handler output truncated; keeping only the end",
+      );
     }
     log.debug({}, `Event '${event.kind}' script output: ${journal.redactOutput(result)}`);
     if (failure !== undefined) log.error({}, `Error invoking script '${script}': ${failure}`);

@@ -184,7 +184,7 @@ export class StateHandlers {
     const { log, now, schedule } = this.#context;
     const { filter, script } = worker.spec;
     const delay = backoffDelay(worker.failed.times);
-    log.warn({ filter, script, rest: formatDuration(delay) }, "state handler failed, runs again");
+    log.warn({ filter, script, retryIn: formatDuration(delay) }, "state handler failed; retrying");
     const cancel = schedule(delay, () => {
       worker.lastDelivered = undefined;
       worker.backoff = undefined;

@@ -59,8 +59,8 @@ export class JournalFile {
   constructor(deps: JournalFileDeps) {
     this.#deps = deps;
     this.#writeErrors = new DiskErrorTracker(deps.log, deps.path, {
-      failed: "handler journal is not written",
-      recovered: "handler journal is written again",
+      failed: "failed to write handler journal",
+      recovered: "resumed writing handler journal",
     });
     wrapSystemError(`-handler-journal ${deps.path}`, () => this.#rewrite());
   }
@@ -121,7 +121,7 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
   const parsed = lines.flatMap((line) => parseJournalLine(line) ?? []);
   if (text !== "" && parsed[0]?.kind !== "head") {
     throw new OperatorError(
-      `-handler-journal ${path}: this file is no journal of ours, and it is left alone; name another one, or remove it`,
+      `-handler-journal ${path}: refusing to overwrite a file that is not a gossipd handler journal; choose another path or remove the file`,
     );
   }
   return parsed;
@@ -136,13 +136,16 @@ function backUpJournal(path: string, log: Log): boolean {
     const backupPath = quarantinePath(path, (name) => !existsSync(name));
     copyFileSync(path, backupPath, constants.COPYFILE_EXCL);
     log.warn(
-      { path, kept: backupPath },
-      "handler journal of a later release kept aside, a new one is begun",
+      { path, backup: backupPath },
+      "handler journal was written by a newer gossipd version; moved it to a backup file and started a new journal",
     );
     return true;
   } catch (error) {
     const reason = describeOrRethrow(error);
-    log.error({ path, reason }, "handler journal of a later release left alone, runs are not kept");
+    log.error(
+      { path, reason },
+      "handler journal was written by a newer gossipd version and could not be backed up; runs will not be persisted",
+    );
     return false;
   }
 }

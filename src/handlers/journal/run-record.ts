@@ -70,7 +70,7 @@ export interface RunEnd
 export const interruptedEnd: RunEnd = {
   tookMillis: null,
   result: "interrupted",
-  failure: "the agent ended while it ran",
+  failure: "interrupted because the agent exited",
   exitStatus: null,
   output: "",
 };
@@ -105,7 +105,7 @@ export function eventForRerun(
     const members = currentMembers.filter(
       ({ name, status }) => status === "alive" && wanted.has(name),
     );
-    if (members.length === 0) return { refusal: "none of its members is alive any more" };
+    if (members.length === 0) return { refusal: "none of the event's members are still alive" };
     return { kind, members };
   }
   if (isDepartureEvent(kind)) {
@@ -113,12 +113,14 @@ export function eventForRerun(
     const known = new Map([...lost, ...currentMembers].map((member) => [member.name, member]));
     const affected = names.flatMap((name) => known.get(name) ?? []);
     const members = affected.filter(({ status }) => status !== "alive");
-    return members.length === 0 ? { refusal: "all of its members are back" } : { kind, members };
+    return members.length === 0
+      ? { refusal: "all of the event's members have rejoined" }
+      : { kind, members };
   }
   if (kind.startsWith("query:")) {
-    return { refusal: "it was for a query, which nobody waits for any more" };
+    return { refusal: "it handled a query, and queries cannot be replayed" };
   }
-  return message ?? { refusal: "the payload of its event is not on record" };
+  return message ?? { refusal: "the event's payload was not recorded" };
 }
 
 /** Whether the event kind reports that members left, failed or were reaped. */

@@ -114,7 +114,7 @@ export class ScriptRun {
     if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
     this.#isFinished = true;
     for (const cancel of this.#timerCancels) cancel();
-    const stopReason = this.#killed !== undefined ? "told to end" : undefined;
+    const stopReason = this.#killed !== undefined ? "terminated by the agent" : undefined;
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,

@@ -136,7 +136,7 @@ test("filters the run log by ID, script, member, result, age and limit", async (
   expect(await findRuns({ within: -1 })).toEqual([]);
   expect(await findRuns({ id: 99 })).toEqual([]);
   const invalid = { node: 1 } as unknown as Topics["handlers-log"]["ask"];
-  await expect(request("handlers-log", invalid)).rejects.toThrow("node is no name");
+  await expect(request("handlers-log", invalid)).rejects.toThrow('"node" must be a string');
 });
 
 describe("handlers-rerun", () => {
@@ -182,27 +182,29 @@ describe("handlers-rerun", () => {
       "member-join,query,user=exit 1",
       "user:good=true",
     ]);
-    await expect(request("handlers-rerun", {})).rejects.toThrow("no run on record has failed");
+    await expect(request("handlers-rerun", {})).rejects.toThrow(
+      "no failed runs found in the handler journal",
+    );
     await expect(request("handlers-rerun", { id: 9 })).rejects.toThrow(
-      "there is no run 9 on record",
+      "run 9 not found in the handler journal",
     );
     await expect(request("handlers-rerun", { script: "x" })).rejects.toThrow(
-      "no run of 'x' is on record",
+      "no runs of 'x' found in the handler journal",
     );
     hub.dispatch(query("load"));
     await waitForRuns(1);
     await expect(request("handlers-rerun", {})).rejects.toThrow(
-      "run 1 cannot be run again: it was for a query, which nobody waits for any more",
+      "cannot rerun handler run 1: it handled a query, and queries cannot be replayed",
     );
     hub.dispatch(joined("x"));
     await waitForRuns(2);
     setMembers();
     await expect(request("handlers-rerun", {})).rejects.toThrow(
-      "none of its members is alive any more",
+      "none of the event's members are still alive",
     );
     hub.setHandlers([]);
     await expect(request("handlers-rerun", { id: 2 })).rejects.toThrow(
-      "'exit 1' is no handler of this agent any more",
+      "handler 'exit 1' is no longer configured on this agent",
     );
   });
 
@@ -248,7 +250,7 @@ describe("handler retry state", () => {
     ]);
     expect(await state()).toMatchObject({ counts: { retries: 2, givenUp: 0 }, waiting: 0 });
     expect(log.lines.filter((line) => line.startsWith("WARN"))[0]).toContain(
-      "handler failed, runs again",
+      "handler failed; retrying",
     );
   });
 });

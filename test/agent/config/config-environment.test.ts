@@ -122,23 +122,27 @@ test.for<{ variables: Variables; values: PartialSettings }>([
 });
 
 test.for([
-  ["GOSSIPD_PROTOCOL", "five", "expected a whole number"],
+  ["GOSSIPD_PROTOCOL", "five", "expected an integer"],
   ["GOSSIPD_REPLAY_ON_JOIN", "yes", "expected true or false"],
   [
     "GOSSIPD_RETRY_INTERVAL",
     "5",
-    'time: missing unit in duration "5", expected a duration like 30s or 1m30s',
+    'time: missing unit in duration "5" (expected a duration such as 30s or 1m30s)',
   ],
-  ["GOSSIPD_START_JOIN", '["a"', "expected a JSON array of strings, since it begins with ["],
+  ["GOSSIPD_START_JOIN", '["a"', "a value that starts with [ must be a JSON array of strings"],
   [
     "GOSSIPD_EVENT_HANDLERS",
     "[ -f x ] && y",
-    "expected a JSON array of strings, since it begins with [",
+    "a value that starts with [ must be a JSON array of strings",
   ],
-  ["GOSSIPD_TAGS", '{"a":1}', "expected a JSON object of strings, since it begins with {"],
-  ["GOSSIPD_TAGS", "a", "expected key=value; a value with a comma needs a JSON object"],
+  [
+    "GOSSIPD_TAGS",
+    '{"a":1}',
+    "a value that starts with { must be a JSON object with string values",
+  ],
+  ["GOSSIPD_TAGS", "a", "expected KEY=VALUE (use a JSON object if a value contains a comma)"],
 ] as const)("rejects %s=%s with a one-line error", ([name, text, expected]) => {
-  const line = `Invalid value ${JSON.stringify(text)} of ${name}: ${expected}`;
+  const line = `Invalid value ${JSON.stringify(text)} for ${name}: ${expected}`;
   expect(() => readValues({ [name]: text })).toThrow(line);
 });
 
@@ -198,14 +202,14 @@ describe("environment layer", () => {
       GOSSIPD_Y: "",
     });
     expect(warnings).toEqual([
-      "Warning: the environment variable GOSSIPD_JOIN is unknown",
-      "Warning: the environment variable GOSSIPD_RETRYJOIN is unknown, did you mean GOSSIPD_RETRY_JOIN?",
+      "Warning: unknown environment variable GOSSIPD_JOIN",
+      "Warning: unknown environment variable GOSSIPD_RETRYJOIN, did you mean GOSSIPD_RETRY_JOIN?",
     ]);
   });
 
   test("warns about a GOSSIPD_PORT that is not in the Kubernetes format", () => {
     expect(loadTestConfig({ GOSSIPD_PORT: "7946" }).warnings).toEqual([
-      "Warning: the environment variable GOSSIPD_PORT is unknown",
+      "Warning: unknown environment variable GOSSIPD_PORT",
     ]);
   });
 

@@ -360,8 +360,8 @@ describe("config validation", () => {
       given: ["iface", "nonexistent0"],
       fault: "Invalid network interface: route ip+net: no such network interface",
     },
-    { given: ["discover", "a..b"], fault: "-discover: 'a..b' cannot be part of a DNS name" },
-    { given: ["mdns-iface", "lo"], fault: "-mdns-iface (mdns.interface): needs -discover" },
+    { given: ["discover", "a..b"], fault: "-discover: 'a..b' is not valid in a DNS name" },
+    { given: ["mdns-iface", "lo"], fault: "-mdns-iface (mdns.interface): requires -discover" },
     {
       given: ["mdns-iface", "nonexistent0"],
       fault: "Invalid network interface: route ip+net: no such network interface",
@@ -377,7 +377,7 @@ describe("config validation", () => {
   test.for([
     {
       object: { discover: "x", mdns: { interface: "lo", disable_ipv4: true, disable_ipv6: true } },
-      fault: "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS",
+      fault: "-mdns-iface: mDNS is disabled for both IPv4 and IPv6; enable at least one",
     },
   ])("rejects the config $object", ({ object, fault }) => {
     expect(() => loadSettings([object])).toThrow(fault);

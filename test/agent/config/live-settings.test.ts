@@ -63,7 +63,7 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
     before: { rpcAuth: "s3cret", bind: "a", retryInterval: 1_000 },
     after: { rpcAuth: "s3cr3t", bind: "b", retryInterval: 2_000, retryJoin: ["x"] },
     lines: [
-      '[WARN] agent: settings changed that need a restart settings="bind retry_join retry_interval rpc_auth"',
+      '[WARN] agent: changed settings require a restart to take effect settings="bind retry_join retry_interval rpc_auth"',
     ],
   },
   {
@@ -81,7 +81,7 @@ test("keeps settings that need a restart and warns about them on every reload", 
   const merged = mergeReloadable(before, after);
   expect(merged).toMatchObject({ bind: "a", logLevel: "warn" });
   expect(reloadLogLines(merged, after)).toEqual([
-    "[WARN] agent: settings changed that need a restart settings=bind",
+    "[WARN] agent: changed settings require a restart to take effect settings=bind",
   ]);
 });
 

@@ -62,8 +62,8 @@ describe("tags file", () => {
   });
 
   test.for([
-    { text: '{"a":1}', fault: 'Failed to decode tags file: the value of "a" is no string' },
-    { text: "[]", fault: "Failed to decode tags file: expected an object of strings" },
+    { text: '{"a":1}', fault: 'Failed to decode tags file: the value of tag "a" must be a string' },
+    { text: "[]", fault: "Failed to decode tags file: expected a JSON object with string values" },
     { text: "{", fault: "Failed to decode tags file: unexpected EOF" },
   ])("rejects a tags file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "tags.json": text }), "tags.json");
@@ -119,8 +119,14 @@ describe("loadKeyring", () => {
     { text: "[]", fault: /^Keyring file contains no keys$/ },
     { text: '["abc"]', fault: /^Failed to decode key from keyring: illegal base64 data/ },
     { text: '["YWJj"]', fault: /^Failed to restore keyring: key size must be 16, 24 or 32 bytes$/ },
-    { text: "{}", fault: /^Failed to decode keyring file: expected a list of strings$/ },
-    { text: "[1]", fault: /^Failed to decode keyring file: expected a list of strings$/ },
+    {
+      text: "{}",
+      fault: /^Failed to decode keyring file: expected a JSON array of base64-encoded keys$/,
+    },
+    {
+      text: "[1]",
+      fault: /^Failed to decode keyring file: expected a JSON array of base64-encoded keys$/,
+    },
     { text: "x", fault: /^Failed to decode keyring file: / },
   ])("rejects a keyring file with the content $text", ({ text, fault }) => {
     const file = keyringFile(text);

@@ -136,7 +136,7 @@ test.for([
     snapshot.advance(1_000);
   }
   expect(snapshot.text?.endsWith("clock: 18\nclock: 19\n")).toBe(true);
-  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be compacted"]);
+  expect(snapshot.log.messagesAt("error")).toEqual(["failed to compact snapshot"]);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
   expect(snapshot.disk.openHandles).toBe(1);
   snapshot.disk.failures.clear();
@@ -144,7 +144,7 @@ test.for([
   snapshot.advance(1_000);
   await snapshot.disk.finishSyncs();
   expect(snapshot.text?.startsWith("alive: long")).toBe(true);
-  expect(snapshot.log.messagesAt("info")).toEqual(["snapshot is compacted again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["able to compacted snapshot again"]);
 });
 
 test.for([
@@ -188,12 +188,12 @@ test("logs a full disk once and writes all lines intact when space is available"
     snapshot.advance(5_000);
   }
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
-  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be written"]);
+  expect(snapshot.log.messagesAt("error")).toEqual(["failed to write snapshot"]);
   snapshot.disk.freeBytes = 1_000;
   snapshot.advance(5_000);
   expect(snapshot.text).toMatch(/^alive: a 10.0.1.1:7946\nalive: b 10.0.1.2:7946\nclock: 1\n/);
   expect(snapshot.text).toMatch(/\nclock: 9\n$/);
-  expect(snapshot.log.messagesAt("info")).toEqual(["snapshot is written again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["able to written snapshot again"]);
 });
 
 test("retries a failed truncate before appending the next line", () => {
@@ -252,9 +252,7 @@ test("truncates a partial last line before appending", () => {
   const disk = new MemoryDisk({ [path]: "alive: a 10.0.1.1:7946\nalive: b 10.0.1" });
   const snapshot = new TestSnapshot(disk);
   expect(snapshot.recovered.state.alive.size).toBe(1);
-  expect(snapshot.log.messagesAt("warn")).toEqual([
-    "last snapshot line was not written to its end, left out",
-  ]);
+  expect(snapshot.log.messagesAt("warn")).toEqual(["ignoring incomplete last line of snapshot"]);
   snapshot.add(alive("c", 3));
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\nalive: c 10.0.1.3:7946\n");
 });
@@ -272,8 +270,8 @@ test("backs up a corrupt file and recovers its readable records", () => {
   );
   expect(snapshot.log.messagesAt("warn")).toEqual([
     "Unrecognized snapshot line: \0\0\0\0",
-    "last snapshot line was not written to its end, left out",
-    "damaged snapshot kept aside",
+    "ignoring incomplete last line of snapshot",
+    "saved a backup of the corrupt snapshot",
   ]);
 });
 
@@ -285,7 +283,7 @@ test("reads a file with a BOM and CRLF line endings and rewrites it normally", (
   expect(snapshot.text).toBe(
     "alive: a 10.0.1.1:7946\nclock: 7\nevent-clock: 0\nquery-clock: 0\nclock: 8\n",
   );
-  expect(snapshot.log.messagesAt("warn")).toEqual(["damaged snapshot kept aside"]);
+  expect(snapshot.log.messagesAt("warn")).toEqual(["saved a backup of the corrupt snapshot"]);
 });
 
 test("logs only the first 200 characters of an unrecognized line", () => {
@@ -327,7 +325,7 @@ test("renames an unreadable file and starts a new one", () => {
   expect(snapshot.recovered.state.clock).toBe(0);
   expect(snapshot.text).toBe("clock: 1\n");
   expect(disk.text(`${path}.unreadable-1`)).toBe("clock: 7\n");
-  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be read"]);
+  expect(snapshot.log.messagesAt("error")).toEqual(["failed to read snapshot"]);
 });
 
 test("leaves a file unchanged if it can be neither read nor renamed", () => {

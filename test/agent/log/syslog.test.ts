@@ -30,7 +30,7 @@ test("lists the socket paths that were tried when no daemon is listening", async
   const directory = tempDir({ file: "" });
   const socketPaths = [join(directory, "none"), join(directory, "file")];
   await expect(Syslog.open("local0", socketPaths)).rejects.toThrow(
-    `Syslog setup failed: Unix syslog delivery error: nobody listens at ${socketPaths.join(", ")}`,
+    `Syslog setup failed: Unix syslog delivery error: no syslog daemon is listening on ${socketPaths.join(", ")}`,
   );
 });
 
@@ -153,7 +153,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
     { interval: 40 },
   );
   expect(readIfExists(directory, "out")).toMatch(
-    /^<133>one\n(<133>more\n)?<133>agent: lines for syslog were dropped count=\d+\n$/,
+    /^<133>one\n(<133>more\n)?<133>agent: dropped syslog messages count=\d+\n$/,
   );
 });
 
@@ -171,7 +171,7 @@ test("drops lines instead of blocking when the logger process does not read", ()
 test("throws when the logger program is missing", async () => {
   process.env.PATH = tempDir();
   expect(() => createLoggerTransport("/no/log", "serf[7]")).toThrow(
-    '/no/log takes datagrams, which are sent with the program "logger"',
+    '/no/log is a datagram socket, which requires the "logger" program',
   );
 });
 

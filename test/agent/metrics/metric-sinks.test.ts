@@ -20,7 +20,7 @@ function waitForConnection(sink: { readonly waitForConnection: boolean }): Promi
 }
 
 test.for(["127.0.0.1", "::1"])(
-  "batches lines into statsd packets of at most 1,400 bytes at %s",
+  "batches lines into statsd packets of at most 1,400 bytes long at %s",
   async (ip) => {
     const server = createSocket(ip === "::1" ? "udp6" : "udp4").bind(0, ip);
     onTestFinished(() => void server.close());
@@ -60,7 +60,7 @@ test("warns only once about an unreachable statsd server", async () => {
     },
     { interval: 150 },
   );
-  expect(log.messagesAt("warn")).toEqual(["statsd server cannot be reached"]);
+  expect(log.messagesAt("warn")).toEqual(["statsd server is unreachable"]);
 });
 
 test("logs a warning and continues when the statsd host does not resolve", async () => {
@@ -71,7 +71,7 @@ test("logs a warning and continues when the statsd host does not resolve", async
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
   await eventually("it is told", () => log.lines.length > 0, { interval: 10 });
-  expect(log.messagesAt("warn")).toEqual(["statsd server cannot be reached"]);
+  expect(log.messagesAt("warn")).toEqual(["statsd server is unreachable"]);
 });
 
 test("sends lines to statsite over one connection and reconnects when it breaks", async () => {
@@ -107,8 +107,8 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
   expect(text).toBe("again:1.000000|c\n");
   expect(clients).toHaveLength(2);
   expect(log.lines.map(({ message }) => message)).toEqual([
-    "statsite server cannot be reached",
-    "statsite server is reached again",
+    "statsite server is unreachable",
+    "reconnected to statsite server",
   ]);
 });
 

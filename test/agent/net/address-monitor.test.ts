@@ -105,7 +105,7 @@ test("advertises the host's new address when an automatically chosen one is lost
   expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
   expect(harness.monitor.advertised.ip).toHaveLength(16);
   expect(harness.log.messagesAt("info")).toEqual([
-    "This host's address has changed: the others are told 10.0.0.9:7946, not 10.0.0.1:7946",
+    "Host address changed from 10.0.0.1:7946 to 10.0.0.9:7946; advertising the new address",
   ]);
 });
 
@@ -166,7 +166,7 @@ test("keeps polling when the host's addresses cannot be read", async () => {
   const harness = new Harness({ addresses: ["10.0.0.1"] });
   const unreadable: Host = {
     get addresses(): never {
-      throw new OperatorError("the addresses of this host cannot be read");
+      throw new OperatorError("cannot list this host's network addresses");
     },
   };
   harness.host = unreadable;

@@ -43,7 +43,7 @@ describe("splitHostPort", () => {
     { text: "a:-1", fault: "address tcp/-1: unknown port" },
     { text: "a:99999", fault: "address 99999: invalid port" },
     { text: "[::1", fault: "address [::1: too many colons in address" },
-    { text: "[a", fault: "brackets do not match" },
+    { text: "[a", fault: "mismatched brackets in address" },
   ])("rejects the address $text", ({ text, fault }) => {
     expect(() => splitHostPort(text)).toThrow(fault);
   });

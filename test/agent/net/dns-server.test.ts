@@ -87,9 +87,7 @@ test("drops queries above 10,000 per second and warns once", async () => {
   await eventually("the rest is read", () => server.stats.dropped.limit === 50);
   state.now += 1_000;
   expect((await queryUdp(address, "A web.gossipd")).answers).toHaveLength(2);
-  expect(log.messagesAt("warn")).toEqual([
-    "too many dns questions in a second, the rest gets no answer",
-  ]);
+  expect(log.messagesAt("warn")).toEqual(["DNS rate limit exceeded; dropping queries"]);
 });
 
 test("closes a TCP connection that sends an oversized query", async () => {

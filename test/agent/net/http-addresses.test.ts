@@ -17,15 +17,15 @@ test("parses unix:/run/g.sock as a Unix socket path", () => {
 });
 
 test.for([
-  { text: "localhost", fault: "no port: say host:port, a port, or unix:/path" },
-  { text: "", fault: "no port: say host:port, a port, or unix:/path" },
+  { text: "localhost", fault: "no port: say HOST:PORT, PORT or unix:/PATH" },
+  { text: "", fault: "no port: say HOST:PORT, PORT or unix:/PATH" },
   { text: "127.0.0.1:x", fault: "unknown port" },
   { text: ":70000", fault: "invalid port" },
   { text: "70000", fault: "invalid port" },
   { text: "::1:80", fault: "too many colons" },
-  { text: "unix:run/g.sock", fault: "the path has to be absolute" },
-  { text: "unix:", fault: "the path has to be absolute" },
-  { text: `unix:/${"x".repeat(107)}`, fault: "at most 107 bytes" },
+  { text: "unix:run/g.sock", fault: "the socket path must be absolute" },
+  { text: "unix:", fault: "the socket path must be absolute" },
+  { text: `unix:/${"x".repeat(107)}`, fault: "at most 107 bytes long" },
 ])("rejects the HTTP address '$text' with: $fault", ({ text, fault }) => {
   expect(() => parseHttpAddress(text)).toThrow(`-http-addr ${text}: `);
   expect(() => parseHttpAddress(text)).toThrow(fault);

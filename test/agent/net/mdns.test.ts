@@ -79,7 +79,7 @@ test.for([
 test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
   "rejects the cluster name '%s'",
   (cluster) => {
-    expect(() => getMdnsServiceName(cluster)).toThrow("cannot be part of a DNS name");
+    expect(() => getMdnsServiceName(cluster)).toThrow("is not valid in a DNS name");
   },
 );
 

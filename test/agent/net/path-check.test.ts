@@ -37,9 +37,9 @@ describe("diagnosePath", () => {
     ["answers", "silent", "10.9.0.2", false, /another of its addresses/],
     ["answers", "answers", "172.17.0.2", false, /^datagrams to the advertised address/],
     ["answers", "answers", undefined, false, /^datagrams to the advertised address/],
-    ["answers", "silent", "172.17.0.2", false, /^datagrams of another member do not arrive here/],
-    ["answers", "silent", "172.17.0.2", true, /^datagrams of this agent do not reach/],
-    ["answers", "refused", undefined, true, /^datagrams of this agent do not reach/],
+    ["answers", "silent", "172.17.0.2", false, /^no UDP packets are arriving from a member/],
+    ["answers", "silent", "172.17.0.2", true, /^outbound UDP to a member is blocked/],
+    ["answers", "refused", undefined, true, /^outbound UDP to a member is blocked/],
   ] as const)(
     "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
     ([tcp, udp, seenAs, receivedUdp, pattern]) => {

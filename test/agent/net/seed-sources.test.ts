@@ -29,5 +29,7 @@ test.for([
 test("rejects exec= in join addresses from a client", async () => {
   const { failures, targets } = await resolveTargets(["exec=echo 10.0.0.1"], 7);
   expect(targets).toEqual([]);
-  expect(failures[0]).toContain("only the agent's own -retry-join may be a command");
+  expect(failures[0]).toContain(
+    "exec= addresses are only supported by the agent's -retry-join option",
+  );
 });

@@ -60,5 +60,5 @@ test("counts send errors and logs them at debug level", async () => {
   socket.send({ ip: parseTestIp("::1"), port: 9 }, Uint8Array.of(1));
   socket.send({ ip: parseTestIp("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
   await eventually("all three are counted", () => socket.sendErrors === 3, { interval: 5 });
-  expect(log.messagesAt("debug")).toEqual(Array(3).fill("packet could not be sent"));
+  expect(log.messagesAt("debug")).toEqual(Array(3).fill("failed to send packet"));
 });

@@ -50,9 +50,9 @@ test("logs an unexpected error from a peer query handler and sends no response",
 
 test("responds with the message of an OperatorError", async () => {
   const { handleQuery, responses } = createHandler(() =>
-    Promise.reject(new OperatorError("node is no name")),
+    Promise.reject(new OperatorError('"node" must be a string')),
   );
   handleQuery(query);
   await eventually("it is answered", () => responses.length > 0);
-  expect(responses).toEqual(["error: node is no name\n"]);
+  expect(responses).toEqual(['error: "node" must be a string\n']);
 });

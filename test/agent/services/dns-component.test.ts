@@ -67,17 +67,22 @@ test("applies new DNS settings on reload and keeps the old ones if they are inva
   expect(await resolve("A all.consul")).toHaveLength(2);
   await dns.reload({ ...settings, dnsServices: { all: "role=" } });
   expect(await resolve("A all.consul")).toHaveLength(2);
-  expect(log.messagesAt("error")).toEqual(["dns configuration refused, the old one stays"]);
+  expect(log.messagesAt("error")).toEqual([
+    "invalid DNS configuration; keeping the previous configuration",
+  ]);
 });
 
 test.for([
-  { dnsDomain: "my domain", fault: "dns_domain my domain: a domain has labels of" },
-  { dnsDomain: "home.local", fault: ".local is for multicast DNS" },
-  { dnsServices: { node: "*" }, fault: "dns_services node: a name has letters" },
+  {
+    dnsDomain: "my domain",
+    fault: "dns_domain my domain: invalid domain (expected dot-separated labels",
+  },
+  { dnsDomain: "home.local", fault: ".local is reserved for multicast DNS" },
+  { dnsServices: { node: "*" }, fault: "dns_services node: invalid service name" },
   { dnsServices: { a: "role=" }, fault: "dns_services a: selector" },
-  { dnsServices: { a: 1 }, fault: "dns_services a: expected a selector" },
-  { dnsAllow: ["10.0.0.0/33"], fault: "dns_allow: 10.0.0.0/33 is no address and no network" },
-  { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say host:port or a port" },
+  { dnsServices: { a: 1 }, fault: 'dns_services a: expected a selector string such as "role=web"' },
+  { dnsAllow: ["10.0.0.0/33"], fault: 'dns_allow: invalid IP address or CIDR range "10.0.0.0/33"' },
+  { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say HOST:PORT or PORT" },
 ])("rejects invalid DNS settings with: $fault", async ({ fault, ...invalid }) => {
   const settings = { ...defaultSettings, dnsAddr: ["53"], ...invalid };
   await expect(parseDnsPlan(settings)).rejects.toThrow(fault);

@@ -386,8 +386,10 @@ test("logs an error when neither configuration can be opened and recovers on the
   });
   const errors = harness.log.lines.filter((line) => line.startsWith("ERR"));
   expect(errors).toEqual([
-    expect.stringContaining("load balancer cannot go on, the proxies stay as they are"),
-    expect.stringMatching(/load balancer configuration refused(?!, the old one stays)/),
+    expect.stringContaining(
+      "failed to restore the previous load balancer configuration; proxies are no longer being updated",
+    ),
+    expect.stringMatching(/invalid load balancer configuration(?!; keeping the previous)/),
   ]);
   expect(harness.component.names).toEqual([]);
   rmSync(state);
@@ -447,7 +449,7 @@ describe("loadLbConfig", () => {
   test("rejects lb_file and load_balancer together", async () => {
     await expect(
       loadLbConfig(configFromValues({ lbFile: "x", loadBalancer: section })),
-    ).rejects.toThrow("-lb (lb_file) and load_balancer say the same thing");
+    ).rejects.toThrow("-lb (lb_file) and load_balancer are mutually exclusive");
   });
 
   test("includes the file name in configuration errors", async () => {

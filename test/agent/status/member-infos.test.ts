@@ -109,8 +109,14 @@ describe("member info filter", () => {
   test.for([
     { ask: { name: 1 }, why: "name is no expression" },
     { ask: { status: null }, why: "status is no expression" },
-    { ask: { tags: "role" }, why: "tags is no object of expressions" },
-    { ask: { tags: ["role"] }, why: "tags is no object of expressions" },
+    {
+      ask: { tags: "role" },
+      why: '"tags" must be an object that maps tag names to regular expressions',
+    },
+    {
+      ask: { tags: ["role"] },
+      why: '"tags" must be an object that maps tag names to regular expressions',
+    },
     { ask: { tags: { role: 2 } }, why: "tag role is no expression" },
     { ask: { name: "(" }, why: "Failed to compile regex for name" },
   ])("rejects an invalid filter with: $why", ({ ask, why }) => {

@@ -112,7 +112,7 @@ describe("script completion", () => {
     hub.dispatch(userEvent("big"));
     await waitForRuns(1);
     const [truncation, output] = lines("DEBUG");
-    expect(truncation).toMatch(/cut to its end.*"writtenBytes":20971524,"kept":8192/);
+    expect(truncation).toMatch(/output truncated.*"writtenBytes":20971524,"keptBytes":8192/);
     expect(output).toBe(`Event 'user' script output: ${"x".repeat(8_188)}end\n`);
   });
 
@@ -227,7 +227,7 @@ describe("handler timeout", () => {
     await advance(killGrace);
     await waitForRuns(1);
     expect(lines("ERR")).toEqual([
-      expect.stringMatching(/^script exceeds its time limit, ending it/),
+      expect.stringMatching(/^handler timed out; terminating it/),
       `Error invoking script '${script}': ${failure}`,
     ]);
     await Promise.all(pids.map(waitForExit));
@@ -422,7 +422,7 @@ test("keeps running scripts and their queues on reload and drops the queues of r
     { filter: { kind: "user", name: "" }, script: keptScript },
     { filter: { kind: "user", name: "x" }, script: "cat >>$DIR/comes" },
   ]);
-  expect(lines("INFO").at(-1)).toBe('dropped events of removed handlers {"waiting":1}');
+  expect(lines("INFO").at(-1)).toBe('dropped queued events for removed handlers {"waiting":1}');
   hub.dispatch(userEvent("x", "3"));
   await waitForRuns(1);
   expect(readOutput("comes")).toBe("3\n");
@@ -450,7 +450,7 @@ describe("EventHub.stop", () => {
     await stopped;
     expect(readOutput("ended")).toBe("\n");
     expect(lines("WARN")).toEqual([
-      expect.stringMatching(/^stopping, waiting events were dropped.*1/),
+      expect.stringMatching(/^dropped queued handler events during shutdown.*1/),
     ]);
   });
 

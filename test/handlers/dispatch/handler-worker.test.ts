@@ -160,7 +160,7 @@ test("rate-limits warnings about dropped events", async () => {
   await flushPromises();
   for (let count = 0; count < 4_096 + 10; count += 1) worker.enqueue(userEvent("x"));
   expect(log.lines).toHaveLength(1);
-  expect(log.lines[0]).toMatch(/^WARN handler is behind.*"slow".*"dropped":1,/);
+  expect(log.lines[0]).toMatch(/^WARN handler is falling behind.*"slow".*"dropped":1,/);
   clock.now = 10_000;
   worker.enqueue(userEvent("x"));
   expect(log.lines).toHaveLength(2);

@@ -38,7 +38,7 @@ describe("parseStateSpec", () => {
     "rejects %s and shows the expected syntax",
     (text) => {
       expect(() => parseStateSpec(text)).toThrow(
-        `Invalid event script: '${text}' is not of the form state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT`,
+        `Invalid event script: '${text}': expected state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT`,
       );
     },
   );
@@ -225,8 +225,8 @@ describe("StateHandlers", () => {
     await advance(120_000);
     expect(started()).toHaveLength(delays.length + 1);
     expect(log.lines.slice(0, 2)).toEqual([
-      'WARN state handler failed, runs again {"filter":"state","script":"x","rest":"1s"}',
-      'WARN state handler failed, runs again {"filter":"state","script":"x","rest":"2s"}',
+      'WARN state handler failed; retrying {"filter":"state","script":"x","rest":"1s"}',
+      'WARN state handler failed; retrying {"filter":"state","script":"x","rest":"2s"}',
     ]);
   });
 

@@ -208,7 +208,7 @@ describe("journal file", () => {
     writeFileSync(path, "precious\n");
     expect(() => createTestJournal({ path })).toThrow(OperatorError);
     expect(() => createTestJournal({ path })).toThrow(
-      `-handler-journal ${path}: this file is no journal`,
+      `-handler-journal ${path}: refusing to overwrite a file that is not a gossipd handler journal`,
     );
     expect(readFileSync(path, "utf8")).toBe("precious\n");
   });
