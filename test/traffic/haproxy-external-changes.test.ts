@@ -389,6 +389,12 @@ testWithHaproxy(
       await harness.converge(makeDesiredState([first, second]));
       await eventually("both serve", () => load.responseCount("web2") > 0);
       await harness.converge(makeDesiredState([{ ...first, admission: "drain" }, second]));
+      // An old worker still has web1 as ready, and can send it the next request that arrives on a
+      // keep-alive connection.
+      await eventually(
+        "the old workers exit",
+        async () => (await haproxy.master()).oldWorkers.length === 0,
+      );
       await web1.child.kill();
       await load.waitForRequests(50);
     });

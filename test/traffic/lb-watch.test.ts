@@ -22,6 +22,17 @@ interface Node {
   readonly agent: ClusterAgent;
 }
 
+async function waitForMemberStatus(
+  agent: ClusterAgent,
+  name: string,
+  status: string,
+): Promise<void> {
+  await timeUntil(
+    `${agent.name} lists ${name} as ${status}`,
+    async () => (await agent.members()).get(name)?.status === status,
+  );
+}
+
 /** An HAProxy and a cluster of Serf agents. Each test chooses how the two are kept in sync. */
 class SerfFixture {
   readonly haproxy: Haproxy;
@@ -250,12 +261,17 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const web2 = await fixture.startNode("web2", edge);
     const sidecar = await fixture.watch(edge);
     await fixture.waitForNodes(web1, web2);
+    // Both nodes joined through the edge agent, so they may not have heard of each other yet.
+    await waitForMemberStatus(web1.agent, "web2", "alive");
+    await waitForMemberStatus(web2.agent, "web1", "alive");
     const traffic = startTraffic(fixture);
     await edge.kill();
     await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent unreachable"));
     // The balancer misses this leave because its agent is down.
     web2.agent.signalLeave();
     await web2.agent.ended;
+    // The restarted agent can learn of the leave only from web1.
+    await waitForMemberStatus(web1.agent, "web2", "left");
     const restarted = await fixture.startEdge();
     await sidecar.waitFor("waits", () => sidecar.combinedOutput.includes("agent has no peers"));
     await fixture.waitForNodes(web1, web2);
