@@ -12,9 +12,8 @@ import { holdRequests, startLoad } from "./start-load.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./support/haproxy.js";
 import type { LoadGenerator, LoadOptions } from "./support/load-client.js";
 import { formatLoadReport } from "./support/load-recorder.js";
+import { isFullRun } from "./support/size.js";
 import { WebProcess } from "./support/web-process.js";
-
-const isFullRun = process.env.TEST_LB_FULL === "1";
 
 const net = freshNet();
 

@@ -7,10 +7,10 @@ import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-dri
 import { startLoad } from "./start-load.js";
 import { formatLoadReport, type LoadReport } from "./support/load-recorder.js";
 import { Nginx } from "./support/nginx.js";
+import { isFullRun } from "./support/size.js";
 import { WebProcess } from "./support/web-process.js";
 
 const ip = freshIp();
-const isFullRun = process.env.TEST_LB_FULL !== undefined;
 
 function printReport(label: string, report: LoadReport): void {
   process.stdout.write(`${label}: ${formatLoadReport(report)}\n`);

@@ -1,7 +1,6 @@
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
@@ -40,21 +39,19 @@ const validators = {
 
 test.for(Object.entries(validators))(
   "%s accepts all of its sample configs",
-  async ([name, validator]) => {
-    if (missingPrograms(name).length > 0) return;
+  async ([name, validator], { skip }) => {
+    skip(missingPrograms(name).length > 0, `${name} is not installed`);
     const files = samples.filter((file) => validator.names.test(file));
     expect(files.length).toBeGreaterThan(1);
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-samples-"));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
     for (const file of files) {
       const argv = [findProgram(name) ?? "", ...validator.args(join(packageRoot, file))];
       const env = { ...process.env, HOSTNAME: "balancer" };
       const { code, output } = await runProgram(argv, { timeout: 20_000, env });
-      const faults = output
+      const problems = output
         .split("\n")
         .filter((line) => line !== "" && !/^\[NOTICE\]|^Configuration file is valid/.test(line))
         .filter((line) => !validator.expected.test(line));
-      expect({ file, faults }, output).toEqual({ file, faults: [] });
+      expect({ file, problems }, output).toEqual({ file, problems: [] });
       expect(validator.codes, `${file}: ${output}`).toContain(code);
     }
   },

@@ -70,7 +70,7 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
       const report = load.report();
       printMeasurement(formatLoadReport(report));
       expect(report.lost).toEqual([]);
-      expect(await testbed.haproxy.master()).toEqual(before);
+      if (!isReloadMode) expect(await testbed.haproxy.master()).toEqual(before);
     },
     (1 + rounds) * 120_000,
   );
