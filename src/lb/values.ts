@@ -93,9 +93,9 @@ export function validateTagValue(text: string): Validated<string> {
   }
   if (missingValuePattern.test(text))
     return { error: `value ${quoteUntrusted(text)} looks like an unset variable` };
-  const [found] = unsafeCharacter.exec(text) ?? [];
-  if (found === undefined) return { error: undefined, value: text };
-  return { error: `value ${quoteUntrusted(text)} must not contain ${quoteUntrusted(found)}` };
+  const [unsafe] = unsafeCharacter.exec(text) ?? [];
+  if (unsafe === undefined) return { error: undefined, value: text };
+  return { error: `value ${quoteUntrusted(text)} must not contain ${quoteUntrusted(unsafe)}` };
 }
 
 /** Tag names that a template can reference. */

@@ -119,20 +119,20 @@ describe("lb status exit code", () => {
   });
 
   test.for([
-    { status: "nonsense", fault: "not a status file" },
-    { status: null, fault: "not a status file" },
-    { status: { balancers: "edge" }, fault: "not a status file" },
+    { status: "nonsense", error: "not a status file" },
+    { status: null, error: "not a status file" },
+    { status: { balancers: "edge" }, error: "not a status file" },
     {
       status: { format: 2 },
-      fault: "written by a newer version of gossipd; use that version to read it",
+      error: "written by a newer version of gossipd; use that version to read it",
     },
-  ])("exits with 2 when the status file contains $status", async ({ status, fault }) => {
+  ])("exits with 2 when the status file contains $status", async ({ status, error }) => {
     const directory = createStatusDirectory(status);
     const file = join(directory, "state", "status.json");
     expect(await runStatus(directory)).toEqual({
       code: 2,
       stdout: "",
-      stderr: `Cannot read load balancer status from ${file}: ${fault}\n`,
+      stderr: `Cannot read load balancer status from ${file}: ${error}\n`,
     });
   });
 
@@ -155,24 +155,24 @@ describe("lb status exit code", () => {
 });
 
 test.for([
-  { pid: 1, renewedBy: "2026-01-01T12:00:30Z", runs: true, said: undefined },
+  { pid: 1, renewedBy: "2026-01-01T12:00:30Z", runs: true, warning: undefined },
   {
     pid: 1,
     renewedBy: "2026-01-01T12:00:10Z",
     runs: true,
-    said: "process 1 is running but has not updated it for 20s",
+    warning: "process 1 is running but has not updated it for 20s",
   },
   {
     pid: 1,
     renewedBy: "2026-01-01T12:00:30Z",
     runs: false,
-    said: "process 1, which wrote it 20s ago, is no longer running",
+    warning: "process 1, which wrote it 20s ago, is no longer running",
   },
 ])(
-  "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $said",
-  ({ pid, renewedBy, runs, said }) => {
+  "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $warning",
+  ({ pid, renewedBy, runs, warning }) => {
     const status = createStatus([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
-    expect(describeStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(said);
+    expect(describeStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(warning);
   },
 );
 

@@ -113,16 +113,16 @@ describe("member selection", () => {
   const queryWith = (...members: LbMember[]) => runDnsQuery("A web.gossipd", { members });
 
   test.for([
-    { is: "drains", tags: { state: "draining" } },
-    { is: "starts", tags: { state: "starting" } },
-    { is: "is in a state that nobody knows", tags: { state: "odd" } },
-    { is: "has no weight", tags: { weight: "0" } },
-    { is: "has an invalid port", tags: { port: "http" } },
-    { is: "serves at an invalid address", tags: { lb_addr: "here" } },
-    { is: "leaves", status: "leaving" },
-    { is: "has left", status: "left" },
-    { is: "has failed", status: "failed" },
-  ] as const)("excludes a member that $is", ({ is: _, ...options }) => {
+    { title: "drains", tags: { state: "draining" } },
+    { title: "starts", tags: { state: "starting" } },
+    { title: "is in a state that nobody knows", tags: { state: "odd" } },
+    { title: "has no weight", tags: { weight: "0" } },
+    { title: "has an invalid port", tags: { port: "http" } },
+    { title: "serves at an invalid address", tags: { lb_addr: "here" } },
+    { title: "leaves", status: "leaving" },
+    { title: "has left", status: "left" },
+    { title: "has failed", status: "failed" },
+  ] as const)("excludes a member that $title", ({ title: _, ...options }) => {
     const tags = new Map([...web1.tags, ...Object.entries("tags" in options ? options.tags : {})]);
     const excluded = { ...web1, ...("status" in options ? { status: options.status } : {}), tags };
     expect(queryWith(excluded, web2).answers).toEqual(["10.0.0.2"]);
@@ -350,16 +350,24 @@ describe("invalid and unsupported messages", () => {
   };
 
   test.for([
-    { is: "an answer", rcode: undefined, change: (bytes: Buffer) => bytes.writeUInt8(0x81, 2) },
-    { is: "an update", rcode: "NOTIMP", change: (bytes: Buffer) => bytes.writeUInt8(0x28, 2) },
-    { is: "two questions", rcode: "FORMERR", change: (bytes: Buffer) => bytes.writeUInt16BE(2, 4) },
-    { is: "no question", rcode: "FORMERR", change: (bytes: Buffer) => bytes.writeUInt16BE(0, 4) },
+    { title: "an answer", rcode: undefined, change: (bytes: Buffer) => bytes.writeUInt8(0x81, 2) },
+    { title: "an update", rcode: "NOTIMP", change: (bytes: Buffer) => bytes.writeUInt8(0x28, 2) },
     {
-      is: "another class",
+      title: "two questions",
+      rcode: "FORMERR",
+      change: (bytes: Buffer) => bytes.writeUInt16BE(2, 4),
+    },
+    {
+      title: "no question",
+      rcode: "FORMERR",
+      change: (bytes: Buffer) => bytes.writeUInt16BE(0, 4),
+    },
+    {
+      title: "another class",
       rcode: "REFUSED",
       change: (bytes: Buffer) => bytes.writeUInt8(3, bytes.length - 1),
     },
-  ])("a message that is $is gets rcode $rcode", ({ change, rcode }) => {
+  ])("a message that is $title gets rcode $rcode", ({ change, rcode }) => {
     const response = respondTo(mutateQuery(change));
     expect(response?.rcode).toBe(rcode);
     if (response !== undefined)

@@ -212,9 +212,9 @@ async function countDiskSteps(pinned: boolean): Promise<{ opening: number; all: 
 
 describe.for([
   // Each step needs a full run on a real disk, which may be under load.
-  { how: "by another file", pinned: false },
-  { how: "in place", pinned: true },
-])("replacing a file $how", { timeout: 90_000 }, ({ pinned }) => {
+  { method: "by another file", pinned: false },
+  { method: "in place", pinned: true },
+])("replacing a file $method", { timeout: 90_000 }, ({ pinned }) => {
   test.for(pinned ? ["new and longer\n", "n\n"] : ["new\n"])(
     "leaves the old or the new contents after a crash at any step (%j)",
     async (next) => {

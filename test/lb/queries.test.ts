@@ -127,24 +127,24 @@ describe("lb-order", () => {
   });
 
   test.for([
-    { text: "", fault: "the command must be a JSON object" },
-    { text: "[]", fault: "the command must be a JSON object" },
+    { text: "", error: "the command must be a JSON object" },
+    { text: "[]", error: "the command must be a JSON object" },
     {
       text: '{"kind":"destroy"}',
-      fault: "kind must be accept, apply, forgive, override, pause, prefer or resume",
+      error: "kind must be accept, apply, forgive, override, pause, prefer or resume",
     },
-    { text: '{"kind":"forgive"}', fault: "node is missing" },
-    { text: '{"kind":"forgive","node":1}', fault: "node must be a string" },
+    { text: '{"kind":"forgive"}', error: "node is missing" },
+    { text: '{"kind":"forgive","node":1}', error: "node must be a string" },
     {
       text: '{"kind":"override","node":"a","admission":"gone"}',
-      fault: "admission must be ready, drain, out or none",
+      error: "admission must be ready, drain, out or none",
     },
     {
       text: '{"kind":"override","node":"a","admission":"out","for":"soon"}',
-      fault: 'time: invalid duration "soon"',
+      error: 'time: invalid duration "soon"',
     },
-  ])("rejects $text with: $fault", ({ text, fault }) => {
-    expect(() => parseLbCommand(text, 0)).toThrow(new OperatorError(fault));
+  ])("rejects $text with: $error", ({ text, error }) => {
+    expect(() => parseLbCommand(text, 0)).toThrow(new OperatorError(error));
   });
 
   test("executes a command only on the named balancer and returns the result", () => {

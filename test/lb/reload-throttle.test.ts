@@ -31,14 +31,14 @@ describe("ReloadThrottle: debounce", () => {
   });
 
   test.for([
-    { why: "one change waits for a quiet time", changes: [1_020], due: 1_070 },
-    { why: "each change starts the quiet time anew", changes: [1_020, 1_060, 1_100], due: 1_150 },
+    { title: "one change waits for a quiet time", changes: [1_020], due: 1_070 },
+    { title: "each change starts the quiet time anew", changes: [1_020, 1_060, 1_100], due: 1_150 },
     {
-      why: "but never longer than the maximum delay",
+      title: "but never longer than the maximum delay",
       changes: Array.from({ length: 30 }, (_, index) => 1_020 + index * 40),
       due: 1_520,
     },
-  ])("debounces after a reconciliation: $why", ({ changes, due }) => {
+  ])("debounces after a reconciliation: $title", ({ changes, due }) => {
     const throttle = createThrottle();
     throttle.recordChange(1_000);
     throttle.onRunStart();

@@ -198,16 +198,16 @@ test("rejects a world-writable or missing template", async () => {
 });
 
 test.for([
-  { text: "x".repeat(1_048_577), fault: /is larger than 1 MiB$/ },
-  { text: "{{ version }}".repeat(10_001), fault: /has more than 10000 tags and outputs$/ },
+  { text: "x".repeat(1_048_577), error: /is larger than 1 MiB$/ },
+  { text: "{{ version }}".repeat(10_001), error: /has more than 10000 tags and outputs$/ },
   {
     text: "{% if true %}".repeat(9_000),
-    fault: /line 1: the template is recursive or nested too deeply$/,
+    error: /line 1: the template is recursive or nested too deeply$/,
   },
-  { text: "{% render 't.liquid' %}", fault: /nested too deeply|render limit exceeded/ },
+  { text: "{% render 't.liquid' %}", error: /nested too deeply|render limit exceeded/ },
 ])(
-  "rejects an oversized or deeply nested template with $fault",
-  async ({ text, fault: message }) => {
+  "rejects an oversized or deeply nested template with $error",
+  async ({ text, error: message }) => {
     expect(await renderError(text)).toMatch(message);
   },
 );

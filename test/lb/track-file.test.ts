@@ -10,29 +10,29 @@ const balancer = (condition: BalancerStatus["condition"], process: string | null
   ({ condition, process }) as BalancerStatus;
 
 test.for([
-  { what: "a proxy in step", of: [balancer("in step", "1@2")], value: 0, preferred: 20 },
+  { title: "a proxy in step", balancers: [balancer("in step", "1@2")], value: 0, preferred: 20 },
   {
-    what: "a proxy with its last good state",
-    of: [balancer("failed", "1@2")],
+    title: "a proxy with its last good state",
+    balancers: [balancer("failed", "1@2")],
     value: 0,
     preferred: 20,
   },
   {
-    what: "a proxy that cannot be asked",
-    of: [balancer("failed", null)],
+    title: "a proxy that cannot be asked",
+    balancers: [balancer("failed", null)],
     value: -254,
     preferred: -254,
   },
   {
-    what: "one of two away",
-    of: [balancer("in step", "1@2"), balancer("waiting", null)],
+    title: "one of two away",
+    balancers: [balancer("in step", "1@2"), balancer("waiting", null)],
     value: -254,
     preferred: -254,
   },
-  { what: "a start", of: [balancer("warming up", null)], value: 0, preferred: 20 },
-])("tracks $what as $value, or $preferred when preferred", ({ of, value, preferred }) => {
-  expect(computeTrackValue(of, false)).toBe(value);
-  expect(computeTrackValue(of, true)).toBe(preferred);
+  { title: "a start", balancers: [balancer("warming up", null)], value: 0, preferred: 20 },
+])("tracks $title as $value, or $preferred when preferred", ({ balancers, value, preferred }) => {
+  expect(computeTrackValue(balancers, false)).toBe(value);
+  expect(computeTrackValue(balancers, true)).toBe(preferred);
 });
 
 test("ranks a draining node below normal nodes and above unfit ones", () => {

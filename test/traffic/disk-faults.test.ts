@@ -208,16 +208,16 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
     });
 
     test.for([
-      { fault: "hangs", line: "sleep 60", words: "and was killed" },
+      { fault: "hangs", line: "sleep 60", error: "and was killed" },
       {
         fault: "refuses",
         line: "echo '[emerg] not today' >&2; exit 1",
-        words: "[emerg] not today",
+        error: "[emerg] not today",
       },
-      { fault: "is broken", line: "kill -9 $$", words: "was killed by SIGKILL" },
+      { fault: "is broken", line: "kill -9 $$", error: "was killed by SIGKILL" },
     ])(
       "keeps the last good pool while config validation $fault",
-      async ({ fault: kind, line, words: expectedError }) => {
+      async ({ fault: kind, line, error: expectedError }) => {
         const directory = tempDir();
         const [faultFlag, binary] = [
           join(directory, "fault"),

@@ -163,11 +163,11 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
 
   test.for([
     {
-      how: "its own lines",
+      title: "its own lines",
       pool: "{% for s in pools[0].servers %}server {{ s | host_port }}; # {{ s.node }}\n{% endfor %}",
     },
-    { how: "the lines that gossipd makes", pool: '{% servers "web" %}' },
-  ])("renders the whole config from a template with $how", async ({ pool }) => {
+    { title: "the lines that gossipd makes", pool: '{% servers "web" %}' },
+  ])("renders the whole config from a template with $title", async ({ pool }) => {
     const directory = tempDir();
     const template = join(directory, "nginx.liquid");
     const harness = await NginxDriverHarness.start({ ip, overrides: { template } });

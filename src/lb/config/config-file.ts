@@ -236,8 +236,10 @@ const sectionHeaderPattern =
  */
 export function detectKindFromContent(text: string): ProxyKind | undefined {
   const marker = text.search(/^[ \t]*# gossipd begin\b/m);
-  const found = [...text.slice(0, marker < 0 ? undefined : marker).matchAll(sectionHeaderPattern)];
-  const header = marker < 0 ? found[0] : found.at(-1);
+  const headers = [
+    ...text.slice(0, marker < 0 ? undefined : marker).matchAll(sectionHeaderPattern),
+  ];
+  const header = marker < 0 ? headers[0] : headers.at(-1);
   if (header === undefined) return undefined;
   return header[1] === undefined ? "nginx" : "haproxy";
 }

@@ -210,11 +210,11 @@ export class ConfigStore {
       const target = await this.#resolveTarget();
       const before = await readBytes(this.#disk, target);
       const good = decodeLossless(bytes);
-      const found = before === undefined ? undefined : decodeLossless(before);
+      const onDisk = before === undefined ? undefined : decodeLossless(before);
       this.#lastRead = before;
-      const text = found === undefined ? good.text : merge(found.text, good.text);
-      this.#encoding = (text === good.text ? good : (found ?? good)).encoding;
-      if (text === found?.text) return text;
+      const text = onDisk === undefined ? good.text : merge(onDisk.text, good.text);
+      this.#encoding = (text === good.text ? good : (onDisk ?? good)).encoding;
+      if (text === onDisk?.text) return text;
       if (before !== undefined && !buffersEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);
@@ -300,13 +300,13 @@ export class ConfigStore {
     const intended = await readBytes(this.#disk, this.#journal);
     if (intended === undefined) return;
     const target = await this.#resolveTarget();
-    const found = await readBytes(this.#disk, target);
+    const onDisk = await readBytes(this.#disk, target);
     const before = await this.#ring.newest();
-    if (found !== undefined && !found.equals(intended) && !buffersEqual(found, before)) {
+    if (onDisk !== undefined && !onDisk.equals(intended) && !buffersEqual(onDisk, before)) {
       const torn = join(this.#directory, "torn");
-      await writePrivateFile(this.#disk, torn, found);
+      await writePrivateFile(this.#disk, torn, onDisk);
       const file = await this.#disk.open(target, "r+");
-      await overwrite(file, intended, found.length).finally(() => file.close());
+      await overwrite(file, intended, onDisk.length).finally(() => file.close());
       this.recovered = `completed an interrupted write to ${this.#file}; the partial file is saved as ${torn}`;
     }
     await this.#clearJournal();

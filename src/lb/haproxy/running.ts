@@ -31,8 +31,8 @@ export class RunningHaproxy {
   /** The master socket, or undefined if none is known. */
   get master(): MasterSocket | undefined {
     const { masterSocket, pidFile } = this.#settings;
-    const found = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
-    const path = masterSocket ?? found;
+    const detected = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
+    const path = masterSocket ?? detected;
     return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
   }
 

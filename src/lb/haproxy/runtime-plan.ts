@@ -73,7 +73,7 @@ function planPool(
     const decision = nextSlotAction(pool, slot, now - since, startedAt !== undefined);
     if (isDraining(slot)) drainStarts.set(key, since);
     if (decision.kind === "delete") drainStarts.set(key, now);
-    if (decision.kind === "end")
+    if (decision.kind === "close-sessions")
       drainStarts.set(key, now - slotDrainTimeout(pool, slot) + shutdownRetryDelay);
     if (decision.kind === "wait") {
       waits.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
@@ -113,7 +113,7 @@ function findDeferredDrains(
   const wanted = pool.desired.servers.some(receivesTraffic);
   if (!wanted || actions.some(addsCapacity)) return [];
   if (hasServerAfter(actions.filter(isRemoval), slots)) return [];
-  return actions.filter(({ kind, slot }) => kind === "stop" && isServing(slot.live));
+  return actions.filter(({ kind, slot }) => kind === "stop-traffic" && isServing(slot.live));
 }
 
 /**
@@ -127,14 +127,31 @@ function orderActions(
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
   const ranks: Readonly<Record<SlotAction["kind"], number>> = pool.exclusive
-    ? { cut: 0, stop: 1, admit: 2, weight: 3, end: 4, tidy: 5, delete: 6 }
-    : { admit: 0, weight: 1, cut: 2, stop: 3, end: 4, tidy: 5, delete: 6 };
+    ? {
+        remove: 0,
+        "stop-traffic": 1,
+        admit: 2,
+        weight: 3,
+        "close-sessions": 4,
+        maintain: 5,
+        delete: 6,
+      }
+    : {
+        admit: 0,
+        weight: 1,
+        remove: 2,
+        "stop-traffic": 3,
+        "close-sessions": 4,
+        maintain: 5,
+        delete: 6,
+      };
   const sorted = [...actions].sort((a, b) => ranks[a.kind] - ranks[b.kind]);
   const removals = sorted.filter((action) => action.urgent && isRemoval(action));
   if (removals.length === 0 || (!pool.exclusive && hasServerAfter(removals, slots))) return sorted;
   return sorted.map((action) => ({
     ...action,
-    urgent: action.urgent || action.kind === "admit" || (pool.exclusive && action.kind === "cut"),
+    urgent:
+      action.urgent || action.kind === "admit" || (pool.exclusive && action.kind === "remove"),
   }));
 }
 
@@ -178,7 +195,7 @@ function addsCapacity({ kind, slot: { target } }: SlotAction): boolean {
 }
 
 function isRemoval({ kind }: SlotAction): boolean {
-  return kind === "stop" || kind === "cut";
+  return kind === "stop-traffic" || kind === "remove";
 }
 
 /** Returns true if a server still receives traffic after `removals`. */

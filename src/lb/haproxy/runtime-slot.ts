@@ -171,12 +171,19 @@ function splitOptions({ options }: ServerLine, defaults: string): readonly strin
 }
 
 /**
- * The next action for a slot. `admit` starts sending it traffic, `stop` stops new requests, and
- * `cut` also closes its sessions. `end` and `tidy` apply to a server that already gets no new
- * requests: `end` closes its remaining sessions, and `tidy` updates an idle server.
+ * The next action for a slot. `admit` starts sending it traffic, `stop-traffic` stops new requests,
+ * and `remove` also closes its sessions. Two actions apply to a server that already gets no new
+ * requests: `close-sessions` closes its remaining sessions, and `maintain` updates an idle server.
  */
 export interface SlotAction {
-  readonly kind: "admit" | "weight" | "stop" | "cut" | "end" | "tidy" | "delete";
+  readonly kind:
+    | "admit"
+    | "weight"
+    | "stop-traffic"
+    | "remove"
+    | "close-sessions"
+    | "maintain"
+    | "delete";
   readonly slot: Slot;
   readonly description: string;
   readonly commands: readonly string[];
@@ -231,7 +238,7 @@ export function nextSlotAction(
     }
     if (setWeight.length === 0) return { kind: "done" };
     // A server with weight 0 receives only persistent (sticky) traffic.
-    const kind = weight === 0 ? "stop" : live.weight === 0 ? "admit" : "weight";
+    const kind = weight === 0 ? "stop-traffic" : live.weight === 0 ? "admit" : "weight";
     return action(kind, `weight ${weight} (${detail})`, setWeight, cause === "suspected");
   }
   const isTimedOut = age >= slotDrainTimeout(pool, slot);
@@ -242,31 +249,33 @@ export function nextSlotAction(
   if (live.state === "maint") {
     if (live.inUse > 0) {
       if (isTimedOut || (target.kind === "out" && !wasDraining)) {
-        return action("end", `close sessions (${slot.label}, ${inFlight})`, [shutdownSessions]);
+        return action("close-sessions", `close sessions (${slot.label}, ${inFlight})`, [
+          shutdownSessions,
+        ]);
       }
       return { kind: "wait", reason: inFlight };
     }
     if (slot.addCommands !== undefined)
-      return action("tidy", `add (${slot.label})`, slot.addCommands);
+      return action("maintain", `add (${slot.label})`, slot.addCommands);
     if (slot.deleteAfterDrain) return planDeletion(name, slot, age, wasDraining);
     if (hasTargetAddress) return { kind: "done" };
-    return action("tidy", `address ${slot.ip}:${slot.port} (${reason})`, [setAddress]);
+    return action("maintain", `address ${slot.ip}:${slot.port} (${reason})`, [setAddress]);
   }
   const setMaint = `set server ${name} state maint`;
   if (target.kind === "out")
-    return action("cut", `out (${slot.label}, ${reason})`, [setMaint, shutdownSessions], urgent);
+    return action("remove", `out (${slot.label}, ${reason})`, [setMaint, shutdownSessions], urgent);
   if (live.state === "ready") {
     return action(
-      "stop",
+      "stop-traffic",
       `drain (${slot.label}, ${reason})`,
       [`set server ${name} state drain`],
       urgent,
     );
   }
   if (live.inUse === 0)
-    return action("tidy", `maint (${slot.label}, no requests in flight)`, [setMaint]);
+    return action("maintain", `maint (${slot.label}, no requests in flight)`, [setMaint]);
   if (isTimedOut)
-    return action("cut", `out (${slot.label}, drain timed out with ${inFlight})`, [
+    return action("remove", `out (${slot.label}, drain timed out with ${inFlight})`, [
       setMaint,
       shutdownSessions,
     ]);

@@ -39,10 +39,10 @@ export interface BalancerContext extends ReconcilerContext {
 }
 
 /**
- * The kinds of job: reconciliation ("round"), dead server eviction ("rescue") and drift check
- * ("watch"). Jobs of different kinds may overlap, but two of the same kind never do.
+ * The kinds of job: reconciliation ("reconcile"), dead server eviction ("evict") and drift check
+ * ("drift-check"). Jobs of different kinds may overlap, but two of the same kind never do.
  */
-type JobKind = "round" | "rescue" | "watch";
+type JobKind = "reconcile" | "evict" | "drift-check";
 
 /**
  * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
@@ -117,7 +117,7 @@ export class ReconcileLoop {
 
   /** Starts a reconciliation unless one is already running. */
   reconcile(cause = this.#cause): void {
-    if (this.running.has("round")) return;
+    if (this.running.has("reconcile")) return;
     const { config, host } = this.#shared;
     const run = new ReconcileRun(cause);
     const startedAt = host.now();
@@ -142,20 +142,20 @@ export class ReconcileLoop {
       this.#onRunEnd();
       this.#shared.onStatusChange();
     };
-    this.#start("round", this.reconciler.reconcile(run), finish, execute);
+    this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
   }
 
   status(): BalancerStatus {
     return this.#report.status({
       isPaused: this.isPaused,
-      isRunning: this.running.has("round"),
+      isRunning: this.running.has("reconcile"),
       recheckAt: this.#recheckAt,
       reconcileAt: this.#resyncAt,
     });
   }
 
   #nextDueAt(now: Instant): Instant {
-    if (this.running.has("round")) return this.#recheckAt;
+    if (this.running.has("reconcile")) return this.#recheckAt;
     if (this.isPaused) return this.#driftCheckAt;
     const nextRun = this.#ctx.throttle.nextRunAt(now) ?? never;
     return Math.min(nextRun, this.#recheckAt, this.#resyncAt, this.#driftCheckAt);
@@ -165,7 +165,7 @@ export class ReconcileLoop {
   #runDueJob(now: Instant): void {
     const isDue = (at = never): boolean => !this.isPaused && at <= now;
     const last = this.result?.kind;
-    if (this.running.has("round")) {
+    if (this.running.has("reconcile")) {
       this.#recheckAt = now + defaultRecheckDelay;
       if (this.reconciler.isBusy) this.#evictDeadServers();
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
@@ -186,11 +186,11 @@ export class ReconcileLoop {
    */
   #evictDeadServers(): void {
     if (this.isPaused || this.#scheduler.isStopped) return;
-    this.#isEvictionPending = this.running.has("rescue");
+    this.#isEvictionPending = this.running.has("evict");
     if (this.#isEvictionPending) return;
-    this.#start("rescue", this.reconciler.updater.evictDeadServers(), () => {
+    this.#start("evict", this.reconciler.updater.evictDeadServers(), () => {
       if (this.#isEvictionPending) this.#evictDeadServers();
-      else if (this.running.has("round"))
+      else if (this.running.has("reconcile"))
         this.#recheckAt = this.#nextDrainCheck() ?? this.#recheckAt;
       else if (this.result?.kind === "failed") this.#recheckAt = this.#nextDrainCheck() ?? never;
     });
@@ -199,9 +199,9 @@ export class ReconcileLoop {
   /** Checks for drift and requests a reconciliation if there is any. */
   #checkDrift(now: Instant): void {
     this.#driftCheckAt = now + this.#shared.config.watchInterval;
-    if (this.running.has("watch")) return;
+    if (this.running.has("drift-check")) return;
     const before = this.reconciler.updater.observed;
-    this.#start("watch", this.reconciler.detectDrift(), (drift) => {
+    this.#start("drift-check", this.reconciler.detectDrift(), (drift) => {
       const { observed } = this.reconciler.updater;
       const hasRecovered = before?.error !== undefined && observed?.error === undefined;
       if (hasRecovered) this.requestReconcile("proxy reachable again");

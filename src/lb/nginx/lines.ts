@@ -113,11 +113,11 @@ export function parseUpstreams(
 export function detectCheckTransport(text: string, pool: string): CheckTransport {
   const upstream = escapeRegExp(findUpstreamName(text, pool));
   const pass = new RegExp(`^[^#\\n]*\\b(?:proxy|grpc)_pass\\s+(\\w+://)?${upstream}[\\s;/:]`, "m");
-  const found = pass.exec(text);
-  if (found === null) return plainTransport;
-  const [whole, scheme] = found;
-  const begin = text.lastIndexOf("{", found.index);
-  const end = text.indexOf("}", found.index + whole.length);
+  const match = pass.exec(text);
+  if (match === null) return plainTransport;
+  const [whole, scheme] = match;
+  const begin = text.lastIndexOf("{", match.index);
+  const end = text.indexOf("}", match.index + whole.length);
   const block = text.slice(begin + 1, end < 0 ? undefined : end);
   const isOn = (name: string): boolean => new RegExp(`^\\s*${name}\\s+on\\s*;`, "m").test(block);
   const isTls = scheme === undefined ? isOn("proxy_ssl") : /^(https|grpcs):/.test(scheme);

@@ -272,8 +272,10 @@ export class NginxDriver implements ProxyDriver {
       typeof master === "number"
         ? String(master)
         : (await readOrEmpty(new CachedFile(master))).trim();
-    const found = /^[1-9]\d{0,9}$/.test(text) ? await findNginxProcesses(Number(text)) : undefined;
-    if (found !== undefined) return found;
+    const processes = /^[1-9]\d{0,9}$/.test(text)
+      ? await findNginxProcesses(Number(text))
+      : undefined;
+    if (processes !== undefined) return processes;
     if (process.platform !== "linux") {
       throw new OperatorError('kind "nginx" requires Linux; use kind "command" on this platform');
     }

@@ -78,16 +78,16 @@ export class WorkerConfigTracker {
       this.#previous = earlier;
       this.#save();
     }
-    const found = new Map<string, LiveServer>();
+    const byKey = new Map<string, LiveServer>();
     const known = new Set(served.map(poolServerKey));
     for (const { servers, workers: ids } of earlier) {
       const inUse = ids.filter((id) => finishing.has(id)).length;
       for (const server of servers.filter((candidate) => !known.has(poolServerKey(candidate)))) {
-        const before = found.get(poolServerKey(server))?.inUse ?? 0;
-        found.set(poolServerKey(server), { ...server, state: "drain", inUse: before + inUse });
+        const before = byKey.get(poolServerKey(server))?.inUse ?? 0;
+        byKey.set(poolServerKey(server), { ...server, state: "drain", inUse: before + inUse });
       }
     }
-    return [...found.values()];
+    return [...byKey.values()];
   }
 
   #save(): void {

@@ -63,8 +63,8 @@ function toLiveStatus(server: LiveServer): NonNullable<ServerStatus["served"]> {
 
 /** Returns every IP address with a port in `text`, formatted as `ip port`. */
 function extractEndpoints(text: string): ReadonlySet<string> {
-  const found = text.matchAll(
+  const matches = text.matchAll(
     /(?:\[([\da-fA-F:.%]+)\]|((?:\d{1,3}\.){3}\d{1,3}|[\da-fA-F:]*::?[\da-fA-F.]+)):(\d{1,5})\b/g,
   );
-  return new Set(Array.from(found, ([, ipv6, ipv4, port]) => `${ipv6 ?? ipv4} ${port}`));
+  return new Set(Array.from(matches, ([, ipv6, ipv4, port]) => `${ipv6 ?? ipv4} ${port}`));
 }
