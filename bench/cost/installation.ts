@@ -15,18 +15,21 @@ import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** gossipd and Node.js, installed with the same layout and launcher as in the Docker image. */
+/** `image` uses the launcher and code cache of the Docker image, and `npm` uses bin/gossipd.js. */
+export type InstallMethod = "image" | "npm";
+
+/** A temporary installation of gossipd and Node.js. */
 export interface Installation {
-  /** Path of the launcher script. */
+  /** Path of the `gossipd` command. */
   readonly gossipd: string;
   readonly node: string;
-  /** Size that `COPY --from=gossipd /usr/local /usr/local` adds to an image, in MB (10^6 bytes). */
+  /** Size on disk including Node.js, in MB (10^6 bytes). */
   readonly megabytes: number;
   remove(): void;
 }
 
 /** Installs gossipd with the latest Node.js release of version `major`, downloaded from npm. */
-export function install(major: string): Installation {
+export function install(major: string, method: InstallMethod): Installation {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-cost-"));
   const home = join(directory, "lib/gossipd");
   const packageDirectory = join(home, "node_modules/gossipd");
@@ -54,6 +57,14 @@ export function install(major: string): Installation {
       filter: (file) => !/(\/test|\.map|\.d\.[cm]?ts)$/.test(file),
     });
   }
+  // Flush the binary, because its dirty page cache would count as the process's private memory.
+  run("sync", node);
+  if (method === "npm") {
+    const gossipd = join(packageDirectory, "bin/gossipd.js");
+    writeFileSync(gossipd, readFileSync(gossipd, "utf8").replace(/^#!.*/, `#!${node}`));
+    const remove = (): void => rmSync(directory, { recursive: true });
+    return { gossipd, node, megabytes: directorySizeBytes(directory) / 1e6, remove };
+  }
   const gossipd = join(directory, "bin/gossipd");
   const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
   const shmDirectory = mkdtempSync("/dev/shm/gossipd-cost-");
@@ -64,8 +75,6 @@ export function install(major: string): Installation {
   chmodSync(gossipd, 0o755);
   cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
   run("env", `PATH=${directory}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
-  // Flush the binary, because its dirty page cache would count as the process's private memory.
-  run("sync", node);
   return {
     gossipd,
     node,

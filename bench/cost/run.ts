@@ -1,6 +1,4 @@
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { type AgentKind, gossipPort, rpcPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
@@ -16,10 +14,10 @@ import { median } from "../peers/statistics.js";
 import { formatNumber } from "../peers/tables.js";
 import { type Installation, install } from "./installation.js";
 
-export const costUsage = `       npm run bench -- cost [--node 24] [--rounds 5] [--minutes 1,5,20] [--members 1000,10000] [--crowd 30] [--write]
+export const costUsage = `  cost [--install image|npm] [--node 24] [--rounds 5] [--minutes 1,5,20]
+       [--members 1000,10000] [--agents 30]
+      Measure an agent's start-up time, memory and CPU usage against Serf and bare Node.js.
 `;
-
-const docPath = fileURLToPath(new URL("../../../docs/cost.md", import.meta.url));
 
 /** Commands are too short to time individually, so each is repeated this many times. */
 const repeats = 10;
@@ -47,7 +45,7 @@ interface Options {
   readonly minutes: readonly number[];
   readonly members: readonly number[];
   /** Number of agents that are started concurrently. */
-  readonly crowd: number;
+  readonly agents: number;
 }
 
 /**
@@ -58,40 +56,31 @@ export async function benchCost(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
     options: {
+      install: { type: "string", default: "image" },
       node: { type: "string", default: "24" },
       rounds: { type: "string", default: "5" },
       minutes: { type: "string", default: "1,5,20" },
       members: { type: "string", default: "1000,10000" },
-      crowd: { type: "string", default: "30" },
-      write: { type: "boolean", default: false },
+      agents: { type: "string", default: "30" },
     },
   });
   const numbers = (text: string): number[] => text.split(",").map(Number);
+  if (values.install !== "image" && values.install !== "npm") {
+    throw new Error(`--install: expected "image" or "npm", got "${values.install}"`);
+  }
   exitOnSignals();
-  const installation = install(values.node);
+  const installation = install(values.node, values.install);
   process.once("exit", () => installation.remove());
   process.env.GOSSIPD = installation.gossipd;
   const run = new CostRun(installation, {
     rounds: Number(values.rounds),
     minutes: numbers(values.minutes),
     members: numbers(values.members),
-    crowd: Number(values.crowd),
+    agents: Number(values.agents),
   });
   await run.measureAll();
-  const table = run.formatTable();
-  process.stdout.write(`\n${table}\n`);
-  if (values.write) replaceTable(values.node, table);
+  process.stdout.write(`\n${run.formatTable()}\n`);
   process.exit(0);
-}
-
-/** Replaces the table for this Node.js version in docs/cost.md. */
-function replaceTable(major: string, table: string): void {
-  const [begin, end] = [`<!-- Node.js ${major} -->`, "<!-- end -->"];
-  const text = readFileSync(docPath, "utf8");
-  const from = text.indexOf(begin);
-  if (from < 0) throw new Error(`${docPath} has no place for it: ${begin}`);
-  const to = text.indexOf(end, from);
-  writeFileSync(docPath, `${text.slice(0, from)}${begin}\n${table}\n${text.slice(to)}`);
 }
 
 class CostRun {
@@ -107,14 +96,14 @@ class CostRun {
   async measureAll(): Promise<void> {
     const { members, rounds } = this.#options;
     for (let round = 0; round < rounds; round += 1) {
-      logProgress(`start and commands, round ${round + 1} of ${rounds}`);
+      logProgress(`start-up and commands, round ${round + 1} of ${rounds}`);
       await this.#measureStartup();
       await this.#measureCommands();
       await this.#measureBareMassStart();
       for (const kind of kinds) await this.#measureMassStart(kind);
       for (const kind of kinds) await this.#measureJoin(kind);
     }
-    logProgress("memory of members");
+    logProgress("memory per member");
     const all = Array.from({ length: rounds }, () => kinds).flat();
     for (const size of members)
       await Promise.all(all.map((kind) => this.#measureMemberMemory(kind, size)));
@@ -128,10 +117,10 @@ class CostRun {
       [title, ...[serf, floor, gossipd].map(formatCell)].join(" | "),
     );
     return [
-      `| Medians of ${this.#options.rounds} | Serf | Node.js ${version}, bare | gossipd |`,
+      `| Median of ${this.#options.rounds} | Serf | Bare Node.js ${version} | gossipd |`,
       "| --- | ---: | ---: | ---: |",
       ...lines.map((line) => `| ${line} |`),
-      `| what \`COPY --from=gossipd\` adds, MB | – | – | ${megabytes.toFixed(0)} |`,
+      `| Size on disk including Node.js, MB | – | – | ${megabytes.toFixed(0)} |`,
     ].join("\n");
   }
 
@@ -144,15 +133,15 @@ class CostRun {
   /** Measures the time until the RPC port accepts connections. */
   async #measureStartup(): Promise<void> {
     const { node } = this.#installation;
-    this.#record("`node -e 0`, processor ms", "floor", commandMillis(node, "-e", "0"));
+    this.#record("`node -e 0`, CPU ms", "floor", commandMillis(node, "-e", "0"));
     for (const kind of ["floor", ...kinds] as const) {
       const ip = freshNet()(1);
       const startedAt = performance.now();
       const child =
         kind === "floor" ? this.#startBare(ip) : new BenchAgent({ kind, name: "n1", ip });
       await eventually(`${kind} listens`, () => isListening(ip), { timeout: 20_000, interval: 1 });
-      this.#record("start until RPC answers, ms", kind, performance.now() - startedAt);
-      this.#record("the same, processor ms", kind, readCpuMillis(child.pid));
+      this.#record("Start-up until RPC is ready, ms", kind, performance.now() - startedAt);
+      this.#record("Start-up, CPU ms", kind, readCpuMillis(child.pid));
       await child.kill();
     }
   }
@@ -162,11 +151,11 @@ class CostRun {
     const address = "127.0.0.1";
     const agent = await BenchAgent.start({ kind: "gossipd", name: "n1", ip: address });
     try {
-      this.#record("health check, processor ms", "gossipd", commandMillis(gossipd, "health"));
-      this.#record("`members`, processor ms", "floor", commandMillis(node, "-e", bareClient));
+      this.#record("`health`, CPU ms", "gossipd", commandMillis(gossipd, "health"));
+      this.#record("`members`, CPU ms", "floor", commandMillis(node, "-e", bareClient));
       for (const kind of kinds) {
         const value = commandMillis(...resolveCommand(kind), "members");
-        this.#record("`members`, processor ms", kind, value);
+        this.#record("`members`, CPU ms", kind, value);
       }
     } finally {
       await agent.end();
@@ -185,7 +174,7 @@ class CostRun {
       await fakeMembers.pushTo(agent.ip);
       await this.#waitForMemberCount(agent, size + 1);
       await pause(settleMillis);
-      const title = `memory for ${size.toLocaleString("en")} members, MB`;
+      const title = `Extra memory for ${size.toLocaleString("en")} members, MiB`;
       this.#record(title, kind, readMemory(agent.pid).dirty - before);
     } finally {
       fakeMembers.close();
@@ -198,15 +187,15 @@ class CostRun {
    * they listen.
    */
   async #measureBareMassStart(): Promise<void> {
-    const { crowd } = this.#options;
+    const { agents } = this.#options;
     const net = freshNet();
-    const ips = Array.from({ length: crowd }, (_, index) => net(index + 1));
+    const ips = Array.from({ length: agents }, (_, index) => net(index + 1));
     const startedAt = performance.now();
     const children = ips.map((ip) => this.#startBare(ip));
     for (const ip of ips)
       await eventually(`${ip} listens`, () => isListening(ip), { timeout: 60_000, interval: 5 });
     this.#record(
-      `${crowd} started together until all see all, ms`,
+      `${agents} agents start and converge, ms`,
       "floor",
       performance.now() - startedAt,
     );
@@ -219,10 +208,10 @@ class CostRun {
 
   /** Measures convergence when agents that are already running join at once. */
   async #measureJoin(kind: AgentKind): Promise<void> {
-    const cluster = await BenchCluster.start(kind, this.#options.crowd);
+    const cluster = await BenchCluster.start(kind, this.#options.agents);
     try {
       for (const { value } of await measureConvergence(cluster)) {
-        this.#record(`${cluster.size} join at once until all see all, ms`, kind, value);
+        this.#record(`${cluster.size} running agents join and converge, ms`, kind, value);
       }
     } finally {
       await cluster.stop();
@@ -233,21 +222,21 @@ class CostRun {
    * Starts agents concurrently, as `docker compose up` does, and measures the time to convergence.
    */
   async #measureMassStart(kind: AgentKind): Promise<void> {
-    const { crowd } = this.#options;
+    const { agents } = this.#options;
     const ip = freshNet();
     const seed = `-retry-join=${ip(1)}`;
     const startedAt = performance.now();
     const started = await Promise.allSettled(
-      Array.from({ length: crowd }, async (_, index) => {
+      Array.from({ length: agents }, async (_, index) => {
         const host = index + 1;
         const args = index === 0 ? [] : [seed, "-retry-interval=1s"];
         const agent = await BenchAgent.start({ kind, name: `n${host}`, ip: ip(host), args });
-        await this.#waitForMemberCount(agent, crowd);
+        await this.#waitForMemberCount(agent, agents);
         return agent;
       }),
     );
     this.#record(
-      `${crowd} started together until all see all, ms`,
+      `${agents} agents start and converge, ms`,
       kind,
       performance.now() - startedAt,
     );
@@ -269,15 +258,15 @@ class CostRun {
   /** Measures idle memory and CPU usage of single agents and clusters, all running concurrently. */
   async #measureIdle(): Promise<void> {
     const { minutes, rounds } = this.#options;
-    logProgress(`at rest, ${minutes.at(-1)} min`);
-    const watched: { kind: Candidate; where: string; pid: number }[] = [];
+    logProgress(`idle, ${minutes.at(-1)} min`);
+    const watched: { kind: Candidate; setting: string; pid: number }[] = [];
     for (let round = 0; round < rounds; round += 1) {
       const ip = freshNet();
       const bare = this.#startBare(ip(1));
-      watched.push({ kind: "floor", where: "alone", pid: bare.pid });
+      watched.push({ kind: "floor", setting: "single agent", pid: bare.pid });
       for (const kind of kinds) {
         const single = await BenchAgent.start({ kind, name: "n1", ip: freshNet()(1) });
-        watched.push({ kind, where: "alone", pid: single.pid });
+        watched.push({ kind, setting: "single agent", pid: single.pid });
         const clusterNet = freshNet();
         for (let host = 1; host <= clusterSize; host += 1) {
           const args = host === 1 ? [] : [`-retry-join=${clusterNet(1)}`];
@@ -287,8 +276,8 @@ class CostRun {
             ip: clusterNet(host),
             args,
           });
-          const where = `in a cluster of ${clusterSize}`;
-          watched.push({ kind, where, pid: agent.pid });
+          const setting = `cluster of ${clusterSize}`;
+          watched.push({ kind, setting, pid: agent.pid });
         }
       }
     }
@@ -298,10 +287,10 @@ class CostRun {
     for (const minute of minutes) {
       await pause(startedAt + minute * 60_000 - performance.now());
       const elapsed = minute - last;
-      for (const { kind, pid, where } of watched) {
-        this.#record(`memory ${where} after ${minute} min, MB`, kind, readMemory(pid).dirty);
+      for (const { kind, pid, setting } of watched) {
+        this.#record(`Memory after ${minute} min, ${setting}, MiB`, kind, readMemory(pid).dirty);
         const used = (readCpuMillis(pid) - (before.get(pid) ?? 0)) / (elapsed * 60);
-        if (minute === minutes.at(-1)) this.#record(`processor ms per second ${where}`, kind, used);
+        if (minute === minutes.at(-1)) this.#record(`Idle CPU, ${setting}, ms/s`, kind, used);
       }
       before = new Map(watched.map(({ pid }) => [pid, readCpuMillis(pid)]));
       last = minute;
@@ -326,7 +315,7 @@ async function isListening(ip: string): Promise<boolean> {
 
 /** Returns the mean CPU time of a command, including its child processes. */
 function commandMillis(...command: readonly string[]): number {
-  const script = `TIMEFORMAT='%U %S'; time for one in {1..${repeats}}; do "$@" >&3 2>&3 || exit 1; done 3>/dev/null`;
+  const script = `TIMEFORMAT='%U %S'; time for _ in {1..${repeats}}; do "$@" >&3 2>&3 || exit 1; done 3>/dev/null`;
   const output = execFileSync("bash", ["-c", `{ ${script}; } 2>&1`, "bash", ...command], {
     encoding: "utf8",
     env: { ...process.env, LC_ALL: "C", GOSSIPD_RPC_ADDR: `127.0.0.1:${rpcPort}` },
