@@ -51,7 +51,7 @@ export async function runCrashScenario(options: CrashOptions): Promise<CrashResu
     await options.fault(victim);
     testbed.nodes.delete(victim.name);
     await timeUntil(
-      "the proxy is without the node that was lost",
+      "the proxy has removed the failed node",
       async () => {
         // The socket may refuse connections during a reload.
         const servers = await testbed.haproxy.servers().catch(() => undefined);

@@ -128,7 +128,7 @@ export class Haproxy {
       (processes === "single" ||
         start !== undefined ||
         (await sendSocketCommand(masterSocket, "show proc").catch(() => "")).includes("worker"));
-    await child.waitFor("answers on its socket", isReady);
+    await child.waitFor("responds on its socket", isReady);
   }
 
   get target(): { readonly host: string; readonly port: number } {
@@ -157,7 +157,7 @@ export class Haproxy {
   async master(): Promise<MasterState> {
     let text = "";
     // The master refuses connections while it re-executes itself during a reload.
-    await timeUntil("the master answers", async () => {
+    await timeUntil("the master process responds", async () => {
       text = await sendSocketCommand(this.layout.masterSocket, "show proc").catch(() => "");
       return text !== "";
     });
@@ -287,7 +287,7 @@ export function sendSocketCommand(path: string, command: string): Promise<string
     // After responding, the master waits for the client to close its side of the connection.
     const socket = connect({ path, allowHalfOpen: true }, () => socket.end(`${command}\n`));
     socket.setTimeout(defaultWaitTimeout, () =>
-      socket.destroy(new Error(`${path}: no answer to ${command}`)),
+      socket.destroy(new Error(`${path}: no response to ${command}`)),
     );
     socket.setEncoding("utf8").on("data", (chunk: string) => {
       text += chunk;

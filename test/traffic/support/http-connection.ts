@@ -79,7 +79,7 @@ export class HttpConnection {
   send(request: Request, timeout: number): Promise<RequestOutcome> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
-        this.#parser?.fail(this.#connected ? "timeout" : "connect", `nothing in ${timeout} ms`);
+        this.#parser?.fail(this.#connected ? "timeout" : "connect", `no response in ${timeout} ms`);
         this.destroy();
       }, timeout);
       this.#parser = new ResponseParser((outcome) => {
@@ -152,7 +152,7 @@ class ResponseParser {
     this.#head += chunk.toString("latin1");
     const end = this.#head.indexOf("\r\n\r\n");
     if (end < 0) {
-      if (this.#head.length > maxHeadBytes) this.fail("status", "no end of the head");
+      if (this.#head.length > maxHeadBytes) this.fail("status", "response headers too long");
       return;
     }
     this.#parseHead(this.#head.slice(0, end));

@@ -218,7 +218,7 @@ export class Testbed {
       { within: this.#commandPrefix(ip) },
     );
     this.#children.push(child);
-    await child.waitFor("has begun", () => child.combinedOutput !== "");
+    await child.waitFor("has started", () => child.combinedOutput !== "");
   }
 
   /** Restarts the balancer's agent with its original arguments, which include no seeds. */
@@ -308,7 +308,7 @@ export class Testbed {
     const expected = [...this.nodes.values()].map(({ address }) => address).sort();
     let actual: string[] = [];
     return await timeUntil(
-      `served are ${expected.join(", ")}`,
+      `the servers in service are ${expected.join(", ")}`,
       async () => {
         // The socket may refuse connections during a reload.
         actual = await this.liveServers().catch((error: Error) => [error.message]);
