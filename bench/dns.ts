@@ -25,7 +25,7 @@ const cases = [
 export async function benchDns(): Promise<void> {
   exitOnSignals();
   process.stdout.write(
-    "| type | questions/s | answers/s | % of a core | loop delay, p99 ms |\n|---|---:|---:|---:|---:|\n",
+    "| Type | Queries/s | Responses/s | CPU, % of a core | Event loop delay, p99 ms |\n|---|---:|---:|---:|---:|\n",
   );
   for (const { rate, type } of cases) {
     const ip = freshNet();

@@ -1,25 +1,39 @@
 import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
+import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
 import { benchObserve, observeUsage } from "./observe.js";
+import { peersUsage } from "./peers/options.js";
 import { benchPeers } from "./peers/run.js";
 import { benchSimulator, runSimulator } from "./simulator.js";
 import { benchStorm, stormUsage } from "./storm/run.js";
 
-const usage = `usage: npm run bench -- codec
-       npm run bench -- simulator
-       npm run bench -- dns
-       npm run bench -- lb-rest
-       npm run bench -- peers [--only NAME,...] [--agents 10,50] [--rounds N] [--json FILE] [--markdown]
-${costUsage}${observeUsage}${lbUsage}${stormUsage}${lifeguardUsage}`;
+const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
+
+Benchmarks with real processes:
+${peersUsage}${costUsage}${lbUsage}  lb-idle
+      Measure the CPU usage of an idle load balancer.
+  dns
+      Measure DNS throughput and CPU usage.
+${observeUsage}${dockerUsage}
+Benchmarks in the simulator:
+${stormUsage}${lifeguardUsage}  simulator
+      Measure the CPU time and memory of the simulator itself.
+
+Microbenchmarks:
+  codec
+      Compare the message codec with msgpackr.
+
+See docs/benchmarks.md for results.
+`;
 
 const [benchmark = "", ...args] = process.argv.slice(2);
 switch (benchmark) {
   case "codec":
-    process.stdout.write(`Node.js ${process.version}, medians of runs in turns\n`);
+    process.stdout.write(`Node.js ${process.version}, medians of interleaved runs\n`);
     await benchCodec();
     break;
   case "cost":
@@ -28,7 +42,10 @@ switch (benchmark) {
   case "dns":
     await benchDns();
     break;
-  case "lb-rest":
+  case "docker":
+    process.exit(benchDocker(args));
+    break;
+  case "lb-idle":
     await benchLbIdle();
     break;
   case "lb":

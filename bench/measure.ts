@@ -1,8 +1,4 @@
-/** Returns the median. For an even count, returns the lower of the two middle values. */
-export function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN;
-}
+import { median } from "./statistics.js";
 
 /**
  * Returns the median result of each candidate. Runs are interleaved so that machine load affects

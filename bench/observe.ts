@@ -7,10 +7,12 @@ import { AgentProcess } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { exitOnSignals, type ManagedProcess } from "#harness/managed-process.js";
 import { pause } from "#harness/waiting.js";
-import { median, printRatios } from "./measure.js";
+import { printRatios } from "./measure.js";
 import { readMemory } from "./peers/proc.js";
+import { median } from "./statistics.js";
 
-export const observeUsage = `       npm run bench -- observe [--rounds 5] [--idle 60] [--beside PROGRAM]
+export const observeUsage = `  observe [--rounds 5] [--idle SECONDS] [--baseline PROGRAM]
+      Measure the memory that the HTTP API adds. PROGRAM is another gossipd.js to compare with.
 `;
 
 const program = join(import.meta.dirname, "../../bin/gossipd.js");
@@ -19,12 +21,12 @@ const httpPort = 7_380;
 /**
  * The configurations to compare:
  *
- * - `without`: no HTTP server.
- * - `on`: HTTP on TCP and a Unix socket, with a token and a journal, but no requests.
- * - `asked`: like `on`, after one page load and three scrapes, with one event stream open.
- * - `beside`: another binary, such as an earlier gossipd release.
+ * - `disabled`: no HTTP server.
+ * - `enabled`: HTTP on TCP and a Unix socket, with a token and a journal, but no requests.
+ * - `scraped`: like `enabled`, after one page load and three scrapes, with one event stream open.
+ * - `baseline`: another binary, such as an earlier gossipd release.
  */
-type Candidate = "without" | "on" | "asked" | "beside";
+type Candidate = "disabled" | "enabled" | "scraped" | "baseline";
 
 /**
  * Compares the RSS of an agent with and without its observability features. All candidates run
@@ -36,22 +38,22 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
     options: {
       rounds: { type: "string", default: "5" },
       idle: { type: "string", default: "60" },
-      beside: { type: "string" },
+      baseline: { type: "string" },
     },
   });
   exitOnSignals();
   const directory = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
-  const candidates: Candidate[] = ["without", "on", "asked"];
-  if (values.beside !== undefined) candidates.push("beside");
+  const candidates: Candidate[] = ["disabled", "enabled", "scraped"];
+  if (values.baseline !== undefined) candidates.push("baseline");
   const rssSamples = new Map<Candidate, number[]>(candidates.map((candidate) => [candidate, []]));
   for (let round = 0; round < Number(values.rounds); round += 1) {
     const agents = candidates.map((candidate) => {
       const ip = freshIp();
-      const bin = candidate === "beside" ? (values.beside ?? program) : program;
+      const bin = candidate === "baseline" ? (values.baseline ?? program) : program;
       return { candidate, ip, child: startAgent(bin, candidate, ip, directory) };
     });
     await pause(5_000);
-    for (const { candidate, ip } of agents) if (candidate === "asked") await visit(ip);
+    for (const { candidate, ip } of agents) if (candidate === "scraped") await visit(ip);
     await pause(Number(values.idle) * 1_000);
     for (const { candidate, child } of agents) {
       rssSamples.get(candidate)?.push(readMemory(child.pid).rss);
@@ -62,7 +64,7 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
   const medians = Object.fromEntries(
     Array.from(rssSamples, ([candidate, rss]) => [candidate, median(rss)]),
   ) as Record<Candidate, number>;
-  printRatios(`Memory of one agent, medians of ${values.rounds}`, "MB", medians, "without");
+  printRatios(`RSS of one agent, median of ${values.rounds}`, "MiB", medians, "disabled");
 }
 
 function startAgent(
@@ -77,7 +79,7 @@ function startAgent(
     `-http-addr=unix:${journal}.sock`,
     `-handler-journal=${journal}`,
   ];
-  const isServing = candidate === "on" || candidate === "asked";
+  const isServing = candidate === "enabled" || candidate === "scraped";
   return new AgentProcess([process.execPath, bin, "agent"], {
     name: candidate,
     ip,

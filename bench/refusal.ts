@@ -41,9 +41,9 @@ const cases: Readonly<Record<string, Case>> = {
   "all restart within 15 s, each after 1 s": { scenario: { kind: "restart storm", after: 1_000 } },
 };
 
-process.stdout.write(`${members} members, ${seeds} seeds each: without and with refusals\n\n`);
+process.stdout.write(`${members} members, ${seeds} seeds per row. Refusal detection off → on.\n\n`);
 process.stdout.write(
-  "| what | first told, s | last told, s | false alarms | of the healthy | just back | packets | connections | ended early |\n" +
+  "| Scenario | First detection, s | Last detection, s | False positives | At healthy members | Stale failures | Packets | Connections | Suspicions shortened |\n" +
     "| --- | --- | --- | --- | --- | --- | --- | --- | --- |\n",
 );
 for (const [name, testCase] of Object.entries(cases)) {
@@ -97,5 +97,5 @@ function formatTimes(samples: readonly (number | undefined)[]): string {
     ((sorted[Math.floor(fraction * (sorted.length - 1))] ?? 0) / 1_000).toFixed(2);
   if (sorted.length === 0) return "";
   const never = samples.length - sorted.length;
-  return `${percentile(0.5)} (${percentile(0)}–${percentile(1)})${never > 0 ? `, never ${never}` : ""}`;
+  return `${percentile(0.5)} (${percentile(0)}–${percentile(1)})${never > 0 ? `, ${never} undetected` : ""}`;
 }

@@ -8,12 +8,13 @@ import { runTrial } from "#trial/trial.js";
 import { simulateMany } from "./sim-pool.js";
 import { ReorderBuffer } from "./sim-reorder-buffer.js";
 
-const usage = `usage: npm run sim -- [--seeds N] [--first N] [--minutes M] [--jobs N] [--digests]
-         many seeds, or as many as fit into M minutes, on all cores or on N
-       npm run sim -- --seed N [--steps 1,4|none] [--save FILE]
-         one seed, with some of its steps; its plan is kept in FILE
-       npm run sim -- --plan FILE [--steps 1,4|none]
-         a plan that was kept
+const usage = `Usage:
+  npm run sim -- [--seeds N] [--first N] [--minutes M] [--jobs N] [--digests]
+      Run N seeds (default 200), or as many as fit into M minutes.
+  npm run sim -- --seed N [--steps 1,4|none] [--save FILE]
+      Run one seed, optionally with only some of its steps, and save its plan to FILE.
+  npm run sim -- --plan FILE [--steps 1,4|none]
+      Replay a saved plan.
 `;
 
 /** Interval between progress reports, which is shorter on a terminal. */
@@ -85,7 +86,7 @@ function readPlan(seed: string | undefined, file: string | undefined): Arguments
 function parseNumber(text: string, min: number): number {
   const value = Number(text);
   if (text !== "" && Number.isFinite(value) && value >= min) return value;
-  throw new Error(`"${text}" is not a number from ${min} on`);
+  throw new Error(`expected a number of at least ${min}, got "${text}"`);
 }
 
 /** Returns true if no invariant was violated. */
@@ -102,7 +103,7 @@ async function run(): Promise<boolean> {
   }
   process.stdout.write(`${lines.join("\n")}\n`);
   if (failure !== undefined) process.stdout.write(`FAILED: ${failure.rule}: ${failure.message}\n`);
-  else process.stdout.write(`all agreed ${healedAfter / 1_000} s after the last fault\n`);
+  else process.stdout.write(`converged ${healedAfter / 1_000} s after the last fault\n`);
   process.stdout.write(`history ${digest}\n`);
   return failure === undefined;
 }
@@ -120,7 +121,7 @@ async function runMany(): Promise<boolean> {
   const formatProgress = (): string => {
     const perMinute = Math.round((done * 60_000) / (performance.now() - startedAt));
     const total = Number.isFinite(seeds) ? ` of ${seeds}` : "";
-    return `${done}${total} seeds, ${failed.length} failed, ${perMinute} a minute`;
+    return `${done}${total} seeds, ${failed.length} failed, ${perMinute} per minute`;
   };
   const ticker = setInterval(() => {
     process.stdout.write(
@@ -144,7 +145,7 @@ async function runMany(): Promise<boolean> {
   clearInterval(ticker);
   process.stdout.write(`${process.stdout.isTTY ? "\r\u001b[K" : ""}${formatProgress()}\n`);
   process.stdout.write(
-    `seeds ${first} to ${reorderBuffer.next - 1}, all histories together ${reorderBuffer.digest}; go on with --first ${reorderBuffer.next}\n`,
+    `seeds ${first} to ${reorderBuffer.next - 1}, combined digest ${reorderBuffer.digest}; continue with --first ${reorderBuffer.next}\n`,
   );
   if (failed.length > 0) {
     process.stdout.write(`failed: ${failed.toSorted((a, b) => a - b).join(", ")}\n`);

@@ -7,7 +7,7 @@ import { World } from "#sim/world.js";
 type InitialState = "populated" | "join-storm";
 
 interface Run {
-  readonly begin: InitialState;
+  readonly initialState: InitialState;
   readonly members: number;
   readonly virtualSeconds: number;
 }
@@ -22,9 +22,9 @@ interface Cost {
 }
 
 const runs: readonly Run[] = [
-  { begin: "populated", members: 1_000, virtualSeconds: 60 },
-  { begin: "populated", members: 10_000, virtualSeconds: 60 },
-  { begin: "join-storm", members: 300, virtualSeconds: 20 },
+  { initialState: "populated", members: 1_000, virtualSeconds: 60 },
+  { initialState: "populated", members: 10_000, virtualSeconds: 60 },
+  { initialState: "join-storm", members: 300, virtualSeconds: 20 },
 ];
 
 /**
@@ -38,15 +38,15 @@ const semiSpaceMegabytes = 256;
  * process.
  */
 export async function benchSimulator(): Promise<void> {
-  process.stdout.write("\nsimulated groups, lan profile, without compression and hashing\n");
+  process.stdout.write("\nSimulated clusters (lan profile, no compression or hashing)\n");
   for (const run of runs) {
     const { cpuSeconds, heapMegabytes, packets, smallestView } = await runInChild(run);
     const cells = [
-      `${run.begin}, ${run.members} members x ${run.virtualSeconds} s`,
+      `${run.initialState}, ${run.members} members x ${run.virtualSeconds} s`,
       `${cpuSeconds.toFixed(1)} s CPU`,
       `${heapMegabytes.toFixed(0)} MB`,
       `${Math.round(packets / cpuSeconds)} packets per CPU second`,
-      `smallest view ${smallestView}`,
+      `smallest member list ${smallestView}`,
     ];
     process.stdout.write(`  ${cells.join("  ")}\n`);
   }
@@ -70,11 +70,11 @@ export function runSimulator(text: string): void {
   process.stdout.write(JSON.stringify(measure(JSON.parse(text) as Run)));
 }
 
-function measure({ begin, members, virtualSeconds }: Run): Cost {
+function measure({ initialState, members, virtualSeconds }: Run): Cost {
   const world = new World({ seed: 1, config: { compression: false } });
   const names = Array.from({ length: members }, (_, index) => `node-${index + 1}`);
   const before = process.cpuUsage();
-  if (begin === "populated") world.populate(names);
+  if (initialState === "populated") world.populate(names);
   else startJoinStorm(world, names);
   world.run(virtualSeconds * 1_000);
   const { system, user } = process.cpuUsage(before);

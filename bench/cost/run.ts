@@ -10,8 +10,8 @@ import { FakeMembers } from "../peers/fake-members.js";
 import { type Candidate, kinds, resolveCommand } from "../peers/kinds.js";
 import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { measureConvergence } from "../peers/scenarios/converge.js";
-import { median } from "../peers/statistics.js";
 import { formatNumber } from "../peers/tables.js";
+import { median } from "../statistics.js";
 import { type Installation, install } from "./installation.js";
 
 export const costUsage = `  cost [--install image|npm] [--node 24] [--rounds 5] [--minutes 1,5,20]
@@ -194,11 +194,7 @@ class CostRun {
     const children = ips.map((ip) => this.#startBare(ip));
     for (const ip of ips)
       await eventually(`${ip} listens`, () => isListening(ip), { timeout: 60_000, interval: 5 });
-    this.#record(
-      `${agents} agents start and converge, ms`,
-      "floor",
-      performance.now() - startedAt,
-    );
+    this.#record(`${agents} agents start and converge, ms`, "floor", performance.now() - startedAt);
     await Promise.all(children.map((child) => child.kill()));
   }
 
@@ -235,11 +231,7 @@ class CostRun {
         return agent;
       }),
     );
-    this.#record(
-      `${agents} agents start and converge, ms`,
-      kind,
-      performance.now() - startedAt,
-    );
+    this.#record(`${agents} agents start and converge, ms`, kind, performance.now() - startedAt);
     for (const result of started) {
       if (result.status === "rejected") throw result.reason;
       await result.value.end();

@@ -5,7 +5,7 @@ import { recommendedConfig } from "#traffic/haproxy.js";
 import { Testbed, webPort } from "#traffic/testbed.js";
 import { FakeMembers } from "../peers/fake-members.js";
 import { readCpuMillis } from "../peers/proc.js";
-import { median } from "../peers/statistics.js";
+import { median } from "../statistics.js";
 
 const cases = [
   { servers: 3, megabytes: 0 },
@@ -26,7 +26,7 @@ export async function benchLbIdle(): Promise<void> {
       return `| ${servers} | ${megabytes} | ${percent.toFixed(2)} |\n`;
     }),
   );
-  const head = "| servers | MB of other lines | % of a core |\n| ---: | ---: | ---: |\n";
+  const head = "| Servers | Unmanaged config, MB | CPU, % of a core |\n| ---: | ---: | ---: |\n";
   process.stdout.write(head + rows.join(""));
 }
 
@@ -45,7 +45,10 @@ async function measure(servers: number, megabytes: number): Promise<number> {
     await fakeMembers.open();
     await fakeMembers.pushTo(testbed.balancer.ip);
     const isServed = async (): Promise<boolean> => (await testbed.liveServers()).length === servers;
-    await eventually(`${servers} are served`, isServed, { timeout: 180_000, interval: 500 });
+    await eventually(`${servers} servers are in service`, isServed, {
+      timeout: 180_000,
+      interval: 500,
+    });
     await pause(settleMillis);
     const { pid } = testbed.balancer;
     const cpuPercents: number[] = [];

@@ -11,17 +11,41 @@ import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js"
 import { LoadGenerator } from "#traffic/load-client.js";
 import { lbConfig, Testbed, type TestbedOptions } from "#traffic/testbed.js";
 import { WebFleet } from "#traffic/web-fleet.js";
+import { measureHandover, measureLinkDown, measureUnfitBalancer } from "./virtual-ip.js";
 
-/** Each scenario sets up its own proxy and resolves with one sample, in milliseconds. */
-export const reactions: Readonly<Record<string, () => Promise<number>>> = {
-  "host frozen: slowest request": measureFrozenHost,
-  "server frozen, agent alive: until marked down": measureFrozenServer,
-  "member restarted at a new address: until its first request": measureMove,
-  "50 joins in 2 s: from the last join until all have had a request": measureBurst,
-  "drain by DNS: until out of service": measureDnsDrain,
-  "1,000 joins in one view: until all are in service": measureMassJoin,
-  "new primary of an exclusive pool: until it alone is in service": measurePrimarySwitch,
-  "server disabled by hand: until it is back in service": measureDriftRepair,
+interface Reaction {
+  readonly title: string;
+  /** Sets up its own proxy and resolves with one sample, in milliseconds. */
+  run(): Promise<number>;
+}
+
+export const reactions: Readonly<Record<string, Reaction>> = {
+  "frozen-host": { title: "Host frozen: slowest request", run: measureFrozenHost },
+  "frozen-server": {
+    title: "Server frozen, agent alive: until marked down",
+    run: measureFrozenServer,
+  },
+  move: { title: "Member restarted at a new address: until its first request", run: measureMove },
+  burst: {
+    title: "50 joins in 2 s: from the last join until all receive requests",
+    run: measureBurst,
+  },
+  "dns-drain": { title: "Drain through DNS: until out of service", run: measureDnsDrain },
+  "mass-join": {
+    title: "1,000 simultaneous joins: until all are in service",
+    run: measureMassJoin,
+  },
+  primary: {
+    title: "New primary in an exclusive pool: until only it is in service",
+    run: measurePrimarySwitch,
+  },
+  drift: { title: "Server disabled by hand: until it is back in service", run: measureDriftRepair },
+  "vip-handover": { title: "Virtual IP, planned handover: outage", run: measureHandover },
+  "vip-unfit": {
+    title: "Virtual IP, holder reports itself unfit: outage",
+    run: measureUnfitBalancer,
+  },
+  "vip-link-down": { title: "Virtual IP, holder's link goes down: outage", run: measureLinkDown },
 };
 
 const frozen = { integration: "built-in", nodes: 4, rate: 200, requestTimeout: 25_000 } as const;
@@ -44,7 +68,10 @@ function measureMove(): Promise<number> {
   return withTestbed({ integration: "built-in" }, async (testbed, load) => {
     await testbed.node("web1").kill();
     await testbed.add("web1", { serverName: "moved" });
-    return await timeUntil("the new address has a request", () => load.responseCount("moved") > 0);
+    return await timeUntil(
+      "the new address receives a request",
+      () => load.responseCount("moved") > 0,
+    );
   });
 }
 
@@ -55,7 +82,7 @@ function measureBurst(): Promise<number> {
       const fleet = await WebFleet.start(testbed, { prefix: "burst", count: 50, spread: 2_000 });
       try {
         await fleet.join();
-        return await timeUntil("all have had a request", () =>
+        return await timeUntil("all servers receive a request", () =>
           fleet.names.every((name) => load.responseCount(name) > 0),
         );
       } finally {
@@ -70,7 +97,7 @@ function measureDnsDrain(): Promise<number> {
     const { address, agent } = testbed.node("web1");
     const [elapsed] = await Promise.all([
       timeUntil(
-        "it is out of service",
+        "web1 is out of service",
         async () => !(await testbed.liveServers()).includes(address),
       ),
       agent.setTags({ state: "draining" }),

@@ -4,32 +4,33 @@ import { timeUntil } from "#harness/waiting.js";
 import { LoadGenerator } from "#traffic/load-client.js";
 import { formatLoadReport } from "#traffic/load-recorder.js";
 import { Testbed, type TestbedOptions } from "#traffic/testbed.js";
-import { formatNumber } from "../peers/tables.js";
+import { formatSummary } from "../peers/tables.js";
+import { summarize } from "../statistics.js";
 import { reactions } from "./reactions.js";
 
-export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...] [--markdown]
-       npm run bench -- lb --reactions [--rounds N] [--markdown]
+export const lbUsage = `  lb [--rounds 10] [--only socket,reload,sidecar,handlers,classic] [--markdown]
+      Measure how quickly HAProxy reflects joins, leaves and crashes, with gossipd and with Serf.
+  lb --reactions [--rounds 10] [--only NAME,...] [--markdown]
+      Measure the load balancer's reaction to other faults. The vip-* scenarios need root.
 `;
 
-/** The ways of managing HAProxy that are compared. */
+/** The ways of managing HAProxy that are compared. The last three use Serf agents. */
 const candidates: Readonly<Record<string, TestbedOptions>> = {
-  "gossipd, socket": { integration: "built-in" },
-  "gossipd, reload": {
+  socket: { integration: "built-in" },
+  reload: {
     integration: "built-in",
     balancer: { mode: "reload", governor: { reload_gap: "0s" } },
   },
-  "Serf, lb watch": { integration: "sidecar" },
-  "Serf, haproxy.sh": { integration: "handlers" },
-  "Serf, classic": { integration: "classic" },
+  sidecar: { integration: "sidecar" },
+  handlers: { integration: "handlers" },
+  classic: { integration: "classic" },
 };
 
-const base = "Serf, classic";
-
 const metrics = {
-  join: "join to first request on the new one, ms",
-  leave: "leave to last request on it, ms",
-  crash: "kill -9 of both to out of service, ms",
-  lost: "requests lost by that",
+  join: "Join until first request, ms",
+  leave: "Leave until last request, ms",
+  crash: "Crash until out of service, ms",
+  lost: "Requests lost per crash",
 } as const;
 
 type Metric = keyof typeof metrics;
@@ -47,39 +48,45 @@ export async function benchLb(args: readonly string[]): Promise<void> {
     args: [...args],
     options: {
       rounds: { type: "string", default: "10" },
-      only: { type: "string", default: Object.keys(candidates).join(";") },
+      only: { type: "string" },
       markdown: { type: "boolean", default: false },
       reactions: { type: "boolean", default: false },
     },
   });
   if (values.reactions) {
-    const lines = await measureReactions(Number(values.rounds));
+    const lines = await measureReactions(Number(values.rounds), values.only);
     process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
     return;
   }
-  const names = Object.keys(candidates).filter((name) => values.only.split(";").includes(name));
   const samples = new Map<string, Samples>();
-  for (const name of names) {
-    samples.set(
-      name,
-      await measure(name, candidates[name] as TestbedOptions, Number(values.rounds)),
-    );
+  for (const [name, options] of select(candidates, values.only)) {
+    samples.set(name, await measure(name, options, Number(values.rounds)));
   }
   const [processor] = cpus();
   process.stdout.write(
     `\nNode.js ${process.version}, ${cpus().length} x ${processor?.model ?? "?"}, ${rate} requests/s, ` +
-      `${values.rounds} rounds; p50 / p99 / most\n\n`,
+      `${values.rounds} rounds\n\n`,
   );
-  const lines = buildTable(names, samples);
+  const lines = buildTable(samples);
   process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
 }
 
-async function measureReactions(rounds: number): Promise<string[][]> {
-  const lines = [["milliseconds", "p50", "max"]];
-  for (const [title, run] of Object.entries(reactions)) {
+/** Returns the entries that a comma-separated `only` names, or all of them if it is undefined. */
+function select<T>(entries: Readonly<Record<string, T>>, only: string | undefined): [string, T][] {
+  const names = Object.keys(entries);
+  return (only?.split(",") ?? names).map((name) => {
+    const entry = entries[name];
+    if (entry !== undefined) return [name, entry];
+    throw new Error(`--only: unknown name "${name}" (expected ${names.join(", ")})`);
+  });
+}
+
+async function measureReactions(rounds: number, only: string | undefined): Promise<string[][]> {
+  const lines = [["Scenario", "Median (min-max), ms"]];
+  for (const [, { title, run }] of select(reactions, only)) {
     const samples: number[] = [];
     while (samples.length < rounds) samples.push(await run());
-    lines.push([title, formatNumber(quantile(samples, 0.5)), formatNumber(quantile(samples, 1))]);
+    lines.push([title, formatSamples(samples)]);
   }
   return lines;
 }
@@ -122,7 +129,9 @@ async function measureJoin(testbed: Testbed, load: LoadGenerator, name: string):
   const node = await testbed.add(name, { joins: false });
   const startedAt = performance.now();
   await node.agent.join(testbed.balancer.gossip);
-  await timeUntil(`${name} has a request`, () => load.responseCount(name) > 0, { interval: 2 });
+  await timeUntil(`${name} receives a request`, () => load.responseCount(name) > 0, {
+    interval: 2,
+  });
   const first = load.firstResponseAt(name, 0) ?? Number.NaN;
   await testbed.waitForSync();
   await load.waitForRequests(rate / 2);
@@ -155,30 +164,17 @@ async function measureCrash(testbed: Testbed, name: string): Promise<number> {
   return performance.now() - startedAt;
 }
 
-function buildTable(names: readonly string[], samples: ReadonlyMap<string, Samples>): string[][] {
-  const head = [
-    "",
-    ...names,
-    ...names.filter((name) => name !== base).map((name) => `${name} / ${base}`),
-  ];
-  const rows = (Object.keys(metrics) as Metric[]).map((metric) => {
-    const valuesFor = (name: string): number[] => samples.get(name)?.[metric] ?? [];
-    const ratios = names
-      .filter((name) => name !== base)
-      .map((name) => (quantile(valuesFor(name), 0.5) / quantile(valuesFor(base), 0.5)).toFixed(3));
-    const cells = names.map((name) =>
-      [0.5, 0.99, 1]
-        .map((fraction) => formatNumber(quantile(valuesFor(name), fraction)))
-        .join(" / "),
-    );
-    return [metrics[metric], ...cells, ...ratios];
-  });
-  return [head, ...rows];
+function buildTable(samples: ReadonlyMap<string, Samples>): string[][] {
+  const rows = (Object.keys(metrics) as Metric[]).map((metric) => [
+    metrics[metric],
+    ...[...samples.values()].map((values) => formatSamples(values[metric])),
+  ]);
+  return [["Median (min-max)", ...samples.keys()], ...rows];
 }
 
-function quantile(values: readonly number[], fraction: number): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.floor(fraction * sorted.length))] ?? Number.NaN;
+/** Formats samples as `median (min-max)`. */
+function formatSamples(samples: readonly number[]): string {
+  return formatSummary(summarize(samples));
 }
 
 function formatMarkdown(lines: readonly (readonly string[])[]): string {

@@ -18,15 +18,5 @@ export const paperFigures: Partial<Record<ConfigurationName, PaperFigures>> = {
   Lifeguard: { fp: 5_193, fpMinus: 25, messages: 481.42, gibibytes: 146.13 },
 };
 
-/**
- * False positives and median full detection time as a percentage of SWIM's. These are estimates
- * measured from a bar chart in the paper.
- */
-export const paperTuning: Partial<Record<ConfigurationName, { fp: number; full: number }>> = {
-  Lifeguard: { fp: 1.8, full: 100.1 },
-  "Lifeguard, α 4": { fp: 4.7, full: 84.3 },
-  "Lifeguard, α 2": { fp: 13.6, full: 56.5 },
-};
-
 /** Number of runs that {@link paperFigures} sums over. */
 export const paperRuns = 4_320;

@@ -14,9 +14,10 @@ import {
 } from "./jobs.js";
 import { renderTables } from "./tables.js";
 
-export const lifeguardUsage = `usage: npm run bench -- lifeguard [--quick|--full] [--jobs N] [--seed N] [--anomalies hang,block,pause]
-                                  [--only "SWIM;Lifeguard;..."] [--json FILE]
-       with FILE each run is written there, and one that stands there already is not run again
+export const lifeguardUsage = `  lifeguard [--full] [--jobs N] [--seed 1] [--anomalies hang,block,pause]
+            [--only "SWIM;Lifeguard;..."] [--json FILE]
+      Run the Lifeguard paper's experiments with 27 parameter combinations, or all 432 with --full.
+      Results are appended to FILE, and runs that it already contains are skipped.
 `;
 
 const anomalies: readonly Anomaly[] = ["hang", "block", "pause"];
@@ -29,7 +30,6 @@ export async function benchLifeguard(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
     options: {
-      quick: { type: "boolean", default: false },
       full: { type: "boolean", default: false },
       jobs: { type: "string", default: String(availableParallelism()) },
       seed: { type: "string", default: "1" },
@@ -41,7 +41,7 @@ export async function benchLifeguard(args: readonly string[]): Promise<void> {
   const selectedAnomalies = anomalies.filter((name) => values.anomalies.split(",").includes(name));
   const only = values.only.split(";");
   const unknown = only.find((name) => !configurationNames.includes(name as ConfigurationName));
-  if (unknown !== undefined) throw new Error(`--only: there is no configuration ${unknown}`);
+  if (unknown !== undefined) throw new Error(`--only: unknown configuration "${unknown}"`);
   const jobs = createJobs({
     full: values.full,
     anomalies: selectedAnomalies,

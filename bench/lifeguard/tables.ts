@@ -1,11 +1,11 @@
 import type { Anomaly, DetectionLatency, IntervalCounts } from "./experiment.js";
 import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.js";
-import { paperFigures, paperRuns, paperTuning } from "./paper.js";
+import { paperFigures, paperRuns } from "./paper.js";
 
 const anomalyTitles: Readonly<Record<Anomaly, string>> = {
-  hang: "hang: blocked as in the paper, a task that sends gets stuck",
-  block: "block: neither sends nor reads, but all timers go on",
-  pause: "pause: all stands still, as a stalled event loop",
+  hang: "hang: tasks block when they send, as in the paper",
+  block: "block: no messages are sent or read, but timers keep firing",
+  pause: "pause: the whole process stops, as with a stalled event loop",
 };
 
 /** Renders Markdown tables in the paper's layout, with the paper's figures next to ours. */
@@ -33,7 +33,7 @@ function falsePositiveTable(results: readonly JobResult[]): string {
         String(sum.fp),
         String(sum.fpMinus),
         formatPercent(sum.fp, swim?.fp),
-        formatPercent(paper?.fp, paperSwim?.fp, paperTuning[name]?.fp),
+        formatPercent(paper?.fp, paperSwim?.fp),
         formatPercent(sum.fpMinus, swim?.fpMinus),
         formatPercent(paper?.fpMinus, paperSwim?.fpMinus),
         `${(sum.messages / 1e6).toFixed(2)} M`,
@@ -49,12 +49,12 @@ function falsePositiveTable(results: readonly JobResult[]): string {
     sum === undefined || sum.runs === 0 ? "-" : (sum.fp / sum.runs).toFixed(1);
   return (
     formatTable(
-      "configuration|FP|FP−|FP % of SWIM|paper|FP− %|paper|messages|% of SWIM|paper|bytes %|paper",
+      "Configuration|FP|FP−|FP, % of SWIM|Paper|FP−, % of SWIM|Paper|Messages|% of SWIM|Paper|Bytes, % of SWIM|Paper",
       rows,
     ) +
-    `\n${runs} runs of each. False positives a run, SWIM and Lifeguard: ours ${perRun(swim)} and ` +
-    `${perRun(sums.get("Lifeguard"))}, the paper's ${((paperFigures.SWIM?.fp ?? 0) / paperRuns).toFixed(1)} and ` +
-    `${((paperFigures.Lifeguard?.fp ?? 0) / paperRuns).toFixed(1)}. Of α 4 and α 2 the paper's percentage was only read off a plot.\n`
+    `\n${runs} runs per configuration. False positives per run for SWIM and Lifeguard: ${perRun(swim)} and ` +
+    `${perRun(sums.get("Lifeguard"))} here, ${((paperFigures.SWIM?.fp ?? 0) / paperRuns).toFixed(1)} and ` +
+    `${((paperFigures.Lifeguard?.fp ?? 0) / paperRuns).toFixed(1)} in the paper.\n`
   );
 }
 
@@ -71,7 +71,7 @@ function concurrencyTable(results: readonly JobResult[]): string {
     );
     return [[name, ...sums.map(({ fp }) => String(fp))]];
   });
-  return formatTable(["FP by C", ...counts].join("|"), rows);
+  return formatTable(["FP by number of slow members", ...counts].join("|"), rows);
 }
 
 function detectionTable(results: readonly JobResult[]): string {
@@ -89,7 +89,7 @@ function detectionTable(results: readonly JobResult[]): string {
   });
   if (rows.length === 0) return "";
   return formatTable(
-    "latency, s|first, median|99 %|99.9 %|full, median|99 %|99.9 %|found by all",
+    "Configuration|First detection, median s|p99|p99.9|Full dissemination, median s|p99|p99.9|Detected by all",
     rows,
   );
 }
@@ -118,14 +118,8 @@ function formatSeconds(millis: number | undefined): string {
   return millis === undefined ? "-" : (millis / 1_000).toFixed(2);
 }
 
-function formatPercent(
-  part: number | undefined,
-  total: number | undefined,
-  estimate?: number,
-): string {
-  if (part === undefined || total === undefined || total === 0) {
-    return estimate === undefined ? "-" : `about ${estimate}`;
-  }
+function formatPercent(part: number | undefined, total: number | undefined): string {
+  if (part === undefined || total === undefined || total === 0) return "-";
   return ((100 * part) / total).toFixed(2);
 }
 

@@ -41,7 +41,7 @@ export class BenchAgent extends AgentProcess {
   }
 
   get client(): RpcClient {
-    assert(this.#client !== undefined, "the agent was waited for");
+    assert(this.#client !== undefined, "the agent has finished starting");
     return this.#client;
   }
 

@@ -29,10 +29,10 @@ export class BenchCluster {
     const cluster = new BenchCluster(kind, size);
     const ip = freshNet();
     try {
-      for (let begin = 0; begin < size; begin += batchSize) {
+      for (let offset = 0; offset < size; offset += batchSize) {
         const hosts = Array.from(
-          { length: Math.min(batchSize, size - begin) },
-          (_, index) => begin + index,
+          { length: Math.min(batchSize, size - offset) },
+          (_, index) => offset + index,
         );
         const started = hosts.map((host) =>
           BenchAgent.start({ kind, name: `n${host + 1}`, ip: ip(host + 1) }),
@@ -86,13 +86,14 @@ export class BenchCluster {
     if (await pollUntil(() => this.#isConverged(), gracePeriod, 250)) return;
     await this.joinAll();
     if (await pollUntil(() => this.#isConverged(), limit, 500)) return;
-    throw new Error(`the ${this.#agents.length} agents of ${this.kind} do not find together`);
+    throw new Error(`${this.#agents.length} ${this.kind} agents did not converge`);
   }
 
   /** Removes the last agent from the list and returns it, still running. */
   removeLast(): BenchAgent {
     const agent = this.#agents.pop();
-    if (agent === undefined || this.#agents.length === 0) throw new Error("nobody is left");
+    if (agent === undefined || this.#agents.length === 0)
+      throw new Error("the cluster has no agents left");
     return agent;
   }
 
@@ -103,7 +104,7 @@ export class BenchCluster {
   async #isConverged(): Promise<boolean> {
     const exited = this.#agents.find((agent) => !agent.isRunning);
     if (exited !== undefined)
-      throw new Error(`${this.kind} ${exited.name} has ended: ${exited.stderr}`);
+      throw new Error(`${this.kind} ${exited.name} exited: ${exited.stderr}`);
     const expected = new Set(this.names);
     for (const { client } of this.#agents) {
       const members = await client.members();

@@ -68,7 +68,7 @@ export class FakeMembers {
     try {
       // The reply shows that the agent has received our state.
       for await (const chunk of socket) if (reader.feed(chunk as Buffer) !== undefined) return;
-      throw new Error(`${ip} closed the exchange`);
+      throw new Error(`${ip} closed the push/pull connection`);
     } finally {
       socket.destroy();
     }

@@ -54,7 +54,7 @@ export class MembersProbe {
     this.#remainingBytes = this.#responseBytes;
     const startedAt = performance.now();
     this.#socket.write(this.#request);
-    await withDeadline("an answer", responseTimeout, arrived);
+    await withDeadline("a members response", responseTimeout, arrived);
     return performance.now() - startedAt;
   }
 
@@ -74,7 +74,7 @@ export class MembersProbe {
     let remaining = values;
     while (remaining > 0) {
       const [chunk] = (await withDeadline(
-        "an answer",
+        "a members response",
         responseTimeout,
         once(this.#socket, "data"),
       )) as [Buffer];

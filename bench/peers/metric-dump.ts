@@ -45,9 +45,9 @@ export function parseTraffic(dump: string, from: number, to: number): Traffic {
 
 /** Parses a Go timestamp such as `2026-11-21 17:25:30 +0000 UTC` into epoch ms. */
 function parseGoTime(text: string): number {
-  const parts = /^(\S+) (\S+) ([+-]\d\d)(\d\d)/.exec(text);
-  if (parts === null) throw new Error(`"${text}" is no time`);
-  const [, day, clock, hours, minutes] = parts;
+  const match = /^(\S+) (\S+) ([+-]\d\d)(\d\d)/.exec(text);
+  if (match === null) throw new Error(`invalid timestamp "${text}"`);
+  const [, day, clock, hours, minutes] = match;
   return Date.parse(`${day}T${clock}${hours}:${minutes}`);
 }
 

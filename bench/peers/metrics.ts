@@ -20,67 +20,90 @@ const nearNode: Target = { baseline: "floor", bound: "at most", factor: 1.5 };
 
 /** All metrics, in display order. */
 export const metrics = {
-  start: { title: "start to RPC ready", unit: "ms", target: nearNode },
-  cli: { title: "`members` on the command line", unit: "ms", target: nearNode },
-  handler: { title: "event to start of its handler", unit: "ms" },
+  start: { title: "Start-up until RPC is ready", unit: "ms", target: nearNode },
+  cli: { title: "`members` command", unit: "ms", target: nearNode },
+  handler: { title: "Event until its handler starts", unit: "ms" },
   rss: {
-    title: "memory, resident",
-    unit: "MB",
+    title: "Memory, RSS",
+    unit: "MiB",
     target: { baseline: "floor", bound: "at most", factor: 1.35 },
   },
-  pss: { title: "memory, shared in part", unit: "MB" },
-  own: { title: "memory, not shared", unit: "MB" },
+  pss: { title: "Memory, PSS", unit: "MiB" },
+  uss: { title: "Memory, private", unit: "MiB" },
   cpu: {
-    title: "CPU, idle",
+    title: "Idle CPU",
     unit: "ms/s",
     target: { baseline: "serf", bound: "at most", factor: 1.5 },
   },
-  packets: { title: "UDP packets sent, idle", unit: "/s", target: noMoreThanSerf },
-  udp: { title: "UDP sent, idle", unit: "B/s", target: noMoreThanSerf },
-  tcp: { title: "TCP sent, idle", unit: "B/s", target: noMoreThanSerf },
+  packets: { title: "Idle UDP packets sent", unit: "/s", target: noMoreThanSerf },
+  udp: { title: "Idle UDP traffic", unit: "B/s", target: noMoreThanSerf },
+  tcp: { title: "Idle TCP traffic", unit: "B/s", target: noMoreThanSerf },
   converge: {
-    title: "join at once, all see all",
+    title: "Simultaneous join until converged",
     unit: "ms",
     target: noMoreThanSerf,
     checkWorst: true,
   },
-  eventFirst: { title: "event, at the first other", unit: "ms", target: noMoreThanSerf },
-  eventMedian: { title: "event, at half of all", unit: "ms", target: noMoreThanSerf },
-  eventLast: { title: "event, at the last", unit: "ms", target: noMoreThanSerf, checkWorst: true },
+  eventFirst: { title: "Event until the first member", unit: "ms", target: noMoreThanSerf },
+  eventMedian: { title: "Event until half of the members", unit: "ms", target: noMoreThanSerf },
+  eventLast: {
+    title: "Event until the last member",
+    unit: "ms",
+    target: noMoreThanSerf,
+    checkWorst: true,
+  },
   eventMissed: {
-    title: "events that at least one member missed",
+    title: "Events missed by any member",
     unit: "%",
     target: noMoreThanSerf,
   },
-  queryLast: { title: "query, all acks", unit: "ms", target: noMoreThanSerf, checkWorst: true },
-  queryMissed: { title: "query, acks missing", unit: "%", target: noMoreThanSerf },
-  lost: { title: "events lost", unit: "%", target: noMoreThanSerf },
-  drained: { title: "burst of 5 s, last arrival", unit: "s" },
-  withoutLoss: { title: "events without loss (below 0.01 %)", unit: "/s", target: noLessThanSerf },
-  falseFailed: { title: "five stopped, healthy ones failed", unit: "", target: noMoreThanSerf },
-  stoppedFailed: { title: "five stopped, stopped ones failed", unit: "" },
-  leaveLast: { title: "leave, known to all", unit: "ms", target: noMoreThanSerf, checkWorst: true },
-  leaveGone: { title: "leave, process gone", unit: "ms", target: noMoreThanSerf },
-  leaveFailed: { title: "leave, shown as failed", unit: "agents", target: noMoreThanSerf },
-  killFirst: { title: "kill -9, first to see it", unit: "ms", target: noMoreThanSerf },
+  queryLast: {
+    title: "Query until the last ack",
+    unit: "ms",
+    target: noMoreThanSerf,
+    checkWorst: true,
+  },
+  queryMissed: { title: "Query acks missing", unit: "%", target: noMoreThanSerf },
+  lost: { title: "Events lost in a burst", unit: "%", target: noMoreThanSerf },
+  drained: { title: "5 s burst until the last event", unit: "s" },
+  withoutLoss: {
+    title: "Highest event rate with under 0.01 % loss",
+    unit: "/s",
+    target: noLessThanSerf,
+  },
+  falseFailed: {
+    title: "Five agents paused: healthy members marked failed",
+    unit: "",
+    target: noMoreThanSerf,
+  },
+  stoppedFailed: { title: "Five agents paused: paused members marked failed", unit: "" },
+  leaveLast: {
+    title: "Leave until all members know",
+    unit: "ms",
+    target: noMoreThanSerf,
+    checkWorst: true,
+  },
+  leaveGone: { title: "Leave until the process exits", unit: "ms", target: noMoreThanSerf },
+  leaveFailed: { title: "Leave reported as a failure", unit: "agents", target: noMoreThanSerf },
+  killFirst: { title: "Crash until the first member knows", unit: "ms", target: noMoreThanSerf },
   killLast: {
-    title: "kill -9, last to see it",
+    title: "Crash until all members know",
     unit: "ms",
     target: { baseline: "serf", bound: "at most", factor: 0.4 },
     checkWorst: true,
   },
   membersTime: { title: "RPC `members`", unit: "ms", target: noMoreThanSerf },
   membersRate: { title: "RPC `members`", unit: "/s", target: noLessThanSerf },
-  membersCpu: { title: "RPC `members`, CPU of the agent", unit: "ms", target: noMoreThanSerf },
-  membersTaken: { title: "taking members in by push/pull", unit: "ms", target: noMoreThanSerf },
-  membersGrowth: { title: "memory more than before", unit: "MB", target: noMoreThanSerf },
+  membersCpu: { title: "RPC `members`, agent CPU", unit: "ms", target: noMoreThanSerf },
+  membersMerge: { title: "Merging a push/pull", unit: "ms", target: noMoreThanSerf },
+  membersGrowth: { title: "RSS growth 2 s after the merge", unit: "MiB", target: noMoreThanSerf },
 } as const satisfies Record<string, Metric>;
 
 export type MetricName = keyof typeof metrics;
 
 /** One measured value of a metric. */
 export interface Sample {
-  readonly figure: MetricName;
+  readonly metric: MetricName;
   readonly value: number;
   /** A parameter of the measurement, such as `200/s`. Each variant gets its own row. */
   readonly variant?: string;

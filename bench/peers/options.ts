@@ -12,7 +12,8 @@ export interface PeersOptions {
   readonly markdown: boolean;
 }
 
-export const peersUsage = `usage: npm run bench -- peers [--only NAME,...] [--agents 10,50] [--rounds 2] [--json FILE] [--markdown]
+export const peersUsage = `  peers [--only NAME,...] [--agents 10,50] [--rounds 2] [--json FILE] [--markdown]
+      Run the same scenarios against Serf and gossipd, and compare the results.
 `;
 
 /** Limited by the number of host addresses in one loopback subnet. */

@@ -1,10 +1,10 @@
+import { ratio, type Summary, summarize } from "../statistics.js";
 import type { Candidate } from "./kinds.js";
 import { type Metric, type MetricName, metrics, type Sample, type Target } from "./metrics.js";
-import { ratio, type Summary, summarize } from "./statistics.js";
 
 /** All samples of one metric under one condition. */
 export interface Row {
-  readonly figure: MetricName;
+  readonly metric: MetricName;
   /** For example `50 agents`. May be empty. */
   readonly condition: string;
   readonly values: Readonly<Record<Candidate, readonly number[]>>;
@@ -12,7 +12,7 @@ export interface Row {
 
 /** A scenario that failed to complete. */
 export interface Failure {
-  readonly what: string;
+  readonly scenario: string;
   readonly reason: string;
 }
 
@@ -23,20 +23,20 @@ export class BenchResults {
 
   /** `setting` is the condition that all the samples share, such as `50 agents`. */
   add(candidate: Candidate, setting: string, samples: readonly Sample[]): void {
-    for (const { figure, value, variant = "" } of samples) {
+    for (const { metric, value, variant = "" } of samples) {
       const condition = [setting, variant].filter((text) => text !== "").join(", ");
-      const key = JSON.stringify([figure, condition]);
+      const key = JSON.stringify([metric, condition]);
       let row = this.#rows.get(key);
       if (row === undefined) {
-        row = { figure, condition, values: { serf: [], gossipd: [], floor: [] } };
+        row = { metric, condition, values: { serf: [], gossipd: [], floor: [] } };
         this.#rows.set(key, row);
       }
       row.values[candidate].push(value);
     }
   }
 
-  fail(what: string, error: unknown): Failure {
-    const failure = { what, reason: error instanceof Error ? error.message : String(error) };
+  fail(scenario: string, error: unknown): Failure {
+    const failure = { scenario, reason: error instanceof Error ? error.message : String(error) };
     this.failures.push(failure);
     return failure;
   }
@@ -44,7 +44,7 @@ export class BenchResults {
   /** Returns the rows in the order of {@link metrics}, and in insertion order within a metric. */
   rows(): readonly Row[] {
     const names = Object.keys(metrics);
-    const position = ({ figure }: Row): number => names.indexOf(figure);
+    const position = ({ metric }: Row): number => names.indexOf(metric);
     return [...this.#rows.values()].sort((a, b) => position(a) - position(b));
   }
 }
@@ -61,8 +61,8 @@ export interface Comparison {
   readonly isTargetMet: boolean | undefined;
 }
 
-export function compare({ figure, values }: Row): Comparison {
-  const { target, checkWorst = false }: Metric = metrics[figure];
+export function compare({ metric, values }: Row): Comparison {
+  const { target, checkWorst = false }: Metric = metrics[metric];
   const serf = summarize(values.serf);
   const gossipd = summarize(values.gossipd);
   const floor = summarize(values.floor);
@@ -78,12 +78,12 @@ export function compare({ figure, values }: Row): Comparison {
       gossipd &&
       base &&
       meetsTarget(target, gossipd.median, base.median) &&
-      (!checkWorst || meetsTarget({ ...target, factor: 1 }, gossipd.most, base.most)),
+      (!checkWorst || meetsTarget({ ...target, factor: 1 }, gossipd.max, base.max)),
   };
 }
 
 function computeRatio(
-  statistic: "median" | "most",
+  statistic: "median" | "max",
   summary: Summary | undefined,
   base: Summary | undefined,
 ): number | undefined {

@@ -76,7 +76,7 @@ export async function benchPeers(args: readonly string[]): Promise<number> {
     options = parsePeersOptions(args, names);
   } catch (error) {
     process.stderr.write(`bench: ${error instanceof Error ? error.message : error}\n`);
-    process.stderr.write(`${peersUsage}names: ${names.join(", ")}\n`);
+    process.stderr.write(`Usage:\n${peersUsage}Scenarios: ${names.join(", ")}\n`);
     return 1;
   }
   exitOnSignals();
@@ -114,7 +114,7 @@ class PeersBenchmark {
     const [processor] = cpus();
     process.stdout.write(
       `\nNode.js ${process.version}, ${readVersion("gossipd")}, Serf ${readVersion("serf")}, ` +
-        `${cpus().length} x ${processor?.model ?? "?"}, ${minutes} min; median (least-most)\n\n`,
+        `${cpus().length} x ${processor?.model ?? "?"}, ${minutes} min; median (min-max)\n\n`,
     );
     process.stdout.write(markdown ? markdownTable(rows) : textTable(rows));
     process.stdout.write(formatFailures(failures));
@@ -145,7 +145,7 @@ class PeersBenchmark {
     const fits = ({ minAgents = 0, onlyIn }: ClusterScenario): boolean =>
       size >= minAgents &&
       (onlyIn === undefined || round === 0) &&
-      (onlyIn !== "largest group" || isLargest);
+      (onlyIn !== "largest cluster" || isLargest);
     const shared = this.#selected(sharedClusterScenarios).filter(fits);
     const dedicated = this.#selected(dedicatedClusterScenarios).filter(fits);
     let cluster: BenchCluster | undefined;

@@ -22,7 +22,7 @@ export interface ClusterScenario {
   /**
    * Restricts a slow scenario to the first round, or to the first round with the largest cluster.
    */
-  readonly onlyIn?: "first round" | "largest group";
+  readonly onlyIn?: "first round" | "largest cluster";
   /** Samples that were already recorded are kept if the scenario fails later. */
   run(cluster: BenchCluster, record: (samples: readonly Sample[]) => void): Promise<void>;
 }

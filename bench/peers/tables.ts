@@ -1,8 +1,18 @@
+import type { Summary } from "../statistics.js";
 import { type Metric, metrics } from "./metrics.js";
 import { type Comparison, compare, type Failure, type Row } from "./results.js";
-import type { Summary } from "./statistics.js";
 
-const header = ["figure", "at", "unit", "Serf", "gossipd", "x Serf", "x floor", "aim", ""];
+const header = [
+  "Metric",
+  "Setting",
+  "Unit",
+  "Serf",
+  "gossipd",
+  "x Serf",
+  "x Node.js",
+  "Target",
+  "Met",
+];
 
 /** Formats the rows as aligned plain text. */
 export function textTable(rows: readonly Row[]): string {
@@ -23,19 +33,19 @@ export function markdownTable(rows: readonly Row[]): string {
 }
 
 export function formatFailures(failures: readonly Failure[]): string {
-  return failures.map(({ what, reason }) => `FAILED ${what}: ${reason}\n`).join("");
+  return failures.map(({ scenario, reason }) => `FAILED ${scenario}: ${reason}\n`).join("");
 }
 
 function formatRow(row: Row): string[] {
-  const { title, unit }: Metric = metrics[row.figure];
+  const { title, unit }: Metric = metrics[row.metric];
   const comparison = compare(row);
   const { serf, gossipd, ratioToSerf, ratioToFloor } = comparison;
   return [
     title,
     row.condition,
     unit,
-    valueCell(serf),
-    valueCell(gossipd),
+    formatSummary(serf),
+    formatSummary(gossipd),
     ratioCell(ratioToSerf, serf !== undefined && gossipd !== undefined),
     ratioCell(ratioToFloor, false),
     targetCell(row),
@@ -44,11 +54,11 @@ function formatRow(row: Row): string[] {
 }
 
 /** Formats a summary as `median (min-max)`. */
-function valueCell(summary: Summary | undefined): string {
+export function formatSummary(summary: Summary | undefined): string {
   if (summary === undefined) return "-";
-  const { count, least, median, most } = summary;
-  if (count === 1 || least === most) return formatNumber(median);
-  return `${formatNumber(median)} (${formatNumber(least)}-${formatNumber(most)})`;
+  const { count, min, median, max } = summary;
+  if (count === 1 || min === max) return formatNumber(median);
+  return `${formatNumber(median)} (${formatNumber(min)}-${formatNumber(max)})`;
 }
 
 /** Formats a number with three significant digits, without rounding its integer part. */
@@ -60,14 +70,14 @@ export function formatNumber(value: number): string {
 
 function ratioCell(value: number | undefined, isBaseZero: boolean): string {
   if (value !== undefined) return value.toFixed(2);
-  return isBaseZero ? "more than 0" : "";
+  return isBaseZero ? "∞" : "";
 }
 
-function targetCell({ figure }: Row): string {
-  const { target }: Metric = metrics[figure];
+function targetCell({ metric }: Row): string {
+  const { target }: Metric = metrics[metric];
   if (target === undefined) return "";
   const sign = target.bound === "at most" ? "≤" : "≥";
-  return `${sign} ${target.factor} x ${target.baseline === "serf" ? "Serf" : "floor"}`;
+  return `${sign} ${target.factor} x ${target.baseline === "serf" ? "Serf" : "Node.js"}`;
 }
 
 function verdict({ isTargetMet }: Comparison): string {

@@ -109,7 +109,7 @@ class DisseminationRun {
 
   #startBroadcast(node: WorldNode, id: string): void {
     const { process } = node;
-    assert(process !== undefined, "all have been started");
+    assert(process !== undefined, "every member has been started");
     const { serf } = process;
     switch (this.#options.kind) {
       case "event":

@@ -3,7 +3,8 @@ import { computeDistribution } from "#sim/scenario/quantiles.js";
 import { type BroadcastKind, measureDissemination } from "./dissemination.js";
 import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
 
-export const stormUsage = `       npm run bench -- storm [--members 10,50,100] [--groups 5,6,8,9,10,50] [--seeds N] [--rumours N]
+export const stormUsage = `  storm [--members 10,50,100] [--seeds 100] [--idle-members 5,6,8,9,10,50] [--broadcasts 2000]
+      Measure convergence after a join storm, and the delivery of broadcasts in an idle cluster.
 `;
 
 type ClusterConfigs = Pick<StormOptions, "config" | "alternateConfig">;
@@ -34,18 +35,20 @@ export function benchStorm(args: readonly string[]): void {
     args: [...args],
     options: {
       members: { type: "string", default: "10,50,100" },
-      groups: { type: "string", default: "5,6,8,9,10,50" },
+      "idle-members": { type: "string", default: "5,6,8,9,10,50" },
       seeds: { type: "string", default: "100" },
-      rumours: { type: "string", default: "2000" },
+      broadcasts: { type: "string", default: "2000" },
     },
   });
   const write = (line: string): boolean => process.stdout.write(`${line}\n`);
   const numbers = (text: string): number[] => text.split(",").filter(Boolean).map(Number);
-  const [seeds, broadcasts] = [Number(values.seeds), Number(values.rumours)];
+  const [seeds, broadcasts] = [Number(values.seeds), Number(values.broadcasts)];
   if (seeds > 0) {
-    write(`${seeds} storms each: time until all see all, s; sent by each member within 20 s\n`);
     write(
-      "| members | join | group | median | p90 | p99 | worst | over 10 s | packets | bytes | over streams |",
+      `${seeds} join storms per row. Convergence time in s, and traffic per member in the first 20 s.\n`,
+    );
+    write(
+      "| Members | Joins | Cluster | Median | p90 | p99 | Max | Over 10 s | Packets | UDP bytes | TCP bytes |",
     );
     write("| ---: | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |");
     for (const members of numbers(values.members)) {
@@ -60,13 +63,13 @@ export function benchStorm(args: readonly string[]): void {
   }
   if (broadcasts > 0) {
     write(
-      `\n${broadcasts} rumours each in a group at rest: how many miss at least one member; time to the last, ms\n`,
+      `\n${broadcasts} broadcasts per row in an idle cluster. Time until the last member in ms.\n`,
     );
     write(
-      "| members | rumour | group | missed by at least one member | median | p99 | worst | packets each |",
+      "| Members | Broadcast | Cluster | Missed by any member | Median | p99 | Max | Packets per member |",
     );
     write("| ---: | --- | --- | ---: | ---: | ---: | ---: | ---: |");
-    for (const members of numbers(values.groups)) {
+    for (const members of numbers(values["idle-members"])) {
       for (const kind of broadcastKinds) {
         for (const [clusterType, configs] of Object.entries(clusterTypes)) {
           write(

@@ -82,7 +82,7 @@ class Storm {
     const random = new SeededRandom(seed, 0x5707);
     const nodes = Array.from({ length: members }, (_, index) => this.#world.add(`n${index}`));
     const [first] = nodes;
-    assert(first !== undefined, "a storm has members");
+    assert(first !== undefined, "a storm needs at least one member");
     const starts = nodes.map((node) => (node === first ? 0 : spread * random.next()));
     this.#lastStartAt = Math.max(...starts);
     for (const node of nodes) {

@@ -4,13 +4,13 @@ import { parseTraffic } from "../../bench/peers/metric-dump.js";
 import { parsePeersOptions } from "../../bench/peers/options.js";
 import { parseMemory } from "../../bench/peers/proc.js";
 import { BenchResults, compare } from "../../bench/peers/results.js";
-import { median, ratio, summarize } from "../../bench/peers/statistics.js";
 import {
   formatFailures,
   formatNumber,
   markdownTable,
   textTable,
 } from "../../bench/peers/tables.js";
+import { median, ratio, summarize } from "../../bench/statistics.js";
 
 describe("statistics", () => {
   test.for([
@@ -23,7 +23,7 @@ describe("statistics", () => {
   });
 
   test("summarize returns the median, min and max, or undefined for no values", () => {
-    expect(summarize([5, 1, 9])).toEqual({ median: 5, least: 1, most: 9, count: 3 });
+    expect(summarize([5, 1, 9])).toEqual({ median: 5, min: 1, max: 9, count: 3 });
     expect(summarize([])).toBeUndefined();
   });
 
@@ -35,19 +35,19 @@ describe("statistics", () => {
 describe("BenchResults", () => {
   test("groups samples by metric and condition and sorts the rows by metric", () => {
     const results = new BenchResults();
-    results.add("serf", "10 agents", [{ figure: "killLast", value: 6_000 }]);
-    results.add("serf", "1 agent", [{ figure: "start", value: 10 }]);
-    results.add("gossipd", "10 agents", [{ figure: "killLast", value: 2_000 }]);
-    results.add("gossipd", "50 agents", [{ figure: "lost", variant: "200/s", value: 1 }]);
+    results.add("serf", "10 agents", [{ metric: "killLast", value: 6_000 }]);
+    results.add("serf", "1 agent", [{ metric: "start", value: 10 }]);
+    results.add("gossipd", "10 agents", [{ metric: "killLast", value: 2_000 }]);
+    results.add("gossipd", "50 agents", [{ metric: "lost", variant: "200/s", value: 1 }]);
     expect(results.rows()).toEqual([
-      { figure: "start", condition: "1 agent", values: { serf: [10], gossipd: [], floor: [] } },
+      { metric: "start", condition: "1 agent", values: { serf: [10], gossipd: [], floor: [] } },
       {
-        figure: "lost",
+        metric: "lost",
         condition: "50 agents, 200/s",
         values: { serf: [], gossipd: [1], floor: [] },
       },
       {
-        figure: "killLast",
+        metric: "killLast",
         condition: "10 agents",
         values: { serf: [6_000], gossipd: [2_000], floor: [] },
       },
@@ -55,51 +55,51 @@ describe("BenchResults", () => {
   });
 
   test.for([
-    { says: "at most 0.4 x Serf, and it is 0.4 x", serf: [5_000], ours: [2_000], reached: true },
-    { says: "at most 0.4 x Serf, and it is 0.5 x", serf: [4_000], ours: [2_000], reached: false },
+    { name: "met at exactly 0.4 x Serf", serf: [5_000], gossipd: [2_000], isMet: true },
+    { name: "missed at 0.5 x Serf", serf: [4_000], gossipd: [2_000], isMet: false },
     {
-      says: "the worst is worse than Serf's",
+      name: "missed if the maximum exceeds Serf's",
       serf: [5_000, 5_000, 5_000],
-      ours: [2_000, 2_000, 5_001],
-      reached: false,
+      gossipd: [2_000, 2_000, 5_001],
+      isMet: false,
     },
-    { says: "there is nothing of Serf's", serf: [], ours: [2_000], reached: undefined },
-  ])("evaluates a target: $says", ({ serf, ours, reached }) => {
-    const values = { serf, gossipd: ours, floor: [] };
-    expect(compare({ figure: "killLast", condition: "", values }).isTargetMet).toBe(reached);
+    { name: "undefined without Serf samples", serf: [], gossipd: [2_000], isMet: undefined },
+  ])("evaluates a target: $name", ({ serf, gossipd, isMet }) => {
+    const values = { serf, gossipd, floor: [] };
+    expect(compare({ metric: "killLast", condition: "", values }).isTargetMet).toBe(isMet);
   });
 
   test("supports targets relative to the Node.js baseline and lower-bound targets", () => {
     const start = { serf: [1], gossipd: [45], floor: [30] };
-    expect(compare({ figure: "start", condition: "", values: start })).toMatchObject({
+    expect(compare({ metric: "start", condition: "", values: start })).toMatchObject({
       ratioToSerf: 45,
       ratioToFloor: 1.5,
       isTargetMet: true,
     });
     const rate = { serf: [54], gossipd: [53], floor: [] };
-    expect(compare({ figure: "membersRate", condition: "", values: rate }).isTargetMet).toBe(false);
+    expect(compare({ metric: "membersRate", condition: "", values: rate }).isTargetMet).toBe(false);
   });
 });
 
 describe("result tables", () => {
   const results = new BenchResults();
   results.add("serf", "1 agent", [
-    { figure: "start", value: 8.04 },
-    { figure: "start", value: 7 },
-    { figure: "start", value: 9 },
+    { metric: "start", value: 8.04 },
+    { metric: "start", value: 7 },
+    { metric: "start", value: 9 },
   ]);
-  results.add("floor", "1 agent", [{ figure: "start", value: 32 }]);
-  results.add("gossipd", "1 agent", [{ figure: "start", value: 48 }]);
-  results.add("serf", "50 agents", [{ figure: "falseFailed", value: 0 }]);
-  results.add("gossipd", "50 agents", [{ figure: "falseFailed", value: 2 }]);
+  results.add("floor", "1 agent", [{ metric: "start", value: 32 }]);
+  results.add("gossipd", "1 agent", [{ metric: "start", value: 48 }]);
+  results.add("serf", "50 agents", [{ metric: "falseFailed", value: 0 }]);
+  results.add("gossipd", "50 agents", [{ metric: "falseFailed", value: 2 }]);
 
   test("renders a Markdown table", () => {
     expect(markdownTable(results.rows())).toBe(
       [
-        "| figure | at | unit | Serf | gossipd | x Serf | x floor | aim |  |",
+        "| Metric | Setting | Unit | Serf | gossipd | x Serf | x Node.js | Target | Met |",
         "| --- | --- | --- | ---: | ---: | ---: | ---: | --- | --- |",
-        "| start to RPC ready | 1 agent | ms | 8.04 (7.00-9.00) | 48.0 | 5.97 | 1.50 | ≤ 1.5 x floor | yes |",
-        "| five stopped, healthy ones failed | 50 agents |  | 0 | 2.00 | more than 0 |  | ≤ 1 x Serf | no |",
+        "| Start-up until RPC is ready | 1 agent | ms | 8.04 (7.00-9.00) | 48.0 | 5.97 | 1.50 | ≤ 1.5 x Node.js | yes |",
+        "| Five agents paused: healthy members marked failed | 50 agents |  | 0 | 2.00 | ∞ |  | ≤ 1 x Serf | no |",
         "",
       ].join("\n"),
     );
@@ -122,8 +122,8 @@ describe("result tables", () => {
   });
 
   test("formats a failure as one line", () => {
-    const failure = results.fail("kill, 50 serf", new Error("waited in vain"));
-    expect(formatFailures([failure])).toBe("FAILED kill, 50 serf: waited in vain\n");
+    const failure = results.fail("kill, 50 serf", new Error("timed out"));
+    expect(formatFailures([failure])).toBe("FAILED kill, 50 serf: timed out\n");
   });
 });
 

@@ -39,10 +39,10 @@ export const aloneScenario: SingleAgentScenario = {
         for (const [index, [candidate, pid]] of pids.entries()) {
           const { uss, pss, rss } = readMemory(pid);
           record(candidate, [
-            { figure: "rss", value: rss },
-            { figure: "pss", value: pss },
-            { figure: "own", value: uss },
-            { figure: "cpu", value: (readCpuMillis(pid) - (before[index] ?? 0)) / seconds },
+            { metric: "rss", value: rss },
+            { metric: "pss", value: pss },
+            { metric: "uss", value: uss },
+            { metric: "cpu", value: (readCpuMillis(pid) - (before[index] ?? 0)) / seconds },
           ]);
         }
       } finally {

@@ -26,7 +26,7 @@ const losslessThreshold = 0.01;
 export const burstScenario: ClusterScenario = {
   name: "burst",
   timeout: 300_000,
-  onlyIn: "largest group",
+  onlyIn: "largest cluster",
   async run(cluster, record) {
     let best = 0;
     for (const rate of rates) {
@@ -34,11 +34,11 @@ export const burstScenario: ClusterScenario = {
       if (lost < losslessThreshold) best = Math.max(best, rate);
       const variant = `${rate}/s`;
       record([
-        { figure: "lost", variant, value: lost },
-        { figure: "drained", variant, value: lastAfter / 1_000 },
+        { metric: "lost", variant, value: lost },
+        { metric: "drained", variant, value: lastAfter / 1_000 },
       ]);
     }
-    record([{ figure: "withoutLoss", value: best }]);
+    record([{ metric: "withoutLoss", value: best }]);
   },
 };
 

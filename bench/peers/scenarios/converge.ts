@@ -29,7 +29,7 @@ export async function measureConvergence(cluster: BenchCluster): Promise<readonl
       () => complete === size,
       convergenceTimeout - (performance.now() - startedAt),
     );
-    return [{ figure: "converge", value: isConverged ? last - startedAt : convergenceTimeout }];
+    return [{ metric: "converge", value: isConverged ? last - startedAt : convergenceTimeout }];
   } finally {
     stop();
   }

@@ -36,7 +36,9 @@ export async function measureDeparture(
     const exited = agent.ended.then(() => performance.now() - startedAt);
     const peerCount = cluster.agents.length;
     if (!(await pollUntil(() => seen.size >= peerCount, limit))) {
-      throw new Error(`${peerCount - seen.size} of ${peerCount} did not notice within ${limit} ms`);
+      throw new Error(
+        `${peerCount - seen.size} of ${peerCount} agents did not detect the departure within ${limit} ms`,
+      );
     }
     const exitedAfter = await exited;
     await pause(quietMillis);

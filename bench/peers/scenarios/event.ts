@@ -1,6 +1,6 @@
 import { pause, pollUntil } from "#harness/waiting.js";
+import { median } from "../../statistics.js";
 import type { ClusterScenario } from "../scenario.js";
-import { median } from "../statistics.js";
 import { watchEvents } from "./event-watch.js";
 
 const eventCount = 10;
@@ -35,12 +35,12 @@ export const eventScenario: ClusterScenario = {
       const latencies = [...seen.values()].map((at) => at - startedAt);
       if (reachedAll) {
         record([
-          { figure: "eventFirst", value: Math.min(...latencies) },
-          { figure: "eventMedian", value: median(latencies) },
-          { figure: "eventLast", value: Math.max(...latencies) },
+          { metric: "eventFirst", value: Math.min(...latencies) },
+          { metric: "eventMedian", value: median(latencies) },
+          { metric: "eventLast", value: Math.max(...latencies) },
         ]);
       }
-      record([{ figure: "eventMissed", value: reachedAll ? 0 : 100 }]);
+      record([{ metric: "eventMissed", value: reachedAll ? 0 : 100 }]);
       await pause(pauseMillis);
     }
     await stop();

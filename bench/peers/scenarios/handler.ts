@@ -38,12 +38,12 @@ export const handlerScenario: SingleAgentScenario = {
         const floor = await listener.measure(async () => {
           spawn(script, { stdio: "ignore" });
         });
-        record("floor", [{ figure: "handler", value: floor }]);
+        record("floor", [{ metric: "handler", value: floor }]);
         for (const { kind, client } of agents) {
           const value = await listener.measure(() =>
             client.userEvent("ring", new Uint8Array(0), false),
           );
-          record(kind, [{ figure: "handler", value }]);
+          record(kind, [{ metric: "handler", value }]);
         }
       }
     } finally {

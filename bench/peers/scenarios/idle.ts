@@ -1,11 +1,11 @@
 import { eventually, pause } from "#harness/waiting.js";
+import { median } from "../../statistics.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { Traffic } from "../metric-dump.js";
 import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-dump.js";
 import type { Sample } from "../metrics.js";
 import { readCpuMillis, readMemory } from "../proc.js";
 import type { ClusterScenario } from "../scenario.js";
-import { median } from "../statistics.js";
 
 /**
  * Each agent starts anti-entropy within this time, or one interval later. From then on it starts
@@ -54,10 +54,10 @@ export const idleScenario: ClusterScenario = {
       sent = sent.map((before, index) => addTraffic(before, windowTraffic[index] ?? noTraffic));
     }
     record([
-      { figure: "rss", value: median(memory.map(({ rss }) => rss)) },
-      { figure: "pss", value: median(memory.map(({ pss }) => pss)) },
-      { figure: "own", value: median(memory.map(({ uss }) => uss)) },
-      { figure: "cpu", value: median(cpu) },
+      { metric: "rss", value: median(memory.map(({ rss }) => rss)) },
+      { metric: "pss", value: median(memory.map(({ pss }) => pss)) },
+      { metric: "uss", value: median(memory.map(({ uss }) => uss)) },
+      { metric: "cpu", value: median(cpu) },
       ...computeRates(sent, (windows * windowMillis) / 1_000),
     ]);
   },
@@ -68,9 +68,9 @@ function computeRates(sent: readonly Traffic[], seconds: number): Sample[] {
   const mean = (field: keyof Traffic): number =>
     sent.reduce((sum, sample) => sum + sample[field], 0) / sent.length / seconds;
   return [
-    { figure: "packets", value: mean("packets") },
-    { figure: "udp", value: mean("udpBytes") },
-    { figure: "tcp", value: mean("tcpBytes") },
+    { metric: "packets", value: mean("packets") },
+    { metric: "udp", value: mean("udpBytes") },
+    { metric: "tcp", value: mean("tcpBytes") },
   ];
 }
 
@@ -80,7 +80,7 @@ async function readTraffic({ agents }: BenchCluster, from: number): Promise<Traf
   for (const agent of agents) agent.signal("SIGUSR1");
   const dumps = (): string[] => agents.map(({ stderr }, index) => stderr.slice(before[index]));
   await eventually(
-    "all agents tell what they measured",
+    "all agents have dumped their metrics",
     () => dumps().every((dump) => dump.includes("memberlist.udp.sent")),
     { timeout: 10_000 },
   );

@@ -12,8 +12,8 @@ export const killScenario: ClusterScenario = {
     for (let number = 0; number < kills; number += 1) {
       const { seenAfter } = await measureDeparture(cluster, "SIGKILL", 60_000);
       record([
-        { figure: "killFirst", value: seenAfter[0] ?? Number.NaN },
-        { figure: "killLast", value: seenAfter.at(-1) ?? Number.NaN },
+        { metric: "killFirst", value: seenAfter[0] ?? Number.NaN },
+        { metric: "killLast", value: seenAfter.at(-1) ?? Number.NaN },
       ]);
     }
   },

@@ -16,9 +16,9 @@ export const leaveScenario: ClusterScenario = {
         30_000,
       );
       record([
-        { figure: "leaveLast", value: seenAfter.at(-1) ?? Number.NaN },
-        { figure: "leaveGone", value: exitedAfter },
-        { figure: "leaveFailed", value: eventCounts.failed },
+        { metric: "leaveLast", value: seenAfter.at(-1) ?? Number.NaN },
+        { metric: "leaveGone", value: exitedAfter },
+        { metric: "leaveFailed", value: eventCounts.failed },
       ]);
     }
   },

@@ -1,6 +1,7 @@
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually, pause } from "#harness/waiting.js";
+import { median } from "../../statistics.js";
 import { BenchAgent } from "../bench-agent.js";
 import { FakeMembers } from "../fake-members.js";
 import { kinds } from "../kinds.js";
@@ -8,7 +9,6 @@ import { MembersProbe } from "../members-probe.js";
 import type { Sample } from "../metrics.js";
 import { readCpuMillis, readMemory } from "../proc.js";
 import type { SingleAgentScenario } from "../scenario.js";
-import { median } from "../statistics.js";
 
 const sizes = [1_000, 5_000];
 
@@ -53,7 +53,7 @@ async function measure(kind: AgentKind, size: number): Promise<readonly Sample[]
     await fakeMembers.pushTo(agent.ip);
     const count = async (): Promise<string | undefined> =>
       (await agent.client.stats()).get("serf")?.get("members");
-    await eventually("all are taken in", async () => (await count()) === String(size + 1), {
+    await eventually("all members are merged", async () => (await count()) === String(size + 1), {
       timeout: 20_000,
       interval: 1,
     });
@@ -61,8 +61,8 @@ async function measure(kind: AgentKind, size: number): Promise<readonly Sample[]
     await pause(settleMillis);
     const after = readMemory(agent.pid).rss;
     return [
-      { figure: "membersTaken", value: mergeTime },
-      { figure: "membersGrowth", value: after - before },
+      { metric: "membersMerge", value: mergeTime },
+      { metric: "membersGrowth", value: after - before },
       ...(await measureMembersRpc(agent)),
     ];
   } finally {
@@ -81,9 +81,9 @@ async function measureMembersRpc({ ip, pid }: BenchAgent): Promise<readonly Samp
     while (performance.now() - startedAt < requestPhaseMillis) times.push(await probe.measure());
     const elapsed = performance.now() - startedAt;
     return [
-      { figure: "membersTime", value: median(times) },
-      { figure: "membersRate", value: (1_000 * times.length) / elapsed },
-      { figure: "membersCpu", value: (readCpuMillis(pid) - cpu) / times.length },
+      { metric: "membersTime", value: median(times) },
+      { metric: "membersRate", value: (1_000 * times.length) / elapsed },
+      { metric: "membersCpu", value: (readCpuMillis(pid) - cpu) / times.length },
     ];
   } finally {
     probe.close();

@@ -34,10 +34,10 @@ export const queryScenario: ClusterScenario = {
         last = performance.now();
       });
       if (await pollUntil(() => acks.size >= agents.length, timeoutMillis, 10)) {
-        record([{ figure: "queryLast", value: last - startedAt }]);
+        record([{ metric: "queryLast", value: last - startedAt }]);
       }
       const missing = 100 * (1 - acks.size / agents.length);
-      record([{ figure: "queryMissed", value: missing }]);
+      record([{ metric: "queryMissed", value: missing }]);
       await running.stop();
       await pause(pauseMillis);
     }

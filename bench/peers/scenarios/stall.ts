@@ -36,8 +36,8 @@ export const stallScenario: ClusterScenario = {
     }
     await cluster.waitForConvergence(60_000, 60_000);
     record([
-      { figure: "falseFailed", value: healthyFailures },
-      { figure: "stoppedFailed", value: suspendedFailures },
+      { metric: "falseFailed", value: healthyFailures },
+      { metric: "stoppedFailed", value: suspendedFailures },
     ]);
   },
 };

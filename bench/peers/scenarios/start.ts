@@ -17,10 +17,10 @@ export const startScenario: SingleAgentScenario = {
   async run(rounds, record) {
     const ip = freshNet();
     for (let run = 0; run < runsPerRound * rounds; run += 1) {
-      record("floor", [{ figure: "start", value: bareNodeMillis() }]);
+      record("floor", [{ metric: "start", value: bareNodeMillis() }]);
       for (const kind of kinds) {
         const value = await startMillis(kind, ip(1 + (run % 250)));
-        record(kind, [{ figure: "start", value }]);
+        record(kind, [{ metric: "start", value }]);
       }
     }
   },
@@ -35,9 +35,9 @@ export const cliScenario: SingleAgentScenario = {
     try {
       const args = ["members", `-rpc-addr=${agent.ip}:${rpcPort}`];
       for (let run = 0; run < runsPerRound * rounds; run += 1) {
-        record("floor", [{ figure: "cli", value: bareNodeMillis() }]);
+        record("floor", [{ metric: "cli", value: bareNodeMillis() }]);
         for (const kind of kinds) {
-          record(kind, [{ figure: "cli", value: runMillis([...resolveCommand(kind), ...args]) }]);
+          record(kind, [{ metric: "cli", value: runMillis([...resolveCommand(kind), ...args]) }]);
         }
       }
     } finally {
@@ -55,7 +55,7 @@ function runMillis([program, ...args]: readonly string[]): number {
   const { error, status } = spawnSync(program as string, args, { stdio: "ignore" });
   const elapsed = performance.now() - startedAt;
   if (error !== undefined) throw error;
-  if (status !== 0) throw new Error(`${program} ${args.join(" ")} ended with ${status}`);
+  if (status !== 0) throw new Error(`${program} ${args.join(" ")} exited with status ${status}`);
   return elapsed;
 }
 

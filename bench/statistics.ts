@@ -10,8 +10,8 @@ export function median(values: readonly number[]): number {
 
 export interface Summary {
   readonly median: number;
-  readonly least: number;
-  readonly most: number;
+  readonly min: number;
+  readonly max: number;
   readonly count: number;
 }
 
@@ -20,7 +20,7 @@ export function summarize(values: readonly number[]): Summary | undefined {
   const sorted = sortAscending(values);
   const [min, max] = [sorted[0], sorted.at(-1)];
   if (min === undefined || max === undefined) return undefined;
-  return { median: median(values), least: min, most: max, count: values.length };
+  return { median: median(values), min, max, count: values.length };
 }
 
 /** Returns `value / base`. 0/0 is 1, and any other division by zero is undefined. */

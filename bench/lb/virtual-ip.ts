@@ -1,0 +1,49 @@
+import { trackValues } from "#lb/report/track-file.js";
+import { type BalancerHost, KeepalivedPair } from "#traffic/keepalived-pair.js";
+import { LoadGenerator } from "#traffic/load-client.js";
+
+/** New connections per second. This limits the resolution to 10 ms. */
+const rate = 100;
+
+/** Shorter than the 1 s after which a SYN is retransmitted, so that a dropped SYN counts as lost. */
+const requestTimeout = 500;
+
+/** Enough clients to keep up the rate while every request times out. */
+const clients = 60;
+
+export function measureHandover(): Promise<number> {
+  return measureOutage((pair, holder) => pair.peerOf(holder).track.set(trackValues.preferred));
+}
+
+export function measureUnfitBalancer(): Promise<number> {
+  return measureOutage((_, holder) => holder.track.set(trackValues.unfit));
+}
+
+export function measureLinkDown(): Promise<number> {
+  return measureOutage((pair, holder) => pair.network.setLink(holder.host, false));
+}
+
+/**
+ * Applies a `change` that moves the virtual IP, with the sample keepalived configuration. Resolves
+ * with the length of the period in which requests were lost, in ms.
+ */
+async function measureOutage(
+  change: (pair: KeepalivedPair, holder: BalancerHost) => void,
+): Promise<number> {
+  const pair = await KeepalivedPair.start();
+  const { target } = pair;
+  const load = LoadGenerator.start({ target, clients: { fresh: clients }, rate, requestTimeout });
+  try {
+    await load.waitForRequests(rate);
+    const holder = await pair.findHolder();
+    change(pair, holder);
+    await pair.waitForHolder(pair.peerOf(holder));
+    await load.waitForRequests(2 * rate);
+    const sendTimes = (await load.stop()).lost.map(({ sentAt }) => sentAt);
+    if (sendTimes.length === 0) return 0;
+    return Math.max(...sendTimes) - Math.min(...sendTimes) + 1_000 / rate;
+  } finally {
+    await load.stop();
+    await pair.stop();
+  }
+}
