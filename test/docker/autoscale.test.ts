@@ -6,7 +6,7 @@ import { LoadGenerator } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
-import { recordFaultResult } from "./support/results.js";
+import { recordResult } from "./support/results.js";
 
 const stack = new AutoscaleStack();
 const { project } = stack;
@@ -66,14 +66,18 @@ test("scales up under load without losing requests", async () => {
   const load = startRequests(130);
   const startedAt = performance.now();
   await stack.waitUntilReady(4);
-  const took = performance.now() - startedAt;
+  const millis = performance.now() - startedAt;
   const added = ["web-3", "web-4"];
-  await timeUntil("the new ones answer", () => added.every((name) => load.responseCount(name) > 0));
-  const { lost, total, latency } = await load.stop();
-  recordFaultResult({
-    ...{ stack: "autoscale", breaks: "load rises to 26 requests at a time" },
-    ...{ happens: `2 servers become 4; p99 ${Math.round(latency.fresh?.p99 ?? 0)} ms` },
-    ...{ took, lost: lost.length, of: total },
+  await timeUntil("the new servers respond", () =>
+    added.every((name) => load.responseCount(name) > 0),
+  );
+  const { lost, total } = await load.stop();
+  recordResult({
+    stack: "autoscale",
+    scenario: "Load rises to 26 concurrent requests",
+    measured: "until 2 servers have become 4",
+    millis,
+    requests: { lost: lost.length, total },
   });
   expect(lost).toEqual([]);
 });
@@ -87,18 +91,21 @@ test("replaces a killed container and reuses its name", async () => {
   const startedAt = performance.now();
   await docker("kill", victim);
   const killedAt = performance.now();
-  await timeUntil("another has its place", async () => {
+  await timeUntil("the replacement serves", async () => {
     const [now] = await stack.containers("web-2");
     return (
       now !== undefined && now !== victim && load.firstResponseAt("web-2", killedAt) !== undefined
     );
   });
-  const took = (load.firstResponseAt("web-2", killedAt) ?? startedAt) - startedAt;
+  const millis = (load.firstResponseAt("web-2", killedAt) ?? startedAt) - startedAt;
   const { lost, total } = await expectRecovered(load);
-  recordFaultResult({
-    ...{ stack: "autoscale", breaks: "a web container is killed under load" },
-    ...{ happens: "another one takes its name and serves" },
-    ...{ took, lost: lost.length, of: total },
+  recordResult({
+    stack: "autoscale",
+    scenario: "Web container killed",
+    measured: "until its replacement serves",
+    millis,
+    targetMillis: 20_000,
+    requests: { lost: lost.length, total },
   });
   // Until the failure is detected, requests on open connections to the container hang. They all fail when
   // its sessions are closed, so a client loses one request at most.
@@ -127,14 +134,16 @@ test("the pool keeps serving while the controller is down and is adopted after i
     await stack.resolveAddresses();
   }
   await stack.waitUntilReady(4);
-  const took = performance.now() - startedAt;
+  const millis = performance.now() - startedAt;
   await load.waitForRequests(150);
   expect(await stack.containers()).toEqual(before);
   const { lost, total } = await load.stop();
-  recordFaultResult({
-    ...{ stack: "autoscale", breaks: "the controller is killed, and started after 4 s" },
-    ...{ happens: "the pool serves on; the controller takes it over" },
-    ...{ took, lost: lost.length, of: total },
+  recordResult({
+    stack: "autoscale",
+    scenario: "Controller killed, restarted after 4 s",
+    measured: "until it has adopted the pool",
+    millis,
+    requests: { lost: lost.length, total },
   });
   expect(lost).toEqual([]);
   const kinds = (await stack.events()).map(({ kind, text }) => `${kind} ${text}`);
@@ -146,16 +155,18 @@ test("scales down by draining and then stopping servers, without losing requests
   printLogsOnFailure();
   const load = startRequests(20);
   const startedAt = performance.now();
-  await timeUntil("two are left", async () => (await stack.containers()).length === 2, {
+  await timeUntil("two containers remain", async () => (await stack.containers()).length === 2, {
     interval: 250,
   });
-  const took = performance.now() - startedAt;
+  const millis = performance.now() - startedAt;
   await stack.waitUntilReady(2);
   const { lost, total } = await load.stop();
-  recordFaultResult({
-    ...{ stack: "autoscale", breaks: "load falls to 4 requests at a time" },
-    ...{ happens: "4 servers become 2, one after the other" },
-    ...{ took, lost: lost.length, of: total },
+  recordResult({
+    stack: "autoscale",
+    scenario: "Load falls to 4 concurrent requests",
+    measured: "until 4 servers have become 2",
+    millis,
+    requests: { lost: lost.length, total },
   });
   expect(lost).toEqual([]);
 });
@@ -189,12 +200,14 @@ test("Prometheus scrapes all targets and every dashboard query returns data", as
 test("the control plane uses less than 150 MB", async () => {
   printLogsOnFailure();
   const used = await stack.memoryUsage(["controller", "balancer", "prometheus"]);
-  const all = Object.values(used).reduce((sum, megabytes) => sum + megabytes, 0);
-  const parts = Object.entries(used).map(([name, megabytes]) => `${name} ${Math.round(megabytes)}`);
-  recordFaultResult({
-    ...{ stack: "autoscale", breaks: "nothing" },
-    ...{ happens: `the control plane uses ${Math.round(all)} MB (${parts.join(", ")})` },
-    ...{ took: undefined, lost: undefined, of: undefined },
+  const totalMegabytes = Object.values(used).reduce((sum, megabytes) => sum + megabytes, 0);
+  const breakdown = Object.entries(used).map(
+    ([name, megabytes]) => `${name} ${Math.round(megabytes)}`,
+  );
+  recordResult({
+    stack: "autoscale",
+    scenario: "Control plane memory",
+    measured: `${Math.round(totalMegabytes)} MB (${breakdown.join(", ")})`,
   });
-  expect(all).toBeLessThan(150);
+  expect(totalMegabytes).toBeLessThan(150);
 });

@@ -5,7 +5,7 @@ import { diagnose, extractRemedyCommands, formatFinding } from "./cache/doctor.j
 import { docker } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
 import { ComposeProject } from "./support/project.js";
-import { recordFaultResult } from "./support/results.js";
+import { countRequests, recordResult } from "./support/results.js";
 
 const project = new ComposeProject({ stack: "cache" });
 const nodes = ["cache1", "cache2", "cache3", "cache4"];
@@ -38,10 +38,10 @@ let host = "";
 beforeAll(async () => {
   await project.up();
   host = await project.address(await project.container("balancer"));
-  await timeUntil("all know each other, and none is ready", async () => {
+  await timeUntil("all nodes have joined and are starting", async () => {
     // The balancer's agent may not accept RPC connections yet.
-    const known = await readStates().catch(() => []);
-    return known.join() === "starting,starting,starting,starting";
+    const states = await readStates().catch(() => []);
+    return states.join() === "starting,starting,starting,starting";
   });
 });
 
@@ -114,25 +114,23 @@ test("doctor on the balancer reports each node's problem and remedy", async () =
   );
   const startedAt = performance.now();
   const { exitCode, failures } = await diagnose(project, "balancer");
-  const took = performance.now() - startedAt;
+  const millis = performance.now() - startedAt;
   expect(exitCode).toBe(1);
   const report = failures.map(formatFinding).join("\n\n");
   for (const [service, phrases] of Object.entries(expectedFindings)) {
     for (const phrase of phrases) {
-      const where =
+      const prefix =
         phrase.startsWith("mkdir") || /^(cp|sed) /.test(phrase) ? `on ${service}: ` : "";
-      expect(report).toContain(`${where}${phrase}`);
+      expect(report).toContain(`${prefix}${phrase}`);
     }
   }
   expect(report).toContain("HAProxy answers 503");
   expect(report).toContain("no member of it is ready: cache1 is starting");
-  recordFaultResult({
+  recordResult({
     stack: "cache",
-    breaks: "all nodes, each in its own way",
-    happens: "503, and the doctor at the balancer names each cause and remedy",
-    took,
-    lost: undefined,
-    of: undefined,
+    scenario: "All four nodes misconfigured",
+    measured: "run time of `doctor`",
+    millis,
   });
 });
 
@@ -149,19 +147,18 @@ test("the stack recovers on its own after the suggested remedies are run", async
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));
   const startedAt = performance.now();
   for (const { command, service } of commands) await project.exec(service, command);
-  await timeUntil("the first answer", async () => (await fetchStatus()) === 200, { interval: 100 });
-  const first = performance.now() - startedAt;
-  await timeUntil("all nodes are ready", isReady, { interval: 250 });
-  const took = performance.now() - startedAt;
-  recordFaultResult({
-    stack: "cache",
-    breaks: "nothing any more: the remedies are typed",
-    happens: `the first answer after ${(first / 1_000).toFixed(1)} s, then all nodes serve`,
-    took,
-    lost: undefined,
-    of: undefined,
+  await timeUntil("a request succeeds", async () => (await fetchStatus()) === 200, {
+    interval: 100,
   });
-  await timeUntil("the doctor finds no fault", async () => {
+  await timeUntil("all nodes are ready", isReady, { interval: 250 });
+  const millis = performance.now() - startedAt;
+  recordResult({
+    stack: "cache",
+    scenario: "Suggested fixes applied",
+    measured: "until all nodes are ready",
+    millis,
+  });
+  await timeUntil("doctor reports no failure", async () => {
     return (await diagnose(project, "balancer")).exitCode === 0;
   });
 });
@@ -192,20 +189,19 @@ test("a restarted node keeps its fixes and data, and no request is lost", async 
   await requests.waitForRequests(100);
   const startedAt = performance.now();
   await docker("restart", container);
-  await timeUntil("it is ready again", isReady);
-  const took = performance.now() - startedAt;
+  await timeUntil("the node is ready again", isReady);
+  const millis = performance.now() - startedAt;
   await requests.waitForRequests(100);
   const report = await requests.stop();
   expect(report.losses).toEqual({});
   const nodeUrl = `http://${await project.address(container)}:${service.replace("cache", "808")}/`;
   expect(await (await fetch(nodeUrl)).text()).toBe(body);
-  recordFaultResult({
+  recordResult({
     stack: "cache",
-    breaks: "a node is restarted",
-    happens: "its keys are served elsewhere; it comes back with its values",
-    took,
-    lost: report.lost.length,
-    of: report.total,
+    scenario: "Node restarted",
+    measured: "until it is ready",
+    millis,
+    requests: countRequests(report),
   });
 });
 
@@ -216,22 +212,21 @@ test("restarts a killed cache server", async () => {
   const startedAt = performance.now();
   const before = await findProgramPid(service);
   await project.exec(service, `kill -9 ${before}`);
-  await timeUntil("it runs again", async () => {
+  await timeUntil("the cache server has restarted", async () => {
     const now = await findProgramPid(service);
     return now !== "" && now !== before;
   });
-  await timeUntil("all are ready again", isReady);
-  const took = performance.now() - startedAt;
+  await timeUntil("all nodes are ready again", isReady);
+  const millis = performance.now() - startedAt;
   const report = await expectRecovered(requests);
   // Only requests in flight may be lost, and a client has one at a time.
   expect(report.lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept);
-  recordFaultResult({
+  recordResult({
     stack: "cache",
-    breaks: "the program of a node is killed",
-    happens: "it is started again",
-    took,
-    lost: report.lost.length,
-    of: report.total,
+    scenario: "Cache server killed",
+    measured: "until it is ready",
+    millis,
+    requests: countRequests(report),
   });
 });
 
@@ -239,21 +234,23 @@ test("doctor names all killed nodes, and they serve again after a restart", asyn
   const containers = await Promise.all(nodes.map((service) => project.container(service)));
   const startedAt = performance.now();
   await docker("kill", ...containers);
-  await timeUntil("answers are 503", async () => (await fetchStatus()) === 503, { interval: 50 });
-  const took = performance.now() - startedAt;
-  await timeUntil("the balancer knows", async () => (await readStates()).length === 0);
+  await timeUntil("HAProxy returns 503", async () => (await fetchStatus()) === 503, {
+    interval: 50,
+  });
+  const millis = performance.now() - startedAt;
+  await timeUntil("the balancer sees no alive node", async () => (await readStates()).length === 0);
   const report = (await diagnose(project, "balancer")).failures.map(formatFinding).join("\n\n");
   for (const service of nodes) expect(report).toContain(`${service} is failed`);
   expect(report).toContain("start them again: docker start");
   await docker("start", ...containers);
   await timeUntil("all nodes are ready", isReady, { interval: 250 });
-  await timeUntil("an answer", async () => (await fetchStatus()) === 200, { interval: 100 });
-  recordFaultResult({
+  await timeUntil("a request succeeds", async () => (await fetchStatus()) === 200, {
+    interval: 100,
+  });
+  recordResult({
     stack: "cache",
-    breaks: "all nodes are killed",
-    happens: "503; the doctor says that they are gone, and how to start them",
-    took,
-    lost: undefined,
-    of: undefined,
+    scenario: "All nodes killed",
+    measured: "until HAProxy returns 503",
+    millis,
   });
 });

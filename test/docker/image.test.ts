@@ -5,7 +5,7 @@ import { timeUntil } from "#harness/waiting.js";
 import manifest from "../../package.json" with { type: "json" };
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
-import { recordFaultResult } from "./support/results.js";
+import { recordResult } from "./support/results.js";
 
 const stack = "image";
 const copiedImage = "gossipd-test-image-copied";
@@ -32,7 +32,7 @@ describe("image contents", () => {
     expect(user).toBe("7946:7946");
     const shell = ["--rm", "--entrypoint", "sh", gossipdImage, "-c"];
     const tools = await docker(
-      ...["run", ...shell, "for one in npm npx gcc make strip tsc; do command -v $one; done; :"],
+      ...["run", ...shell, "for tool in npm npx gcc make strip tsc; do command -v $tool; done; :"],
     );
     expect(tools).toBe("");
     const licences = await docker("run", ...shell, "ls /usr/local/lib/gossipd/licences");
@@ -48,7 +48,7 @@ describe("image contents", () => {
       'CMD ["gossipd", "agent"]',
     ]);
     const host = await hosts.start("copied", { image: copiedImage });
-    await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
+    await timeUntil("Docker reports healthy", async () => (await host.health()) === "healthy");
     const processes = await host.exec("sh", "-c", "cat /proc/1/comm");
     expect(processes).toBe("tini");
   });
@@ -57,7 +57,7 @@ describe("image contents", () => {
     const home = "/usr/local/lib/gossipd";
     const watch = `const vm = require("node:vm");
       vm.Script = class extends vm.Script {
-        constructor(...given) { super(...given); console.log("rejected:", this.cachedDataRejected); }
+        constructor(...args) { super(...args); console.log("rejected:", this.cachedDataRejected); }
       };
       process.argv.push("gossipd", "run", "-h");
       require("${home}/start.cjs");`;
@@ -65,7 +65,10 @@ describe("image contents", () => {
     const output = await host.exec(`${home}/node`, "-e", watch);
     expect(output).toContain("rejected: false");
     expect(output).not.toContain("rejected: true");
-    await timeUntil("it is well", async () => (await host.tryExec("gossipd", "health")).ok);
+    await timeUntil(
+      "the agent is healthy",
+      async () => (await host.tryExec("gossipd", "health")).ok,
+    );
     expect(await host.logs()).not.toContain("Warning");
   });
 
@@ -78,7 +81,10 @@ describe("image contents", () => {
 
   test("loads external dependencies on demand", async () => {
     const host = await hosts.start("lazy", { command: ["agent", "-http-addr", "7380"] });
-    await timeUntil("it is healthy", async () => (await host.tryExec("gossipd", "health")).ok);
+    await timeUntil(
+      "the agent is healthy",
+      async () => (await host.tryExec("gossipd", "health")).ok,
+    );
     expect(await host.exec("gossipd", "members", "-name", "(lazy|other)+")).toContain("alive");
     expect(await host.exec("gossipd", "members", "-h")).toContain("-format");
     const scrape = 'fetch("http://127.0.0.1:7380/metrics").then((r) => r.text()).then(console.log)';
@@ -91,7 +97,10 @@ describe("image contents", () => {
     const host = await hosts.start("bare", {
       flags: ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"],
     });
-    await timeUntil("it is well", async () => (await host.tryExec("gossipd", "health")).ok);
+    await timeUntil(
+      "the agent is healthy",
+      async () => (await host.tryExec("gossipd", "health")).ok,
+    );
     expect(await host.exec("id", "-u")).toBe("7946");
   });
 });
@@ -99,7 +108,7 @@ describe("image contents", () => {
 describe("gossipd health", () => {
   test("follows the member's state tag", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
-    await timeUntil("the agent answers", async () =>
+    await timeUntil("the agent responds", async () =>
       (await host.tryExec("gossipd", "health")).output.includes("starting"),
     );
     const starting = await host.tryExec("gossipd", "health");
@@ -113,19 +122,18 @@ describe("gossipd health", () => {
       await host.exec(
         "sh",
         "-c",
-        "for one in 1 2 3 4 5; do gossipd health > /dev/null || exit 1; done",
+        "for _ in 1 2 3 4 5; do gossipd health > /dev/null || exit 1; done",
       );
       times.push((performance.now() - startedAt) / 5);
     }
-    await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
-    const took = Math.min(...times);
-    recordFaultResult({
+    await timeUntil("Docker reports healthy", async () => (await host.health()) === "healthy");
+    const millis = Math.min(...times);
+    recordResult({
       stack,
-      breaks: "nothing: `gossipd health`",
-      happens: "the agent is asked and answers",
-      took,
-      lost: undefined,
-      of: undefined,
+      scenario: "`gossipd health`",
+      measured: "time per call",
+      millis,
+      targetMillis: 1_000,
     });
   });
 
@@ -135,11 +143,14 @@ describe("gossipd health", () => {
       networks: [network],
       env: { GOSSIPD_RETRY_JOIN: "lb" },
     });
-    await timeUntil("the agent answers", async () =>
+    await timeUntil("the agent responds", async () =>
       (await web.tryExec("gossipd", "health")).output.includes("nobody whom it is to join"),
     );
     await hosts.start("lb", { networks: [network] });
-    await timeUntil("it has joined", async () => (await web.tryExec("gossipd", "health")).ok);
+    await timeUntil(
+      "the agent has joined",
+      async () => (await web.tryExec("gossipd", "health")).ok,
+    );
   });
 });
 
@@ -157,14 +168,16 @@ test("is configurable through environment variables and leaves gracefully on doc
   });
   const [lbIp, webIp] = await Promise.all([lb.address(network), web.address(network)]);
   const both = { balancer: `alive ${lbIp}:7946`, web: `alive ${webIp}:7946` };
-  await timeUntil("both see both", async () => {
+  await timeUntil("the agents see each other", async () => {
     const views = await Promise.all([lb.members(), web.members()]);
     return views.every((view) => JSON.stringify(view) === JSON.stringify(both));
   });
   expect(await lb.exec("gossipd", "members", "-name=web")).toMatch(/alive\s+port=8080,role=web$/);
   expect(await lb.exec("gossipd", "keys", "-list")).toContain("2/2");
-  await expectGracefulStop(web);
-  await timeUntil("it has left", async () => ((await lb.members()).web ?? "").startsWith("left"));
+  await expectGracefulStop(web, "Agent stopped");
+  await timeUntil("the member has left", async () =>
+    ((await lb.members()).web ?? "").startsWith("left"),
+  );
 });
 
 test("advertises the address of the network that contains the seed", async () => {
@@ -179,7 +192,10 @@ test("advertises the address of the network that contains the seed", async () =>
     one: `alive ${await first.address(back)}:7946`,
     other: `alive ${await second.address(back)}:7946`,
   };
-  await timeUntil("all are there", async () => Object.keys(await lb.members()).length === 3);
+  await timeUntil(
+    "all members have joined",
+    async () => Object.keys(await lb.members()).length === 3,
+  );
   expect(await lb.members()).toEqual(expected);
   expect(await first.logs()).not.toContain("WARN");
 });
@@ -201,7 +217,7 @@ test("warns about NAT with the observed address, and not after the advertise add
   const env = { GOSSIPD_RETRY_JOIN: lbIp };
   const web = await hosts.start("web", { networks: [inside], env });
   await web.configureNetwork(`ip route replace default via ${gateway}`);
-  await timeUntil("it warns", async () => (await web.logs()).includes("(NAT)"), {
+  await timeUntil("the agent logs a warning", async () => (await web.logs()).includes("(NAT)"), {
     timeout: 60_000,
   });
   const webIp = await web.address(inside);
@@ -219,8 +235,11 @@ test("warns about NAT with the observed address, and not after the advertise add
     env: { ...env, GOSSIPD_ADVERTISE: routerIp },
   });
   await restarted.configureNetwork(`ip route replace default via ${gateway}`);
-  await timeUntil("it is there", async () => (await lb.members()).web === `alive ${routerIp}:7946`);
-  // Wait longer than the first agent took to log its warning.
+  await timeUntil(
+    "the member has joined",
+    async () => (await lb.members()).web === `alive ${routerIp}:7946`,
+  );
+  // Wait longer than the first agent millis to log its warning.
   await new Promise((resolve) => setTimeout(resolve, 6_000));
   expect(await restarted.logs()).not.toContain("(NAT)");
   expect((await lb.members()).web).toBe(`alive ${routerIp}:7946`);
@@ -240,7 +259,7 @@ describe("one-way UDP filtering", () => {
     const peerFlag = chain === "INPUT" ? "-s" : "-d";
     const lbIp = await lb.address(network);
     await web.configureNetwork(`iptables -A ${chain} ${peerFlag} ${lbIp} -p udp -j DROP`);
-    await timeUntil("it warns", async () => (await web.logs()).includes(warning));
+    await timeUntil("the agent logs a warning", async () => (await web.logs()).includes(warning));
     const warnings = (await web.logs()).split("\n").filter((line) => line.includes(warning));
     expect(warnings).toHaveLength(1);
   });
@@ -260,20 +279,23 @@ test("picks the right network and detects blocked UDP with a Serf peer", async (
   });
   const [lbIp, webIp] = await Promise.all([lb.address(back), web.address(back)]);
   const both = { lb: `alive ${lbIp}:7946`, web: `alive ${webIp}:7946` };
-  await timeUntil("it is there", async () => Object.keys(await web.members()).length === 2);
+  await timeUntil(
+    "the member has joined",
+    async () => Object.keys(await web.members()).length === 2,
+  );
   expect(await web.members()).toEqual(both);
   expect(await lb.exec("serf", "members")).toMatch(new RegExp(`web +${webIp}:7946 +alive`));
   expect((await web.tryExec("gossipd", "health")).output).toBe("web is healthy: 2 members alive");
   await web.configureNetwork(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
   const warning = "datagrams of another member do not arrive here";
-  await timeUntil("it warns", async () => (await web.logs()).includes(warning));
+  await timeUntil("the agent logs a warning", async () => (await web.logs()).includes(warning));
 });
 
 test("pods from the Kubernetes manifest join, become ready and leave", async () => {
   const network = await hosts.network("pods");
   const { command, env } = readManifestContainer();
   // The stand-in for the application starts to listen when the test creates a file.
-  const server = "require('http').createServer((_, answer) => answer.end()).listen(8080)";
+  const server = "require('http').createServer((_, response) => response.end()).listen(8080)";
   const application = [
     "/usr/local/lib/gossipd/node",
     "-e",
@@ -295,11 +317,11 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
     ),
   );
   const [first, second] = pods as [Host, Host, Host];
-  await timeUntil("it waits for the application", async () =>
+  await timeUntil("the pod waits for its application", async () =>
     (await first.tryExec("gossipd", "health", "-ready")).output.includes("state is starting"),
   );
   await Promise.all(pods.map((pod) => pod.exec("sh", "-c", ": >/dev/shm/listen")));
-  await timeUntil("all are ready", async () => {
+  await timeUntil("all pods are ready", async () => {
     const checks = pods.map((pod) => pod.tryExec("gossipd", "health", "-ready"));
     return (await Promise.all(checks)).every(({ ok }) => ok);
   });
@@ -308,15 +330,18 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
   const maintained = await second.tryExec("gossipd", "health", "-ready");
   expect(maintained.output).toContain("web-b is not ready: its state is maint");
   expect((await second.tryExec("gossipd", "health")).ok).toBe(true);
-  await expectGracefulStop(second);
-  await timeUntil("it has left", async () =>
+  await expectGracefulStop(second, "Kubernetes pod stopped");
+  await timeUntil("the member has left", async () =>
     ((await first.members())["web-b"] ?? "").startsWith("left"),
   );
 });
 
 /** Stops the container, and checks that it exited on the stop signal instead of being killed. */
-async function expectGracefulStop({ name }: Host): Promise<void> {
+async function expectGracefulStop({ name }: Host, scenario: string): Promise<void> {
+  const startedAt = performance.now();
   await docker("stop", "-t", "120", name);
+  const millis = performance.now() - startedAt;
+  recordResult({ stack, scenario, measured: "`docker stop`", millis, targetMillis: 8_000 });
   expect(Number(await docker("inspect", "-f", "{{.State.ExitCode}}", name))).not.toBe(137);
 }
 

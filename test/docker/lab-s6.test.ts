@@ -7,7 +7,7 @@ import { docker } from "./support/engine.js";
 const lab = new Lab({ file: "docker-compose.s6.yml" });
 const template = "/handlers/server.template";
 
-testLab(lab, "lab, s6 and scripts");
+testLab(lab, "lab (s6)");
 
 /** Returns the contents of the nodes directory and the HAProxy config that the scripts wrote. */
 async function readGeneratedFiles(): Promise<{ readonly nodes: string[]; readonly file: string }> {
@@ -52,7 +52,7 @@ test("skips members whose names contain a path, a space or a newline", async () 
     { interval: 500 },
   );
   await timeUntil(
-    "the script has left them out",
+    "the handler has skipped them",
     async () =>
       (await readHandlerLog()).includes("left out, name, address or port is not valid: two?words"),
     { interval: 500 },
@@ -68,7 +68,7 @@ test("keeps the current config while the template is invalid and recovers once i
   try {
     await lab.scale(3);
     await timeUntil(
-      "the script has tried it",
+      "the handler has tried the template",
       async () => (await readHandlerLog()).includes("the proxy refuses the new lines"),
       { interval: 200 },
     );

@@ -17,13 +17,13 @@ test("web servers resolve the counters by DNS while counters are scaled and kill
   };
   const waitForCounters = async (counters: readonly string[]): Promise<void> => {
     const seen = new Set<string>();
-    await timeUntil("all counters are asked", async () => {
+    await timeUntil("every counter has responded", async () => {
       seen.add(await fetchCounter());
       return counters.every((id) => seen.has(id));
     });
-    expect([...seen].sort(), "nobody else, and no fault").toEqual([...counters].sort());
+    expect([...seen].sort(), "counters and errors seen").toEqual([...counters].sort());
   };
-  await timeUntil("the first is found", async () => /^[0-9a-f]{12}$/.test(await fetchCounter()));
+  await timeUntil("a counter responds", async () => /^[0-9a-f]{12}$/.test(await fetchCounter()));
   await waitForCounters(await lab.project.containers("counter"));
   await lab.project.compose("up", "-d", "--no-recreate", "--scale", "counter=4");
   const [victim = "", ...survivors] = await lab.project.containers("counter");

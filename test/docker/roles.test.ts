@@ -4,7 +4,7 @@ import { timeUntil } from "#harness/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
 import { ComposeProject } from "./support/project.js";
-import { recordFaultResult } from "./support/results.js";
+import { recordResult } from "./support/results.js";
 
 const project = new ComposeProject({ stack: "roles" });
 const database = new Database(project);
@@ -52,12 +52,12 @@ test("a planned switchover loses no upload", async () => {
   const uploads = await startUploads();
   const startedAt = performance.now();
   await database.switchOver(primary, replica);
-  const took = await waitForWrite(replica, startedAt, uploads);
+  const millis = await waitForWrite(replica, startedAt, uploads);
   expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
   await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await recordResult("a planned switchover", "writes wait for the new primary", took, report);
+  recordUploads("Planned switchover", report, { millis });
 });
 
 test("fails over from a killed primary without losing uploads, and it rejoins as a replica", async () => {
@@ -65,14 +65,14 @@ test("fails over from a killed primary without losing uploads, and it rejoins as
   const uploads = await startUploads();
   const startedAt = performance.now();
   const restore = await disable("kill", primary);
-  const took = await waitForWrite(replica, startedAt, uploads);
+  const millis = await waitForWrite(replica, startedAt, uploads);
   expect(await database.identifyBackend(5000, replica)).toBe(`${replica} primary`);
   await restore();
   expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
   await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await recordResult("the primary is killed", "the replica is promoted", took, report);
+  recordUploads("Primary killed", report, { millis, targetMillis: 5_000 });
 });
 
 test("sends no writes to a paused primary after it resumes", async () => {
@@ -80,13 +80,13 @@ test("sends no writes to a paused primary after it resumes", async () => {
   const uploads = await startUploads();
   const startedAt = performance.now();
   const restore = await disable("pause", primary);
-  const took = await waitForWrite(replica, startedAt, uploads);
+  const millis = await waitForWrite(replica, startedAt, uploads);
   await restore();
   expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
   await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await recordResult("the primary hangs", "the replica is promoted", took, report);
+  recordUploads("Primary frozen", report, { millis });
 });
 
 test("keeps accepting writes and routes reads to the primary when the replica is killed", async () => {
@@ -95,7 +95,7 @@ test("keeps accepting writes and routes reads to the primary when the replica is
   const startedAt = performance.now();
   const restore = await disable("kill", replica);
   const killedAt = performance.now();
-  const took = killedAt - startedAt + (await waitForWrite(primary, killedAt, uploads));
+  const millis = killedAt - startedAt + (await waitForWrite(primary, killedAt, uploads));
   const reads = () => database.identifyBackend(5001, primary).catch(String);
   await timeUntil("port 5001 leads to the primary", async () => {
     return (await reads()) === `${primary} primary`;
@@ -105,7 +105,7 @@ test("keeps accepting writes and routes reads to the primary when the replica is
   const report = await uploads.stop();
   await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await recordResult("the replica is killed", "writes go on without it", took, report);
+  recordUploads("Replica killed", report, { millis });
 });
 
 test("keeps the roles unchanged when one of three etcd nodes is killed", async () => {
@@ -117,7 +117,7 @@ test("keeps the roles unchanged when one of three etcd nodes is killed", async (
   await restore();
   expect(await waitForRoles()).toEqual(before);
   expect(report.lost).toEqual([]);
-  await recordResult("one of three etcd is killed", "nothing", undefined, report);
+  recordUploads("One of three etcd nodes killed", report);
 });
 
 test("docker stop of the primary loses no upload", async () => {
@@ -125,13 +125,13 @@ test("docker stop of the primary loses no upload", async () => {
   const uploads = await startUploads();
   const startedAt = performance.now();
   const restore = await disable("stop", primary);
-  const took = await waitForWrite(replica, startedAt, uploads);
+  const millis = await waitForWrite(replica, startedAt, uploads);
   await restore();
   expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
   await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await recordResult("docker stop of the primary", "it hands over, then stops", took, report);
+  recordUploads("Primary stopped", report, { millis });
 });
 
 interface Roles {
@@ -167,7 +167,7 @@ async function waitForRoles(): Promise<Roles> {
     },
     { interval: 500, last: () => seen },
   );
-  if (roles === undefined) throw new Error("no roles");
+  if (roles === undefined) throw new Error("the cluster has no primary and replica");
   return roles;
 }
 
@@ -206,7 +206,7 @@ async function waitForWrite(
 ): Promise<number> {
   const address = await database.address(node);
   await timeUntil(
-    `${node} takes an upload`,
+    `${node} stores an upload`,
     () => uploads.firstAckAt(since, address) !== undefined,
   );
   return (uploads.firstAckAt(since, address) ?? Number.NaN) - since;
@@ -222,14 +222,14 @@ async function expectNoDataLoss(uploads: UploadGenerator): Promise<void> {
   }
 }
 
-async function recordResult(
-  breaks: string,
-  happens: string,
-  took: number | undefined,
-  { sent, lost, slowest }: UploadReport,
-): Promise<void> {
-  process.stdout.write(`${breaks}: ${JSON.stringify({ took, sent, lost, slowest })}\n`);
-  recordFaultResult({ stack: "roles", breaks, happens, took, lost: lost.length, of: sent });
+function recordUploads(
+  scenario: string,
+  { sent, lost }: UploadReport,
+  timing: { readonly millis?: number; readonly targetMillis?: number } = {},
+): void {
+  const measured = timing.millis === undefined ? "lost uploads only" : "until writes succeed";
+  const requests = { lost: lost.length, total: sent };
+  recordResult({ stack: "roles", scenario, measured, ...timing, requests });
 }
 
 /** Sends an SSLRequest to a published port and returns the first byte of the reply. */
@@ -240,7 +240,7 @@ function sendSslRequest(port: number): Promise<string> {
       resolve(data.toString("latin1", 0, 1));
       socket.destroy();
     });
-    socket.once("close", () => reject(new Error("closed without a word")));
+    socket.once("close", () => reject(new Error("connection closed without a reply")));
     socket.once("error", reject);
     socket.write(Buffer.from("0000000804d2162f", "hex"));
   });

@@ -7,7 +7,7 @@ import { LoadGenerator } from "../traffic/support/load-client.js";
 import { type ContainerOptions, TestContainer } from "./run/container.js";
 import { docker, gossipdImage } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
-import { recordFaultResult } from "./support/results.js";
+import { recordResult } from "./support/results.js";
 
 const directory = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";
@@ -20,6 +20,17 @@ async function start(options: ContainerOptions): Promise<TestContainer> {
   const container = await TestContainer.start({ network, ...options });
   containers.push(container);
   return container;
+}
+
+/** Stops `container`, records how long that took, and returns its exit status. */
+async function stopAndRecord(
+  container: TestContainer,
+  scenario: string,
+  targetMillis: number,
+): Promise<number> {
+  const { millis, status } = await container.stop();
+  recordResult({ stack: "run", scenario, measured: "`docker stop`", millis, targetMillis });
+  return status;
 }
 
 beforeAll(async () => {
@@ -69,25 +80,25 @@ describe("gossipd run as PID 1", () => {
     await timeUntil("there are zombies", async () => (await container.countZombies()) > 20);
   });
 
-  test.for<{ how: string; first: string } & Partial<ContainerOptions>>([
-    { how: "by the image's launcher", first: "tini", args: [] },
+  test.for<{ launch: string; pid1: string } & Partial<ContainerOptions>>([
+    { launch: "by the image's launcher", pid1: "tini", args: [] },
     {
-      how: "as Node.js itself, beside the image's init",
-      first: "tini",
+      launch: "with the image's Node.js",
+      pid1: "tini",
       entrypoint: "/usr/local/lib/gossipd/node",
       args: [program, "run", "--"],
     },
     {
-      how: "as a Node.js from elsewhere, without any init",
-      first: "sh",
+      launch: "with another Node.js and no init",
+      pid1: "sh",
       entrypoint: "node",
       args: [program, "run", "--"],
     },
-    { how: "below Docker's own init", first: "docker-init", flags: ["--init"], args: [] },
+    { launch: "under Docker's init", pid1: "docker-init", flags: ["--init"], args: [] },
   ])(
-    "reaps orphans and forwards signals and the exit status when started $how",
-    async ({ how: _, ...testCase }) => {
-      const { args = [], first, ...options } = testCase;
+    "reaps orphans and forwards signals and the exit status when started $launch",
+    async ({ launch, ...testCase }) => {
+      const { args = [], pid1, ...options } = testCase;
       const started = await start({
         name: "first",
         image: image("web"),
@@ -95,7 +106,7 @@ describe("gossipd run as PID 1", () => {
         args: [...args, "sh", "-c", `trap 'exit 42' TERM; ${createOrphans}`],
       });
       await started.waitForLog("up\n");
-      expect(await started.exec("cat /proc/1/comm")).toBe(`${first}\n`);
+      expect(await started.exec("cat /proc/1/comm")).toBe(`${pid1}\n`);
       const listUnreaped =
         "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
       expect(await started.exec("wc -l < /tmp/orphans")).toBe("30\n");
@@ -103,7 +114,7 @@ describe("gossipd run as PID 1", () => {
         "all orphans are reaped",
         async () => (await started.exec(listUnreaped)) === "\n",
       );
-      expect((await started.stop()).status).toBe(42);
+      expect(await stopAndRecord(started, `Stopped; started ${launch}`, 10_000)).toBe(42);
       expect(await started.logs()).toContain("shutdown complete");
     },
   );
@@ -111,17 +122,17 @@ describe("gossipd run as PID 1", () => {
 
 test("exits on a SIGTERM received immediately after startup", async () => {
   const container = await start({ name: "brief", image: image("web"), args: ["sleep", "100"] });
-  expect((await container.stop()).status).toBe(143);
+  expect(await stopAndRecord(container, "Stopped during start-up", 8_000)).toBe(143);
 });
 
 test.for([
-  { how: "by the image's launcher", entrypoint: "gossipd", first: "" },
-  { how: "without any init", entrypoint: "node", first: program },
+  { launch: "by the image's launcher", entrypoint: "gossipd", script: "" },
+  { launch: "without an init", entrypoint: "node", script: program },
 ])(
-  "Ctrl-C interrupts the shell's foreground job under docker run -it ($how)",
-  async ({ entrypoint, first }) => {
+  "Ctrl-C interrupts the shell's foreground job under docker run -it ($launch)",
+  async ({ entrypoint, script }) => {
     const run = `docker run --rm -it --network ${network} --entrypoint ${entrypoint}`;
-    const command = `${run} ${image("web")} ${first} run -- bash --norc`;
+    const command = `${run} ${image("web")} ${script} run -- bash --norc`;
     const child = spawn("script", ["-qec", command, "/dev/null"], {
       stdio: ["pipe", "pipe", "inherit"],
     });
@@ -132,7 +143,7 @@ test.for([
     });
     const type = async (keys: string, expectedOutput: string): Promise<void> => {
       child.stdin.write(keys);
-      await timeUntil(`${expectedOutput} is seen`, async () => output.includes(expectedOutput));
+      await timeUntil(`${expectedOutput} is printed`, async () => output.includes(expectedOutput));
     };
     await type("sh -c 'echo runs $((40 + 2)); exec sleep 100'\r", "runs 42");
     await type("\u0003", "^C");
@@ -157,7 +168,7 @@ describe("gossipd run behind HAProxy", () => {
     for (const { name } of webs) await balancer.waitForState(name, "ready");
     const target = { host: await balancer.address(), port: 80 };
     const servers = new Set<string>();
-    await timeUntil("all serve", async () => {
+    await timeUntil("all web servers respond", async () => {
       const response = await fetch(`http://${target.host}/`, { headers: { connection: "close" } });
       servers.add(response.headers.get("x-served-by") ?? "nobody");
       return webs.every(({ name }) => servers.has(name));
@@ -174,7 +185,7 @@ describe("gossipd run behind HAProxy", () => {
     const { balancer, webs, load } = await startStack(2);
     const [web1] = webs as [TestContainer];
     const before = load.responseCount();
-    const { status, took } = await web1.stop();
+    const { status, millis } = await web1.stop();
     expect(status).toBe(0);
     await load.waitForRequests(100);
     const stopped = load.responseCount() - before;
@@ -193,21 +204,20 @@ describe("gossipd run behind HAProxy", () => {
     expect(lost).toEqual([]);
     const state = await late.exec("gossipd members -name web3");
     expect(state).toContain("state=ready");
-    recordFaultResult({
+    recordResult({
       stack: "run",
-      breaks: "a web container is stopped (docker stop)",
-      happens: "drained, acknowledged, stopped, left; exit status 0",
-      took,
-      lost: 0,
-      of: stopped,
+      scenario: "Web container stopped",
+      measured: "`docker stop`",
+      millis,
+      targetMillis: 10_000,
+      requests: { lost: 0, total: stopped },
     });
-    recordFaultResult({
+    recordResult({
       stack: "run",
-      breaks: "a web container is added whose server is slow to listen",
-      happens: "no request before it is ready; counted from when it listens",
-      took: ready,
-      lost: 0,
-      of: total,
+      scenario: "Web container added",
+      measured: "from listening until 20 responses",
+      millis: ready,
+      requests: { lost: lost.length, total },
     });
   });
 
@@ -229,13 +239,12 @@ describe("gossipd run behind HAProxy", () => {
     // Only requests in flight may be lost, and a client has one at a time.
     expect(lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept + clients.post);
     expect(await balancer.statuses()).toMatchObject({ web1: "alive" });
-    recordFaultResult({
+    recordResult({
       stack: "run",
-      breaks: "the application of a web container is killed (SIGKILL)",
-      happens: "out at once, started again, ready, back",
-      took: recoveryTime,
-      lost: lost.length,
-      of: total - before,
+      scenario: "Application killed",
+      measured: "until it serves again",
+      millis: recoveryTime,
+      requests: { lost: lost.length, total: total - before },
     });
   });
 
@@ -250,17 +259,16 @@ describe("gossipd run behind HAProxy", () => {
     const args = ["sh", "-c", "trap '' TERM; echo up >&2; while :; do sleep 1; done"];
     const stubborn = await start({ name: "deaf", image: image("web"), flags, args });
     await silentBalancer.waitForState("deaf", "ready");
-    const { status, took } = await stubborn.stop();
+    const { status, millis } = await stubborn.stop();
     expect(status).toBe(137);
     expect(await stubborn.logs()).toContain("shutdown complete");
     expect(await silentBalancer.statuses()).toEqual({ deaf: "left", mute: "alive" });
-    recordFaultResult({
+    recordResult({
       stack: "run",
-      breaks: "docker stop, a balancer does not answer, the application does not heed SIGTERM",
-      happens: "given up, killed, left",
-      took,
-      lost: undefined,
-      of: undefined,
+      scenario: "Stopped; application ignores SIGTERM, balancer is silent",
+      measured: "`docker stop`",
+      millis,
+      targetMillis: 10_000,
     });
   });
 
@@ -268,9 +276,9 @@ describe("gossipd run behind HAProxy", () => {
     const { balancer, load } = await startStack(1);
     const container = await start({ name: "s6", image: image("s6"), flags: join });
     await balancer.waitForState("s6", "ready");
-    await timeUntil("it serves", () => load.responseCount("s6") > 20);
+    await timeUntil("s6 serves", () => load.responseCount("s6") > 20);
     expect(await container.exec("cat /proc/1/comm")).toBe("s6-svscan\n");
-    expect((await container.stop()).status).not.toBe(137);
+    expect(await stopAndRecord(container, "Stopped under s6", 10_000)).not.toBe(137);
     await load.waitForRequests(50);
     const { lost } = await load.stop();
     expect(lost).toEqual([]);

@@ -59,7 +59,7 @@ END
     docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$tmp_dir" > /dev/null
     ;;
   *)
-    echo "${0##*/}: no stand-in for $image" >&2
+    echo "${0##*/}: cannot build a substitute for $image" >&2
     exit 2
     ;;
 esac

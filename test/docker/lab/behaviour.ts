@@ -5,7 +5,7 @@ import { formatLoadReport } from "../../traffic/support/load-recorder.js";
 import { printMeasurement } from "../../traffic/support/print-measurement.js";
 import { docker } from "../support/engine.js";
 import { expectRecovered } from "../support/losses.js";
-import { recordFaultResult } from "../support/results.js";
+import { countRequests, recordResult } from "../support/results.js";
 import type { Lab } from "./lab.js";
 
 /**
@@ -31,7 +31,7 @@ export function testLab(lab: Lab, stack: string): void {
   test("two web servers respond on the published port and appear on the stats page", async () => {
     const published = await lab.project.compose("port", "ha", "8080");
     const servers = new Set<string | null>();
-    await timeUntil("both answer", async () => {
+    await timeUntil("both servers respond", async () => {
       const response = await fetch(`http://${published.trim()}/`);
       servers.add(response.headers.get("x-served-by"));
       return servers.size === 2;
@@ -43,32 +43,37 @@ export function testLab(lab: Lab, stack: string): void {
   test("scales from two to five servers and back without losing requests", async () => {
     load = lab.startLoad();
     await load.waitForRequests(100);
-    const up = await scaleUpAndWait(lab, load, 5);
+    const scaleUpMillis = await scaleUpAndWait(lab, load, 5);
     const before = performance.now();
     await lab.scale(2);
-    const stopped = performance.now() - before;
-    await lab.waitForStatsPage();
+    const scaleDownMillis = performance.now() - before;
+    const statsPageMillis = await lab.waitForStatsPage();
     const since = performance.now();
     await load.waitForRequests(100);
     expect(load.servedBy(since)).toEqual(await lab.runningContainers());
     const report = await load.stop();
     printMeasurement(formatLoadReport(report));
     expect(report.losses).toEqual({});
-    recordFaultResult({
+    recordResult({
       stack,
-      breaks: "scaled from 2 to 5 web servers",
-      happens: "all five serve, counted from the command",
-      took: up,
-      lost: 0,
-      of: report.total,
+      scenario: "Scaled from 2 to 5 web servers",
+      measured: "until all five serve",
+      millis: scaleUpMillis,
+      requests: countRequests(report),
     });
-    recordFaultResult({
+    recordResult({
       stack,
-      breaks: "scaled from 5 to 2",
-      happens: "drained, then stopped",
-      took: stopped,
-      lost: 0,
-      of: report.total,
+      scenario: "Scaled from 5 to 2 web servers",
+      measured: "until the containers have stopped",
+      millis: scaleDownMillis,
+      requests: countRequests(report),
+    });
+    recordResult({
+      stack,
+      scenario: "Scaled from 5 to 2 web servers",
+      measured: "from then until the stats page matches",
+      millis: statsPageMillis,
+      targetMillis: 5_000,
     });
   });
 
@@ -82,18 +87,24 @@ export function testLab(lab: Lab, stack: string): void {
     await docker("kill", victim);
     const killedAt = performance.now();
     await lab.waitForStatsPage();
-    const took = performance.now() - startedAt;
+    const millis = performance.now() - startedAt;
     const report = await expectRecovered(load);
     expect(load.lastRequestAt(victim), "the last request that it answered").toBeLessThan(killedAt);
     printMeasurement(formatLoadReport(report));
     expect(report.lost.length).toBeLessThan(inFlightLimit);
-    recordFaultResult({
+    recordResult({
       stack,
-      breaks: "a web server is killed",
-      happens: "others are asked at once; it is off the statistics page",
-      took,
-      lost: report.lost.length,
-      of: report.total,
+      scenario: "Web container killed",
+      measured: "until it is off the stats page",
+      millis,
+      requests: countRequests(report),
+    });
+    recordResult({
+      stack,
+      scenario: "Web container killed",
+      measured: "until its last response",
+      millis: Math.max(0, (load.lastRequestAt(victim) ?? startedAt) - startedAt),
+      targetMillis: 1_000,
     });
   });
 
@@ -109,22 +120,21 @@ export function testLab(lab: Lab, stack: string): void {
       const startedAt = performance.now();
       await docker("start", returning);
       await timeUntil(
-        "it serves again",
+        "the server receives requests again",
         () => (load?.firstResponseAt(returning, startedAt) ?? Infinity) < Infinity,
       );
-      const took = (load.firstResponseAt(returning, startedAt) ?? Number.NaN) - startedAt;
+      const millis = (load.firstResponseAt(returning, startedAt) ?? Number.NaN) - startedAt;
       expect(await lab.project.address(returning)).not.toBe(old);
       await lab.waitForStatsPage();
       const report = await load.stop();
       printMeasurement(formatLoadReport(report));
       expect(report.lost.length).toBeLessThan(inFlightLimit);
-      recordFaultResult({
+      recordResult({
         stack,
-        breaks: "a web server is killed and started again, with another address",
-        happens: "it serves again, counted from its start",
-        took,
-        lost: report.lost.length,
-        of: report.total,
+        scenario: "Web container restarted at a new address",
+        measured: "until it serves",
+        millis,
+        requests: countRequests(report),
       });
     } finally {
       await docker("kill", ...placeholders);
@@ -136,25 +146,24 @@ export function testLab(lab: Lab, stack: string): void {
     load = lab.startLoad();
     await load.waitForRequests(50);
     await lab.project.exec("ha", `kill -9 ${before}`);
-    await timeUntil("there is another", async () => {
+    await timeUntil("HAProxy has restarted", async () => {
       const now = await findMasterPid(lab);
       return now !== "" && now !== before;
     });
     const since = performance.now();
     const { length } = await lab.runningContainers();
-    await timeUntil("it serves", () => load?.servedBy(since).length === length);
+    await timeUntil("all servers receive requests", () => load?.servedBy(since).length === length);
     await lab.waitForStatsPage();
     const report = await expectRecovered(load);
     printMeasurement(formatLoadReport(report));
-    const took = (report.lost.at(-1)?.sentAt ?? 0) - (report.lost[0]?.sentAt ?? 0);
-    recordFaultResult({
+    const millis = (report.lost.at(-1)?.sentAt ?? 0) - (report.lost[0]?.sentAt ?? 0);
+    recordResult({
       stack,
-      breaks: "HAProxy is killed",
-      happens:
-        "it is started again with the servers that it had; from the first request lost to the last",
-      took,
-      lost: report.lost.length,
-      of: report.total,
+      scenario: "HAProxy killed",
+      measured: "outage",
+      millis,
+      targetMillis: 5_000,
+      requests: countRequests(report),
     });
   });
 
@@ -167,19 +176,21 @@ export function testLab(lab: Lab, stack: string): void {
     expect(killedPids).toMatch(/^\d+/);
     // The old process is gone, so only a new one can answer a request that is sent from now on.
     const since = performance.now();
-    await timeUntil("it serves again", () => load?.firstResponseAt(victim, since) !== undefined);
-    const took = performance.now() - startedAt;
+    await timeUntil(
+      "the server receives requests again",
+      () => load?.firstResponseAt(victim, since) !== undefined,
+    );
+    const millis = performance.now() - startedAt;
     await lab.waitForStatsPage();
     const report = await load.stop();
     printMeasurement(formatLoadReport(report));
     expect(report.lost.length).toBeLessThan(inFlightLimit);
-    recordFaultResult({
+    recordResult({
       stack,
-      breaks: "the application in a container is killed",
-      happens: "others are asked at once; it is started again and serves",
-      took,
-      lost: report.lost.length,
-      of: report.total,
+      scenario: "Application killed",
+      measured: "until it serves again",
+      millis,
+      requests: countRequests(report),
     });
   });
 }
@@ -224,10 +235,10 @@ const killApplication = `
 async function scaleUpAndWait(lab: Lab, load: LoadGenerator, count: number): Promise<number> {
   const startedAt = performance.now();
   await lab.scale(count);
-  await timeUntil(`${count} servers answer`, () => load.servedBy(startedAt).length === count, {
+  await timeUntil(`${count} servers respond`, () => load.servedBy(startedAt).length === count, {
     last: () => load.servedBy(startedAt),
   });
-  const took = performance.now() - startedAt;
+  const millis = performance.now() - startedAt;
   await lab.waitForStatsPage();
-  return took;
+  return millis;
 }

@@ -90,14 +90,14 @@ export class Lab {
   async waitForStatsPage(): Promise<number> {
     let seen: unknown;
     return await timeUntil(
-      "the page shows exactly the living",
+      "the stats page lists exactly the running containers",
       async () => {
-        const [page, living] = await Promise.all([
+        const [page, running] = await Promise.all([
           this.statsPageServers(),
           this.runningContainers(),
         ]);
-        seen = { page, living };
-        return page.join() === living.join();
+        seen = { page, running };
+        return page.join() === running.join();
       },
       { interval: 100, last: () => seen },
     );

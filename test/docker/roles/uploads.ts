@@ -105,7 +105,7 @@ export class UploadGenerator {
       if (status !== 201) throw new Error(`status ${status}: ${text.trim()}`);
       const acknowledgement = JSON.parse(text) as Omit<Acknowledgement, "sent" | "at">;
       if (acknowledgement.sha256 !== sha256)
-        throw new Error(`another hash than what was sent: ${text}`);
+        throw new Error(`the server stored a different hash: ${text}`);
       const { id, storedBy } = acknowledgement;
       this.#acknowledged.push({ id, sha256, storedBy, sent, at: performance.now() });
     } catch (error) {

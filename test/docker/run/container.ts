@@ -81,15 +81,18 @@ export class TestContainer {
    * Runs `docker stop`, and returns its duration and the exit status of PID 1. The grace period is long
    * enough that Docker only kills a container that hangs, which then has status 137.
    */
-  async stop(): Promise<{ took: number; status: number }> {
+  async stop(): Promise<{ millis: number; status: number }> {
     const startedAt = performance.now();
     await docker("stop", "-t", "120", this.#id);
-    const took = performance.now() - startedAt;
-    return { took, status: Number(await docker("inspect", "-f", "{{.State.ExitCode}}", this.#id)) };
+    const millis = performance.now() - startedAt;
+    return {
+      millis,
+      status: Number(await docker("inspect", "-f", "{{.State.ExitCode}}", this.#id)),
+    };
   }
 
   async waitForLog(text: string): Promise<void> {
-    await timeUntil(`it logs ${text}`, async () => (await this.logs()).includes(text), {
+    await timeUntil(`${this.name} logs ${text}`, async () => (await this.logs()).includes(text), {
       interval: 200,
     });
   }

@@ -70,7 +70,9 @@ export class ComposeProject {
   async container(service: string): Promise<string> {
     const [id, ...rest] = await this.containers(service);
     if (id === undefined || rest.length > 0) {
-      throw new Error(`${service} of ${this.name}: ${rest.length + (id ? 1 : 0)} containers`);
+      throw new Error(
+        `${this.name}: expected one ${service} container, found ${rest.length + (id ? 1 : 0)}`,
+      );
     }
     return id;
   }

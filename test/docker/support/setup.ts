@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { readResults, renderResults } from "../../../bench/docker/results.js";
 import { baseImages, docker, findCompose, gossipdImage, run } from "./engine.js";
-import { renderResultTable } from "./results.js";
 import { TemporaryEngine } from "./temporary-engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -12,15 +12,16 @@ const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
 /**
  * Global setup. Ensures that a Docker engine and the base images exist, and builds the gossipd
  * image. Fails with the reason instead of skipping if that is not possible. The teardown prints the
- * results table.
+ * results table. Set DOCKER_RESULTS to a path to keep the raw results.
  */
 export async function setup(): Promise<() => Promise<void>> {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-figures-"));
-  const resultsFile = join(directory, "figures");
-  process.env.DOCKER_FIGURES = resultsFile;
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-results-"));
+  const resultsFile = process.env.DOCKER_RESULTS ?? join(directory, "results.jsonl");
+  process.env.DOCKER_RESULTS = resultsFile;
+  writeFileSync(resultsFile, "");
   const engine = (await isEngineRunning()) ? undefined : await TemporaryEngine.start();
   const teardown = async (): Promise<void> => {
-    print(`\n${renderResultTable(resultsFile)}\n`);
+    print(`\n${renderResults(readResults(resultsFile))}\n`);
     rmSync(directory, { recursive: true });
     await engine?.stop();
   };
@@ -54,7 +55,7 @@ async function isEngineRunning(): Promise<boolean> {
 async function ensureImage(image: string): Promise<void> {
   if (await succeeds(docker("image", "inspect", image))) return;
   if (await succeeds(timeStep(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;
-  await timeStep(`make a stand-in for ${image}`, () => run(standInScript, [image]));
+  await timeStep(`build a substitute for ${image}`, () => run(standInScript, [image]));
 }
 
 async function succeeds(work: Promise<unknown>): Promise<boolean> {

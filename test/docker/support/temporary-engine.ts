@@ -22,10 +22,10 @@ export class TemporaryEngine {
   static async start(): Promise<TemporaryEngine> {
     const program = findProgram("dockerd");
     if (program === undefined) {
-      throw new Error("no Docker engine answers, and there is no dockerd: install docker.io");
+      throw new Error("Docker is not running and dockerd is not installed (install docker.io)");
     }
     if (process.getuid?.() !== 0) {
-      throw new Error("no Docker engine answers, and only root can start one");
+      throw new Error("Docker is not running, and starting it requires root");
     }
     const directory = mkdtempSync(join(tmpdir(), "gossipd-docker-"));
     const socket = `unix://${directory}/docker.sock`;
@@ -49,8 +49,8 @@ export class TemporaryEngine {
     const engine = new TemporaryEngine(child, directory);
     process.env.DOCKER_HOST = socket;
     try {
-      await timeUntil("the Docker engine answers", async () => {
-        if (child.exitCode !== null) throw new Error("dockerd ended");
+      await timeUntil("the Docker engine responds", async () => {
+        if (child.exitCode !== null) throw new Error("dockerd exited");
         return await docker("version").then(
           () => true,
           () => false,
@@ -61,7 +61,7 @@ export class TemporaryEngine {
         ? readFileSync(log, "utf8").split("\n").slice(-15).join("\n")
         : "";
       await engine.stop();
-      throw new Error(`dockerd cannot be started here:\n${logTail}`, { cause: error });
+      throw new Error(`cannot start dockerd:\n${logTail}`, { cause: error });
     }
     return engine;
   }
