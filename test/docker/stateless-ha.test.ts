@@ -60,11 +60,11 @@ describe.for([
 
     async function waitUntilReady(balancer: string): Promise<void> {
       await timeUntil(
-        `${balancer} is in step and has three servers`,
+        `${balancer} is in sync and has three servers`,
         async () => {
           const output = await project.exec(balancer, "gossipd lb status || :").catch(() => "");
           const ready = output.match(/ready \(alive\) +ready/g) ?? [];
-          return output.includes("in step") && ready.length === 3;
+          return output.includes("in sync") && ready.length === 3;
         },
         { interval: 500 },
       );
@@ -74,7 +74,7 @@ describe.for([
         async () => {
           const command =
             manager === "gossipd"
-              ? "gossipd lb status | grep -Eq '^address .*(holds|ready)'"
+              ? "gossipd lb status | grep -Eq '^virtual IP .*(active|ready)'"
               : "grep -qx 0 /run/gossipd/address && pidof keepalived";
           return await project.exec(balancer, command).then(
             () => true,
