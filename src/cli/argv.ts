@@ -177,8 +177,8 @@ export async function createUnknownSubcommandError(
   name: string,
 ): Promise<UsageError> {
   const suggestion = await suggestName(name, command.subcommands ?? []);
-  const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
-  return new UsageError(`There is no ${command.name} ${name}${hint}`);
+  const hint = suggestion === undefined ? "" : ` Did you mean "${command.name} ${suggestion}"?`;
+  return new UsageError(`Unknown command "${command.name} ${name}".${hint}`);
 }
 
 /**

@@ -45,13 +45,13 @@ export function formatShortHelp(program: string, command: Command, errorText: st
   );
   const options = command.options.filter(({ flag }) => mentioned.has(flag));
   return formatPage(program, { ...command, description: "", options }, [
-    `More: ${program} ${command.name} -h`,
+    `Run "${program} ${command.name} -h" for more information.`,
   ]);
 }
 
 function toCommanderOption(option: OptionSpec): Option {
   const value = option.kind === "switch" ? "" : ` <${option.placeholder ?? "VALUE"}>`;
-  const repeat = option.repeatable === true ? " May be given several times." : "";
+  const repeat = option.repeatable === true ? " Can be repeated." : "";
   return new Option(`--${option.flag}${value}`, option.help + repeat);
 }
 

@@ -73,7 +73,7 @@ export async function recoverRawArguments(
     const { decodeText } = await import("../wire/text.js");
     return raw.map(decodeText);
   }
-  warn("Warning: an argument seems not to be UTF-8, and here its bytes are lost to Node.js.\n");
+  warn("Warning: an argument is not valid UTF-8; its invalid bytes were replaced with U+FFFD.\n");
   return decoded;
 }
 
@@ -109,10 +109,10 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
   if (invocation !== undefined)
     return await runCommand(invocation.command, invocation.rest, terminal);
   const name = argv[position] as string;
-  terminal.err(`There is no command ${escapeField(name)}.\n`);
+  terminal.err(`Unknown command "${escapeField(name)}".\n`);
   const suggestion = await suggestName(name, commandRegistry);
-  if (suggestion !== undefined) terminal.err(`Did you mean ${suggestion}?\n`);
-  terminal.err(`All commands: ${terminal.program} -h\n`);
+  if (suggestion !== undefined) terminal.err(`Did you mean "${suggestion}"?\n`);
+  terminal.err(`Run "${terminal.program} -h" for a list of commands.\n`);
   return usageExitCode;
 }
 

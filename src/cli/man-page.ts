@@ -16,8 +16,10 @@ gossipd \\- cluster membership, failure detection and event handlers
 .I COMMAND
 [options] ...
 .SH DESCRIPTION
-An agent runs beside each service. Agents tell each other which members the cluster has, find out which
-have failed, and run handlers at each change. The other commands ask an agent.
+gossipd maintains cluster membership with a gossip protocol and is compatible with HashiCorp Serf.
+An agent runs on each host or in each container. Agents detect failed members, run event handlers
+when membership changes, and keep HAProxy or nginx in sync with the cluster.
+Most other commands connect to a running agent over RPC.
 .SH COMMANDS
 ${sections.join("")}`;
 }
@@ -43,7 +45,7 @@ function renderExamples(commandName: string): string {
 function renderOption(option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable } = option;
   const value = kind === "switch" ? "" : ` \\fI${escapeRoff(placeholder)}\\fR`;
-  const repeat = repeatable === true ? " May be given several times." : "";
+  const repeat = repeatable === true ? " Can be repeated." : "";
   return `.TP\n\\fB${escapeRoff(`-${flag}`)}\\fR${value}\n${escapeRoff(help + repeat)}\n`;
 }
 

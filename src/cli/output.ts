@@ -10,7 +10,7 @@ export const formatOption: OptionSpec = {
   kind: "text",
   placeholder: "FORMAT",
   value: ["text", "json"],
-  help: "text (the default) or json.",
+  help: "Output format: text (default) or json.",
 };
 
 /** Returns the value of `-format`. Throws `OperatorError` if it is invalid. */

@@ -96,7 +96,7 @@ export function restartUnderInit(current: RestartableProcess, inits: readonly st
 export function warnIfPidOne(warn: (text: string) => void): void {
   if (process.pid !== 1) return;
   warn(
-    "==> Warning: nobody reaps zombies here, as this is process 1 of its container: start it with an init such as tini, or by docker run --init\n",
+    '==> Warning: running as PID 1 without an init process, so zombie processes will not be reaped. Use "docker run --init" or an init such as tini.\n',
   );
 }
 

@@ -2,42 +2,42 @@ import type { CommandEntry } from "./command.js";
 
 /** Command summaries, grouped by task, with the most commonly used first. */
 const commandGroups = {
-  "Run a member": {
-    agent: "Run a member of the cluster on this machine",
-    run: "Run an application and the member that stands for it",
-    join: "Make the agent join a cluster",
+  "Agent commands": {
+    agent: "Run an agent",
+    run: "Run an application with a sidecar agent",
+    join: "Join a cluster",
     leave: "Leave the cluster gracefully and stop the agent",
-    config: "Check or show the configuration of an agent",
-    keygen: "Make a new encryption key",
+    config: "Validate or show the agent's configuration",
+    keygen: "Generate an encryption key",
   },
-  "Ask the cluster": {
+  "Cluster commands": {
     members: "List the members of the cluster",
-    top: "Watch the agent, its members, handlers and load balancers",
-    why: "Say what happened to a member, and the likely cause",
-    event: "Send an event to all members",
-    query: "Ask the members and show their answers",
-    wait: "Wait until members, views or load balancers are as they should",
-    info: "Show what the agent says about itself",
-    monitor: "Follow the log and the events of the agent",
-    resolve: "Show what DNS answers of a name, and why",
-    rtt: "Estimate the round trip time between two members",
-    reachability: "Test whether all members can be reached",
+    top: "Show a live dashboard of members, handlers and load balancers",
+    why: "Explain what happened to a member and the likely cause",
+    event: "Broadcast a user event to the cluster",
+    query: "Send a query to the cluster and print the responses",
+    wait: "Wait for members to join or load balancers to sync",
+    info: "Show the agent's statistics",
+    monitor: "Stream the agent's log and events",
+    resolve: "Show the DNS records for a name and explain exclusions",
+    rtt: "Estimate the round-trip time between two members",
+    reachability: "Test network connectivity to all members",
   },
-  Balance: {
-    lb: "Keep load balancers in step with the members",
-    drain: "Have load balancers send no new requests to a member, and wait",
-    maint: "Take a member out of the load balancers until it is ready",
-    ready: "Have load balancers send requests to a member again",
+  "Load balancer commands": {
+    lb: "Inspect, sync and control load balancers",
+    drain: "Stop new requests to a member and wait for in-flight ones",
+    maint: "Take a member out of rotation for maintenance",
+    ready: "Put a member back into rotation after drain or maint",
   },
-  Operate: {
-    doctor: "Find out what is wrong, and what to do about it",
-    health: "Say whether the agent is well, for health checks",
-    handlers: "Show the event handlers and their runs, or test one",
-    tags: "Change the tags of the running agent",
-    keys: "Manage the encryption keys of all members",
-    "force-leave": "Take a failed member out of the cluster",
-    simulate: "Simulate a cluster and measure it",
-    completion: "Print a script that completes commands in a shell",
+  "Other commands": {
+    doctor: "Diagnose problems and suggest fixes",
+    health: "Check the agent's liveness or readiness",
+    handlers: "Inspect, rerun or test event handlers",
+    tags: "Set or delete the agent's tags",
+    keys: "Manage the cluster's encryption keys",
+    "force-leave": "Force a failed member into the left state",
+    simulate: "Simulate a cluster and report its performance",
+    completion: "Generate a shell completion script",
     version: "Print the version",
   },
 };
@@ -94,6 +94,6 @@ export function formatProgramUsage(program: string): string {
   });
   return `Usage: ${program} [--version] [--help] <command> [<args>]
 
-${sections.join("")}What a command takes: ${program} <command> -h
+${sections.join("")}Run "${program} <command> -h" for help with a command.
 `;
 }

@@ -12,9 +12,8 @@ const connectErrorPrefix = "Error connecting to Serf agent";
 
 /** Flags shared by every command that connects to an agent. */
 export const rpcOptions = defineFlags({
-  "-rpc-addr HOST:PORT": `Where the agent listens for commands. Otherwise SERF_RPC_ADDR counts, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
-  "-rpc-auth TOKEN":
-    "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
+  "-rpc-addr HOST:PORT": `RPC address of the agent. Defaults to SERF_RPC_ADDR, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
+  "-rpc-auth TOKEN": "RPC authentication token. Defaults to SERF_RPC_AUTH, then GOSSIPD_RPC_AUTH.",
 });
 
 /** Like {@link defineFlags}, but appends {@link rpcOptions}. */
@@ -31,7 +30,7 @@ class NoAgentError extends OperatorError {
 
   constructor(message: string, address: string, program: string) {
     super(message, { code: "GOSSIPD_ERR_CONNECTION_REFUSED" });
-    this.hint = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
+    this.hint = `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.\n`;
   }
 }
 

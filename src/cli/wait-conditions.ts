@@ -1,7 +1,7 @@
 import { sortedByKey } from "../base/compare-strings.js";
 import { withPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
-import { formatTruncatedList } from "../base/phrases.js";
+import { formatTruncatedList, pluralize } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
 import type { SelfInfo } from "../observe/member-info.js";
@@ -73,16 +73,16 @@ export function createSettledCondition(now: () => number): WaitCondition {
     if (previous === undefined || diffMemberLists(previous, members).length > 0) changedAt = now();
     previous = members;
     const isMet = now() - changedAt >= quietPeriod;
-    return { isMet, description: isMet ? "settled" : "not settled: the members have just changed" };
+    return { isMet, description: isMet ? "settled" : "not settled: membership changed recently" };
   };
 }
 
 function toSettledState({ isolated, joined, members, settled }: SelfInfo): ConditionState {
   if (settled) return { isMet: true, description: "settled" };
-  let reason = "the members have just changed";
-  if (!joined) reason = "it has not joined yet";
-  else if (isolated) reason = "it hears nobody";
-  else if (members.suspected > 0) reason = `${members.suspected} suspected`;
+  let reason = "membership changed recently";
+  if (!joined) reason = "the agent has not joined a cluster yet";
+  else if (isolated) reason = "the agent cannot reach any other member";
+  else if (members.suspected > 0) reason = pluralize(members.suspected, "suspect member");
   return { isMet: false, description: `not settled: ${reason}` };
 }
 
@@ -94,8 +94,9 @@ export async function checkViewsAgree(agent: RpcClient): Promise<ConditionState>
   const members = await fetchMembers(agent);
   const alive = getAliveNames(members);
   const digests = await queryDigests(agent, { awaited: alive });
-  if (digests.size === 0) return { isMet: false, description: "nobody tells what members it sees" };
-  const description = `${digests.size} of ${alive.length} told what they see, and agree`;
+  if (digests.size === 0)
+    return { isMet: false, description: "no member reported its member list" };
+  const description = `member lists agree (${digests.size} of ${alive.length} responded)`;
   return findDisagreement(members, digests) ?? { isMet: true, description };
 }
 
@@ -112,10 +113,10 @@ function findDisagreement(
     digest.present === present ? [] : name,
   );
   if (names.length === 0) return undefined;
-  const verb = names.length === 1 ? "sees" : "see";
+  const verb = names.length === 1 ? "disagrees" : "disagree";
   return {
     isMet: false,
-    description: `${summarizeNames(names)} ${verb} other members than the agent`,
+    description: `${summarizeNames(names)} ${verb} with the agent's member list`,
   };
 }
 
@@ -141,7 +142,7 @@ export async function checkBalancersApplied(agent: RpcClient): Promise<Condition
   if (unresponsive.length > 0) {
     return {
       isMet: false,
-      description: `no answer from the load balancers on ${summarizeNames(unresponsive)}`,
+      description: `no response from the load balancers on ${summarizeNames(unresponsive)}`,
     };
   }
   const balancers = [...responses].flatMap(([member, payload]) =>
@@ -153,20 +154,20 @@ export async function checkBalancersApplied(agent: RpcClient): Promise<Condition
   });
   if (waiting.length > 0)
     return { isMet: false, description: escapeControls(formatTruncatedList(waiting, 1)) };
-  const noun = balancers.length === 1 ? "load balancer has" : "load balancers have";
-  return { isMet: balancers.length > 0, description: `${balancers.length} ${noun} applied it` };
+  const description = `${pluralize(balancers.length, "load balancer")} in sync`;
+  return { isMet: balancers.length > 0, description };
 }
 
 /** Returns why a balancer is not in sync, or undefined if it is. */
 function explainNotApplied({
   applied,
-  holds: isMet,
+  holds,
   ok,
   reason,
   version,
 }: StatusResponse): string | undefined {
   if (!ok) return reason ?? "failed";
-  if (isMet > 0) return `${isMet} held`;
-  if (version === null) return "it does not know the members yet";
-  return isMet === 0 && applied === version ? undefined : "not applied yet";
+  if (holds > 0) return `${pluralize(holds, "pool")} on hold`;
+  if (version === null) return "waiting for the member list";
+  return applied === version ? undefined : "changes not applied yet";
 }

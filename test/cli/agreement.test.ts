@@ -46,8 +46,10 @@ describe("members -agree", () => {
       "members",
       "-agree",
     );
-    expect(stdout).toMatch(/^a knows 4 members, view [0-9a-f]{16}\n4 of 4 answered and agree\n/);
-    expect(stdout).toContain("\nsame here:  a, b, c, d\n");
+    expect(stdout).toMatch(
+      /^a knows 4 members, view [0-9a-f]{16}\n4 of 4 responded; views agree\n/,
+    );
+    expect(stdout).toContain("\nsame view:  a, b, c, d\n");
     expect(code).toBe(0);
   });
 
@@ -65,13 +67,13 @@ describe("members -agree", () => {
       "--agree",
     );
     expect(stdout.split("\n").slice(1)).toEqual([
-      "4 of 4 answered and do not agree",
-      "same here:  a, b",
+      "4 of 4 responded; views differ",
+      "same view:  a, b",
       "differs:    c, d",
-      "  a    failed there, alive here",
-      "  c    tags role=db,zone=1 there, role=web here",
-      "  d    address 10.0.0.4:7946 there, 127.0.0.1:7946 here",
-      "  e\\n  alive there, unknown here",
+      "  a    remote: failed, local: alive",
+      "  c    remote tags: role=db,zone=1, local: role=web",
+      "  d    remote address: 10.0.0.4:7946, local: 127.0.0.1:7946",
+      "  e\\n  remote: alive, local: unknown",
       "",
     ]);
     expect(code).toBe(1);
@@ -80,13 +82,13 @@ describe("members -agree", () => {
   test("notes when the local agent is in the minority", async () => {
     const fakeAgent = await startFakeCluster({ a: all.slice(0, 3), b: all, c: all, d: all });
     const { stdout } = await runCliCommand(fakeAgent, "members", "-agree");
-    expect(stdout).toContain("do not agree; most see it otherwise than a\n");
+    expect(stdout).toContain("views differ (a is in the minority)\n");
   });
 
   test("lists Serf agents as unresponsive and still reports agreement", async () => {
     const fakeAgent = await startFakeCluster({ a: all, b: all, c: "serf", d: "serf" });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
-    expect(stdout).toContain("2 of 4 answered and agree\nsame here:  a, b\nno answer:  c, d (");
+    expect(stdout).toContain("2 of 4 responded; views agree\nsame view:  a, b\nno reply:   c, d (");
     expect(code).toBe(0);
   });
 
@@ -119,7 +121,9 @@ describe("members -agree", () => {
     const withLeftMember = [...all, member("old", { status: "left" })];
     const fakeAgent = await startFakeCluster({ a: all, b: withLeftMember, c: all, d: all });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
-    expect(stdout).toContain("remembers:  b\n  old  left there, unknown here\n");
+    expect(stdout).toContain(
+      "harmless:   b (only failed or left members differ)\n  old  remote: left, local: unknown\n",
+    );
     expect(code).toBe(0);
   });
 
@@ -135,8 +139,8 @@ describe("members -agree", () => {
     const leftMembers = many.map((entry) => ({ ...entry, status: "left" as const }));
     const fakeAgent = await startFakeCluster({ a: many, b: leftMembers });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
-    expect(stdout).toContain("differs:    b\n  web-0    left there, leaving here\n");
-    expect(stdout).toMatch(/\n {2}and at least \d+ differences more\n$/);
+    expect(stdout).toContain("differs:    b\n  web-0    remote: left, local: leaving\n");
+    expect(stdout).toMatch(/\n {2}and at least \d+ more differences\n$/);
     expect(code).toBe(1);
   });
 });
@@ -157,6 +161,6 @@ test("members -agree reports agreement between two real agents", async () => {
   );
   const port = Number(/:(\d+)$/.exec(first.rpcAddress ?? "")?.[1]);
   const { code, stdout } = await runCliCommand({ host: "127.0.0.1", port }, "members", "-agree");
-  expect(stdout).toContain("2 of 2 answered and agree\nsame here:  one, two\n");
+  expect(stdout).toContain("2 of 2 responded; views agree\nsame view:  one, two\n");
   expect(code).toBe(0);
 });

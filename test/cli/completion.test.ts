@@ -46,9 +46,12 @@ test("offers no completions for secret or free-text flags", async () => {
 });
 
 test.for([
-  [[], /^Say bash, zsh or fish\.\n\nUsage: gossipd completion bash\|zsh\|fish\n/],
-  [["tcsh"], /^There is no completion for "tcsh", but for bash, zsh and fish\.\n$/],
-  [["__proto__"], /^There is no completion for "__proto__"/],
+  [
+    [],
+    /^A shell must be specified: bash, zsh or fish\.\n\nUsage: gossipd completion bash\|zsh\|fish\n/,
+  ],
+  [["tcsh"], /^Unsupported shell "tcsh" \(expected bash, zsh or fish\)\.\n$/],
+  [["__proto__"], /^Unsupported shell "__proto__"/],
 ] as const)("completion rejects the arguments %j", async ([args, text]) => {
   const { code, stdout } = await runCompletion(args);
   expect(code).toBe(1);

@@ -261,9 +261,9 @@ describe("config show", () => {
 
 describe("config usage", () => {
   test.for([
-    [[], "Say check or show."],
-    [["shwo"], "There is no config shwo, did you mean show?"],
-    [["bogus", "-node=a"], "There is no config bogus"],
+    [[], "A subcommand must be specified: check or show."],
+    [["shwo"], 'Unknown command "config shwo". Did you mean "config show"?'],
+    [["bogus", "-node=a"], 'Unknown command "config bogus".'],
   ] as const)("config %j prints an error and the usage", async ([args, line]) => {
     const { code, stdout } = await runConfig(args);
     expect(code).toBe(1);

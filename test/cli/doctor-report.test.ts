@@ -35,19 +35,19 @@ test("prints symptoms first, then failures from cause to effect with their remed
   ];
   expect(formatDoctorText({ findings, cutOff: [] }, false)).toBe(`backend web: backend web is wrong
 
-2 faults, the likeliest cause of the others first:
+2 problems found, most likely root cause first:
 
 1. h.sh: h.sh is wrong
-   cause:  because
-   remedy: do this
-           then that
+   Cause: because
+   Fix:   do this
+          then that
 
 2. web1: web1 is wrong
-   cause:  because
-   remedy: do this
-           then that
+   Cause: because
+   Fix:   do this
+          then that
 
-1 check well, 1 skipped; -verbose lists them.
+1 check passed, 1 skipped (use -verbose to list them).
 `);
 });
 
@@ -56,18 +56,18 @@ test("lists a pool failure as a cause when it is the only failure", () => {
     { findings: createFailure("pool", "backend web"), cutOff: [] },
     false,
   );
-  expect(text).toMatch(/^1 fault:\n\n1\. backend web: backend web is wrong\n/);
+  expect(text).toMatch(/^1 problem found:\n\n1\. backend web: backend web is wrong\n/);
 });
 
 test('does not print "No fault found" when there are warnings', () => {
   const findings = new FindingCollector("members", "member web1");
   findings.warn("is taken for failed");
   const text = formatDoctorText({ findings: findings.all, cutOff: [] }, false);
-  expect(text).toBe(`To be looked at:
+  expect(text).toBe(`Warnings:
 
 - member web1: is taken for failed
 
-Nothing else found: 0 checks well, 0 skipped.
+No other problems found: 0 checks passed, 0 skipped.
 `);
 });
 
@@ -91,11 +91,9 @@ test("reports the verdict through the exit code, JSON and the summary line", () 
     ],
   });
   expect(formatDoctorText(healthy, true)).toBe(
-    "well     members: 3\nskipped  members: no key\nNo fault found: 1 check well, 1 skipped.\n",
+    "ok       members: 3\nskipped  members: no key\nNo problems found: 1 check passed, 1 skipped.\n",
   );
-  expect(formatDoctorText(timedOut, false)).toContain(
-    "Not finished in time: the cluster\nUnable to tell",
-  );
+  expect(formatDoctorText(timedOut, false)).toContain("Check timed out: the cluster\nInconclusive");
 });
 
 test("escapes control characters in findings and quotes shell arguments", () => {

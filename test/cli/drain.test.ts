@@ -35,7 +35,9 @@ describe.for([
   { command: "maint", state: "maint", set: '[["state","maint"]] []', wanted: "out" },
   { command: "ready", state: "ready", set: '[] ["state"]', wanted: "serving" },
 ])("$command", ({ command, set, state, wanted }) => {
-  const outcome = wanted === "out" ? "gets no requests any more" : "gets requests";
+  const label = state === "maint" ? "in maintenance" : state;
+
+  const outcome = wanted === "out" ? "is no longer receiving requests" : "is receiving requests";
 
   test("sets the local tag, queries the alive balancers and prints their responses", async () => {
     const fakeAgent = await startFakeCluster(
@@ -43,7 +45,7 @@ describe.for([
       done,
     );
     expect(await runCliCommand(fakeAgent, command)).toEqual(
-      successResult(`web1 is ${state}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
+      successResult(`web1 is ${label}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
     );
     expect(fakeAgent.api.calls).toEqual([
       `setTags ${set}`,
@@ -60,8 +62,8 @@ describe.for([
     );
     expect(await runCliCommand(fakeAgent, command, "-timeout=0.3s")).toEqual(
       failureResult(
-        `web1 is ${state}\nedge on lb1: ${pendingState}, 1 request under way\n` +
-          "Not acknowledged within 300ms: edge on lb1\n",
+        `web1 is ${label}\nedge on lb1: ${pendingState}, 1 request in flight\n` +
+          "Timed out after 300ms waiting for edge on lb1\n",
       ),
     );
   });
@@ -71,7 +73,7 @@ describe.for([
     fakeAgent.api.memberList = [member("web1")];
     expect(await runCliCommand(fakeAgent, command)).toEqual(
       successResult(
-        `web1 is ${state}\nNo member has a tag balancer: there is nobody to wait for.\n`,
+        `web1 is ${label}\nNo load balancers to wait for (no member has a balancer tag).\n`,
       ),
     );
   });
@@ -79,7 +81,7 @@ describe.for([
   test("only sets the tag with -no-wait", async () => {
     const fakeAgent = await startFakeCluster();
     expect(await runCliCommand(fakeAgent, command, "-no-wait")).toEqual(
-      successResult(`web1 is ${state}\n`),
+      successResult(`web1 is ${label}\n`),
     );
     expect(fakeAgent.api.calls).toEqual([`setTags ${set}`]);
   });
@@ -87,7 +89,7 @@ describe.for([
   test("sends an lb-state query to change another member's tag", async () => {
     const fakeAgent = await startFakeCluster(responseFrom("web 2", `${state}\n`), done);
     expect(await runCliCommand(fakeAgent, command, "-no-wait", "web 2")).toEqual(
-      successResult(`web 2 is ${state}\n`),
+      successResult(`web 2 is ${label}\n`),
     );
     expect(fakeAgent.api.calls).toEqual([
       `query lb-state ${hex(`web 2 ${state}`)} [["web 2"],[]] false,0,6000`,
@@ -99,16 +101,16 @@ describe.for([
     const tagFlags = state === "ready" ? "-delete state" : `-set state=${state}`;
     expect(await runCliCommand(fakeAgent, command, "web 2")).toEqual(
       failureResult(
-        `web 2 did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags ${tagFlags}\n`,
+        `web 2 did not respond. If it is a Serf agent, run this on its host: serf tags ${tagFlags}\n`,
       ),
     );
   });
 });
 
 test.for([
-  ["nobody", "There is no member nobody\n"],
-  ["web3", "web3 is left, only a member that is alive can be asked\n"],
-  ["no\nbody", "There is no member no\\nbody\n"],
+  ["nobody", 'Unknown member "nobody". Run "gossipd members" to list the members.\n'],
+  ["web3", "Cannot change the state of web3: its status is left, not alive.\n"],
+  ["no\nbody", 'Unknown member "no\\nbody". Run "gossipd members" to list the members.\n'],
 ])("drain %j fails for an unknown or departed member", async ([node, text]) => {
   expect(await runCliCommand(await startFakeCluster(), "drain", node as string)).toEqual(
     failureResult(text as string),
@@ -121,7 +123,7 @@ test("drain prints the target member's error with control characters escaped", a
     done,
   );
   expect(await runCliCommand(fakeAgent, "drain", "web 2")).toEqual(
-    failureResult("web 2 refused: error: tags too long\\x1b[2J\n"),
+    failureResult("web 2 rejected the request: error: tags too long\\x1b[2J\n"),
   );
 });
 
@@ -129,7 +131,7 @@ test("drain rejects more than one node", async () => {
   const result = await runCliCommand(await startFakeCluster(), "drain", "a", "b");
   expect(result.code).toBe(1);
   expect(result.stdout).toMatch(
-    /^Name one node at most\.\n\nUsage: gossipd drain \[options\] \[NODE\]/,
+    /^Too many arguments\. Specify at most one member\.\n\nUsage: gossipd drain \[options\] \[NODE\]/,
   );
 });
 
@@ -140,7 +142,7 @@ test("drain shows a progress line on a TTY and clears it afterwards", async () =
   const { result, terminal } = startCommand(fakeAgent, "drain", "-timeout=20s");
   terminal.stderrColumns = 60;
   await eventually("a line", () => terminal.stderr !== "");
-  expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests under way)\x1b[K");
+  expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests in flight)\x1b[K");
   fakeAgent.api.replies = [responseFrom("lb1", drainStatusLine("edge", "out")), done];
   expect(await result).toMatchObject({ code: 0 });
   expect(terminal.stderr).toSatisfy((text: string) => text.endsWith("\r\x1b[K"));

@@ -141,7 +141,7 @@ describe("handlers test warnings", () => {
     });
     expect(ids).toEqual(["output-held"]);
     expect(report.trial).toMatchObject({ exitStatus: 0, isTimedOut: false });
-    expect(warnings[0]?.text).toMatch(/leaves something behind .* for \d+(\.\d+)?m?s here/);
+    expect(warnings[0]?.text).toMatch(/kept the script's output open for \d+(\.\d+)?m?s\./);
   });
 
   test("warns about a redirect to a file outside the watched directories", async () => {
@@ -301,7 +301,9 @@ describe("handlers test with concurrent writes by another program", () => {
       for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
     });
     expect(ids).toEqual([]);
-    await expect(testScript("true", { cwd })).rejects.toThrow("has more than 5000 files");
+    await expect(testScript("true", { cwd })).rejects.toThrow(
+      "too many files to watch (limit 5000)",
+    );
   });
 });
 
@@ -344,7 +346,7 @@ describe("handlers test command", () => {
     ];
     expect(await runTestCommand(...flags, `touch ${dir}/ran`)).toEqual({
       code: 0,
-      stdout: `Environment, beside what the agent itself was given:
+      stdout: `Environment (in addition to inherited variables):
   SERF_EVENT=member-failed
   SERF_MEMBER_PORTS=a\\t10.0.0.1:7946\\nb\\t10.0.0.2:8000
   SERF_RPC_ADDR=127.0.0.1:7373
@@ -384,17 +386,20 @@ Standard input:
       ["", "EOF"],
       ["{}", "expected a list of members"],
       ["[1]", "member 1: expected an object"],
-      ['[{"name":""}]', "member 1: has no name"],
-      ['[{"name":"a"}]', "member 1: has no address"],
-      ['[{"name":"a","ip":"1.2.3.4","status":"odd"}]', "member 1: status is none of"],
-      ['[{"name":"a","ip":"1.2.3.4","tags":{"a":1}}]', "member 1: tags is no object of texts"],
-      ['[{"name":"a","ip":"1.2.3.4","port":70000}]', "member 1: port is none"],
+      ['[{"name":""}]', 'member 1: missing "name"'],
+      ['[{"name":"a"}]', "member 1: missing or invalid IP address"],
+      ['[{"name":"a","ip":"1.2.3.4","status":"odd"}]', 'member 1: "status" must be'],
+      [
+        '[{"name":"a","ip":"1.2.3.4","tags":{"a":1}}]',
+        'member 1: "tags" must be an object with string values',
+      ],
+      ['[{"name":"a","ip":"1.2.3.4","port":70000}]', "member 1: port must be an integer"],
     ] as const) {
       writeFileSync(path, text);
       expect(() => readMembersFile(path), text).toThrow(`${path}: ${message}`);
     }
     expect((await runTestCommand("-event", "odd", "true")).stdout).toContain(
-      "-event: there is no odd",
+      '-event: unknown event type "odd"',
     );
     expect((await runTestCommand("a", "b")).code).toBe(1);
   });

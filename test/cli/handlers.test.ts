@@ -65,23 +65,23 @@ test("handlers prints each handler's activity, last run and known members", () =
   ];
   expect(formatHandlerStates({ handlers: states, journal: "/var/j" }, now)).toBe(`\
 retry:member-join,member-leave=b\\x1b[2J
-  now           runs for member-join w\\x201,w2,w3 and 2 more, since 1m1s (run 9); 4 waiting
+  status        handling member-join w\\x201,w2,w3 and 2 more (run 9, started 1m1s ago); 4 queued
   last run      7: member-join w\\x201,w2,w3 and 2 more: failed (exit status 3) in 120ms, 1m1s ago
   last success  none
-  runs          3, 1 failed, 1 repeated
-  if it fails   the next event is handled
+  runs          3, 1 failed, 1 retried
+  on failure    continue with the next event
 
 retry:member-join,member-leave=/etc/a.sh -x
-  now          idle
-  last run     7: member-join w\\x201,w2,w3 and 2 more: ok in 120ms, 1m1s ago
-  runs         3, 1 failed, 1 repeated
-  if it fails  it runs again
-  knows        2 members to be here; was not told that these are gone: x
+  status      idle
+  last run    7: member-join w\\x201,w2,w3 and 2 more: ok in 120ms, 1m1s ago
+  runs        3, 1 failed, 1 retried
+  on failure  retry
+  members     2 known; not notified of departure: x
 
 retry:member-join,member-leave=/etc/a.sh -x
-  now          rests until try 3 in 2s
-  runs         3, 1 failed, 1 repeated
-  if it fails  it runs again
+  status      retrying in 2s (attempt 3)
+  runs        3, 1 failed, 1 retried
+  on failure  retry
 
 Journal: /var/j
 `);
@@ -170,7 +170,7 @@ test.for([
     const outcome = await runCliCommand(fakeAgent, "handlers", "rerun", ...words);
     expect(fakeAgent.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
     expect(outcome.code).toBe(code);
-    expect(outcome.stdout).toContain("Ran 'a b' again for member-join x\nLeft out, because");
+    expect(outcome.stdout).toContain("Reran 'a b' for member-join x\nSkipped members whose");
   },
 );
 

@@ -112,5 +112,7 @@ test("health accepts a -timeout above Node's maximum timer delay", async () => {
 test("health rejects a node name argument", async () => {
   const result = await runCliCommand(await startFakeAgent(""), "health", "web");
   expect(result.code).toBe(1);
-  expect(result.stdout.split("\n")[0]).toBe("Only the local agent can be asked.");
+  expect(result.stdout.split("\n")[0]).toBe(
+    "The health command takes no arguments. Use -rpc-addr to check another agent.",
+  );
 });

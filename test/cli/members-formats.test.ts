@@ -100,7 +100,7 @@ describe("members -format=hosts", () => {
   ])("omits the name %j with a warning", (name) => {
     const { text, warnings } = formatMembersHosts([member(name), member("web")]);
     expect(text).toBe("127.0.0.1\tweb\n");
-    expect(warnings).toEqual([expect.stringMatching(/^"[\x20-\x7eé]*" is left out: /)]);
+    expect(warnings).toEqual([expect.stringMatching(/^skipping member "[\x20-\x7eé]*": /)]);
   });
 
   test.for([
@@ -119,7 +119,9 @@ describe("members -format=hosts", () => {
     fakeAgent.api.memberList = names.map((name) => member(name));
     const withoutDomain = await runCliCommand(fakeAgent, "members", "-format=hosts");
     expect(withoutDomain.stdout).toBe("127.0.0.1\tweb\n");
-    expect(withoutDomain.stderr.match(/is left out: it has a dot; -domain/g)).toHaveLength(4);
+    expect(withoutDomain.stderr.match(/: names that contain a dot require -domain/g)).toHaveLength(
+      4,
+    );
     for (const domain of ["corp.test", ".Corp.Test."]) {
       const { code, stderr, stdout } = await runCliCommand(
         fakeAgent,
@@ -131,7 +133,7 @@ describe("members -format=hosts", () => {
         code: 0,
         stdout: "127.0.0.1\tdb.corp.test\n127.0.0.1\tweb\n",
       });
-      expect(stderr.match(/is left out: it does not lie under corp\.test/g)).toHaveLength(3);
+      expect(stderr.match(/: not in the domain corp\.test/g)).toHaveLength(3);
     }
   });
 
@@ -156,7 +158,7 @@ describe("members -format=hosts", () => {
     expect(await runCliCommand(fakeAgent, "members", "-format=hosts")).toEqual({
       code: 0,
       stdout: "",
-      stderr: 'Warning: "localhost" is left out: the name has a meaning of its own\n',
+      stderr: 'Warning: skipping member "localhost": reserved host name\n',
     });
   });
 });
@@ -185,7 +187,7 @@ describe("members -format=env", () => {
     expect(text).toContain("TAG_X_Y='1'\n");
     expect(text).not.toContain("'2'");
     expect(warnings).toEqual([
-      'tag "x_y" of a is left out: GOSSIPD_MEMBER_1_TAG_X_Y is of another',
+      'skipping tag "x_y" of a: another tag already maps to GOSSIPD_MEMBER_1_TAG_X_Y',
     ]);
   });
 
@@ -250,7 +252,7 @@ describe("members -format=template", () => {
     ["{% for %}", "-template, line 1: illegal tag"],
     ["{% include '/etc/passwd' %}", "-template, line 1: "],
     ["{% render 'package.json' %}", "-template, line 1: "],
-    ["@/nowhere", "-template=@/nowhere: cannot be read: no such file or directory"],
+    ["@/nowhere", "-template=@/nowhere: cannot read file: no such file or directory"],
   ] as const)("rejects the template %s with: %s", async ([template, message]) => {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.memberList = cluster;
@@ -263,7 +265,7 @@ describe("members -format=template", () => {
   test("requires -template", async () => {
     const fakeAgent = await TestRpcServer.start();
     const { stdout } = await runCliCommand(fakeAgent, "members", "-format=template");
-    expect(stdout).toBe("-format template needs -template TEXT or @FILE\n");
+    expect(stdout).toBe("-format template requires -template TEXT or @FILE\n");
   });
 
   test("does not expose prototypes or evaluate template syntax in member names", async () => {

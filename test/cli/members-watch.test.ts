@@ -24,7 +24,7 @@ test.for([
     member("web", { tags: { role: "db", x: "y" } }),
   ],
   [undefined, "web: new, alive at 127.0.0.1:7946", web],
-  [web, "web: gone from the list, was alive", undefined],
+  [web, "web: removed from the list, was alive", undefined],
   [web, "", web],
 ] as const)("diffMemberLists describes change %# of %s", ([before, expected, after]) => {
   const toList = (entry: typeof before) => (entry === undefined ? [] : [entry]);
@@ -85,7 +85,7 @@ test("members -watch reconnects to a restarted agent and prints the changes", as
   const { terminal, result } = startCommand(fakeAgent, "members", "-watch");
   await eventually("the list", () => terminal.stdout.includes("alive"));
   await fakeAgent.server.close();
-  await eventually("it says so", () => terminal.stderr.includes("looking for the agent again\n"));
+  await eventually("it says so", () => terminal.stderr.includes("reconnecting\n"));
   const restarted = new TestRpcServer({});
   onTestFinished(() => restarted.server.close());
   restarted.api.memberList = [{ ...web, status: "left" }];
@@ -104,7 +104,9 @@ test.for([
   const { result } = startCommand(fakeAgent, "members", ...flags);
   expect(await result).toMatchObject({
     code: 1,
-    stdout: expect.stringMatching(/^-\w+ .*(goes with -format text and json|do not go together)/),
+    stdout: expect.stringMatching(
+      /^-\w+ .*(requires -format text or json|cannot be used together)/,
+    ),
   });
 });
 
@@ -136,7 +138,7 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
     "db    127.0.0.1:7946  alive",
     "web   127.0.0.1:7946  alive            role=web,zone=1",
     "",
-    "q quits, arrows scroll",
+    "q: quit  arrows: scroll",
   ]);
   fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("db")];
   emitMemberEvent(fakeAgent);

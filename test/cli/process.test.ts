@@ -72,7 +72,7 @@ test.for(clientCommands)("$args.0 reports that no agent is running", async ({ ar
   expect(result).toEqual({
     code: 1,
     stdout: "Error connecting to Serf agent: dial tcp 127.0.0.1:1: connect: connection refused\n",
-    stderr: expect.stringMatching(/^No agent runs at 127\.0\.0\.1:1\./),
+    stderr: expect.stringMatching(/^No agent is listening on 127\.0\.0\.1:1\./),
   });
 });
 

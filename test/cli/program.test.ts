@@ -9,7 +9,7 @@ async function run(line: string, program = "gossipd"): Promise<FakeTerminal & { 
   return Object.assign(terminal, { code });
 }
 
-const usage = "Usage: gossipd [--version] [--help] <command> [<args>]\n\nRun a member:\n";
+const usage = "Usage: gossipd [--version] [--help] <command> [<args>]\n\nAgent commands:\n";
 
 test.for(["", "-x", "-version"])(
   "'%s' prints the usage to stderr and exits with 127",
@@ -29,10 +29,10 @@ test.for(["-h", "-help", "--help", "help"])("'%s' prints the usage to stdout", a
 test("the usage lists all commands in groups within 80 columns", async () => {
   const { stdout } = await run("-h");
   expect(stdout.match(/^[A-Z][a-z ]+(?=:$)/gm)).toEqual([
-    "Run a member",
-    "Ask the cluster",
-    "Balance",
-    "Operate",
+    "Agent commands",
+    "Cluster commands",
+    "Load balancer commands",
+    "Other commands",
   ]);
   const names = Array.from(stdout.matchAll(/^ {4}(\S+) +\S/gm), ([, name]) => name);
   expect(names).toEqual(commandRegistry.map(({ name }) => name));
@@ -51,16 +51,18 @@ test.for(["-v", "--version", "-v members", "--version bogus", "version", "versio
 );
 
 test.for([
-  ["memers", "Did you mean members?\n"],
-  ["Members", "Did you mean members?\n"],
-  ["force_leave -h", "Did you mean force-leave?\n"],
+  ["memers", 'Did you mean "members"?\n'],
+  ["Members", 'Did you mean "members"?\n'],
+  ["force_leave -h", 'Did you mean "force-leave"?\n'],
   ["frobnicate", ""],
 ] as const)(
   "'%s' reports an unknown command and suggests a close match",
   async ([line, suggestion]) => {
     const { code, stderr, stdout } = await run(line);
     const [name] = line.split(" ");
-    expect(stderr).toBe(`There is no command ${name}.\n${suggestion}All commands: gossipd -h\n`);
+    expect(stderr).toBe(
+      `Unknown command "${name}".\n${suggestion}Run "gossipd -h" for a list of commands.\n`,
+    );
     expect({ code, stdout }).toEqual({ code: 127, stdout: "" });
   },
 );
@@ -78,7 +80,10 @@ test.for([
     expect(code).toBe(1);
     expect(stderr).toBe(`flag provided but not defined: ${flag}\n${suggestion}`);
     expect(stdout).toMatch(
-      new RegExp(`^Usage: gossipd ${command} .*More: gossipd ${command} -h\n$`, "s"),
+      new RegExp(
+        `^Usage: gossipd ${command} .*Run "gossipd ${command} -h" for more information\\.\n$`,
+        "s",
+      ),
     );
     expect(stdout.match(/^ {2}-\S+/gm)).toEqual(helpFlag === undefined ? null : [`  ${helpFlag}`]);
   },
@@ -114,7 +119,9 @@ test("prints Serf's error to stdout and a hint to stderr when no agent is runnin
   expect(stdout).toBe(
     "Error connecting to Serf agent: dial tcp 127.0.0.1:2: connect: connection refused\n",
   );
-  expect(stderr).toMatch(/^No agent runs at 127\.0\.0\.1:2\. Start one with "gossipd agent",/);
+  expect(stderr).toMatch(
+    /^No agent is listening on 127\.0\.0\.1:2\. Start one with "gossipd agent",/,
+  );
 });
 
 test.for([
@@ -127,8 +134,8 @@ test.for([
 });
 
 test.for([
-  ["event deploy -coalesce=false", /^-coalesce is sent as the payload, as in Serf\./],
-  ["event deploy --restart", /^No agent runs/],
+  ["event deploy -coalesce=false", /^Warning: -coalesce is treated as the payload, as in Serf\./],
+  ["event deploy --restart", /^No agent is listening/],
 ] as const)(
   "'%s' warns only if the payload is one of the command's flags",
   async ([line, warning]) => {

@@ -381,7 +381,7 @@ describe("reachability command", () => {
     const { code, stdout } = await runCliCommand(fakeAgent, "reachability");
     expect(code).toBe(1);
     expect(stdout.startsWith(`${header}Duplicate response from 'a'\n`)).toBe(true);
-    expect(stdout).toContain("each needs a name of its own");
+    expect(stdout).toContain("Node names must be unique");
   });
 
   test("waits for the full timeout, or with -early only for the alive members", async () => {
@@ -450,7 +450,7 @@ describe("rtt command", () => {
     const { code, stdout } = await runCliCommand(fakeAgent, "rtt", "a", "b");
     expect({ code, stdout }).toEqual({
       code: 1,
-      stdout: "Error getting coordinates: 2 and 1 dimensions do not go together\n",
+      stdout: "Error getting coordinates: incompatible dimensions (2 and 1)\n",
     });
   });
 });

@@ -42,6 +42,6 @@ test("warns when the original bytes cannot be recovered", async () => {
   for (const commandLine of [missing, ...mismatched]) {
     const { bytes, warnings } = await recover([latin], commandLine);
     expect(bytes).toEqual([Buffer.from("caf\ufffd")]);
-    expect(warnings).toEqual([expect.stringMatching(/^Warning: .* not to be UTF-8/)]);
+    expect(warnings).toEqual([expect.stringMatching(/^Warning: .* is not valid UTF-8/)]);
   }
 });

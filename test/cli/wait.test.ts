@@ -36,12 +36,12 @@ describe("wait -members", () => {
   test.for([
     [["-members=2"], 0, "3 members alive\n"],
     [["--members", "3", "--exactly"], 0, "3 of 3 members alive\n"],
-    [["-members=2", "-exactly"], 2, "Not: 3 of 2 members alive\n"],
-    [["-members=4"], 2, "Not: 3 of 4 members alive\n"],
+    [["-members=2", "-exactly"], 2, "Condition not met: 3 of 2 members alive\n"],
+    [["-members=4"], 2, "Condition not met: 3 of 4 members alive\n"],
     [["-members=2", "-tag", "role=web"], 0, "2 members alive with tag role=web\n"],
     [["-tag", "role=web", "-name=a"], 0, "1 member alive with name a, tag role=web\n"],
-    [["-members=0", "-exactly", "-status=failed"], 2, "Not: 1 of 0 members failed\n"],
-    [["-status=left"], 2, "Not: 0 of 1 member left\n"],
+    [["-members=0", "-exactly", "-status=failed"], 2, "Condition not met: 1 of 0 members failed\n"],
+    [["-status=left"], 2, "Condition not met: 0 of 1 member left\n"],
   ] as const)("%j exits with %i and prints %s", async ([flags, code, stdout]) => {
     const fakeAgent = await startFakeAgent(web("a"), web("b"), member("db"), web("c", "failed"));
     const result = await runCliCommand(fakeAgent, "wait", "-timeout=0", ...flags);
@@ -75,17 +75,17 @@ describe("wait -members", () => {
     );
     expect(result).toEqual({
       code: 2,
-      stdout: "Not within 2s: 1 of 2 members alive\n",
+      stdout: "Timed out after 2s: 1 of 2 members alive\n",
       stderr: "",
     });
   });
 });
 
 test.for([
-  [[], "Say what to wait for."],
-  [["-exactly"], "-exactly goes with -members."],
-  [["-members=-1"], "-members must be 0 or more."],
-  [["-members=1", "5"], "Everything is said by flags."],
+  [[], "A condition must be specified: -members, -settled, -agree or -lb-applied."],
+  [["-exactly"], "-exactly requires -members."],
+  [["-members=-1"], "-members must not be negative."],
+  [["-members=1", "5"], "The wait command takes no arguments. Specify conditions with flags."],
 ] as const)("wait rejects %j", async ([flags, message]) => {
   const result = await runCliCommand(await startFakeAgent(), "wait", ...flags);
   expect(result.code).toBe(1);
@@ -135,7 +135,7 @@ test("wait honours -timeout when the agent accepts the connection but does not r
   const { port } = server.address() as { port: number };
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
-  expect(terminal.stdout).toBe("Not within 100ms: the agent was not reached\n");
+  expect(terminal.stdout).toBe("Timed out after 100ms: no response from the agent\n");
   await eventually("it has hung up", () =>
     sockets.every((socket) => socket.destroyed || socket.readableEnded),
   );
@@ -144,9 +144,9 @@ test("wait honours -timeout when the agent accepts the connection but does not r
 test("wait reports the connection error and a hint on timeout when no agent is running", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=1s"], terminal)).toBe(2);
-  expect(terminal.stdout).toMatch(/^Not within 1s: .*connection refused\n$/);
+  expect(terminal.stdout).toMatch(/^Timed out after 1s: .*connection refused\n$/);
   expect(terminal.stderr).toMatch(
-    /^No agent runs at 127\.0\.0\.1:1\. Start one with "gossipd agent"/,
+    /^No agent is listening on 127\.0\.0\.1:1\. Start one with "gossipd agent"/,
   );
 });
 
@@ -164,9 +164,17 @@ test("wait shows a progress line truncated to the terminal width", async () => {
 describe("wait -settled", () => {
   test.for([
     [createSelfInfo({ settled: true }), 0, "settled\n"],
-    [createSelfInfo({}), 2, "Not: not settled: the members have just changed\n"],
-    [createSelfInfo({ joined: false }), 2, "Not: not settled: it has not joined yet\n"],
-    [createSelfInfo({ isolated: true }), 2, "Not: not settled: it hears nobody\n"],
+    [createSelfInfo({}), 2, "Condition not met: not settled: membership changed recently\n"],
+    [
+      createSelfInfo({ joined: false }),
+      2,
+      "Condition not met: not settled: the agent has not joined a cluster yet\n",
+    ],
+    [
+      createSelfInfo({ isolated: true }),
+      2,
+      "Condition not met: not settled: the agent cannot reach any other member\n",
+    ],
   ] as const)("the self status %j exits with %i and prints %s", async ([self, code, stdout]) => {
     const fakeAgent = await startFakeAgent(web("a"));
     fakeAgent.api.topics = new Map([["self", self]]);
@@ -231,9 +239,19 @@ describe("wait -agree", () => {
   const all = [web("a"), web("b")];
 
   test.for([
-    ["both see the same", { a: all, b: all }, 0, "2 of 2 told what they see, and agree\n"],
-    ["one remembers who is gone", { a: all, b: [...all, web("c", "left")] }, 0, "2 of 2 told"],
-    ["one sees less", { a: all, b: all.slice(1) }, 2, "Not: b sees other members than the agent\n"],
+    ["both see the same", { a: all, b: all }, 0, "member lists agree (2 of 2 responded)\n"],
+    [
+      "one remembers who is gone",
+      { a: all, b: [...all, web("c", "left")] },
+      0,
+      "agree (2 of 2 responded)",
+    ],
+    [
+      "one sees less",
+      { a: all, b: all.slice(1) },
+      2,
+      "Condition not met: b disagrees with the agent's member list\n",
+    ],
   ] as const)("reports the result when %s", async ([_, views, code, message]) => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder(views);
@@ -248,16 +266,16 @@ describe("wait -lb-applied", () => {
   const all = [lb, web("a")];
 
   test.for([
-    ["it has", {}, 0, "1 load balancer has applied it\n"],
-    ["not yet", { applied: "v1" }, 2, "Not: edge on lb: not applied yet\n"],
+    ["it has", {}, 0, "1 load balancer in sync\n"],
+    ["not yet", { applied: "v1" }, 2, "Condition not met: edge on lb: changes not applied yet\n"],
     [
       "it failed",
       { ok: false, reason: "port taken\u001b" },
       2,
-      "Not: edge on lb: port taken\\x1b\n",
+      "Condition not met: edge on lb: port taken\\x1b\n",
     ],
-    ["it is held", { holds: 2 }, 2, "Not: edge on lb: 2 held\n"],
-    ["it knows nobody", { version: null, applied: null }, 2, "does not know the members yet"],
+    ["it is held", { holds: 2 }, 2, "Condition not met: edge on lb: 2 pools on hold\n"],
+    ["it knows nobody", { version: null, applied: null }, 2, "waiting for the member list"],
   ] as const)("reports the balancer status (%s)", async ([_, status, code, message]) => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: all }, { lb: status });
@@ -270,7 +288,7 @@ describe("wait -lb-applied", () => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: [lb] }, { lb: {} });
     const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0");
-    expect(result.stdout).toBe("Not: lb sees other members than the agent\n");
+    expect(result.stdout).toBe("Condition not met: lb disagrees with the agent's member list\n");
   });
 
   test("is not met when the cluster has no balancer", async () => {
@@ -280,7 +298,10 @@ describe("wait -lb-applied", () => {
       "-lb-applied",
       "-timeout=0",
     );
-    expect(result).toMatchObject({ code: 2, stdout: "Not: no member has a load balancer\n" });
+    expect(result).toMatchObject({
+      code: 2,
+      stdout: "Condition not met: no member has a load balancer\n",
+    });
   });
 });
 
@@ -294,7 +315,7 @@ test("wait succeeds once real agents have joined, settled and agree", async () =
   }
   expect(await result).toEqual({
     code: 0,
-    stdout: "2 members alive with tag role=web, settled, 3 of 3 told what they see, and agree\n",
+    stdout: "2 members alive with tag role=web, settled, member lists agree (3 of 3 responded)\n",
     stderr: "",
   });
 });

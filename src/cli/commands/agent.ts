@@ -18,51 +18,67 @@ export const agentCommand: Command = {
   name: "agent",
   usage: "[options]",
   description:
-    "Starts an agent and runs until it is told to stop. The agent is one member of the cluster: " +
-    "it finds out who joins, leaves and fails, and runs event handlers.",
+    "Runs an agent in the foreground until it is stopped. The agent is a member of the cluster: " +
+    "it detects when other members join, leave or fail, and runs event handlers.",
   options: agentOptions,
   epilogue: `Event handlers:
 
-  SCRIPT is a shell command line that is run for every event, FILTER=SCRIPT one
-  for events of some kinds: member-join, member-leave, member-failed,
-  member-update, member-reap, user, query, or * for all, separated by commas;
-  user:NAME and query:NAME choose one event or query by its name. The script
-  finds the kind in SERF_EVENT and the data on its standard input.
+  -event-handler accepts the following forms. SCRIPT is a shell command. It
+  receives the event type in SERF_EVENT and the event data on standard input.
 
-  retry:FILTER=SCRIPT runs a script that failed again for the same event: after
-  1s, then after rests that double up to 60s, ten times in all. What happens
-  meanwhile waits and is merged; members that came or went since are left out,
-  and a query is given up when nobody waits for its answer any more. With
-  -handler-journal the next agent makes up for losses that one was told of which
-  died. "handlers" shows how each fares, "handlers test" tries a script out. Not
-  in Serf.
+  SCRIPT
+      Runs for every event.
 
-  state=SCRIPT is no event: the script is given the whole list of the members
-  that are alive, at the start and whenever the list has changed, and again
-  until it exits with 0; it never runs twice at once and never for a list that
-  is out of date. state:TAG=VALUE,TAG=VALUE=SCRIPT lists members with these
-  tags alone; with state+json in place of state the list is JSON. Not in Serf.
+  FILTER=SCRIPT
+      Runs for the event types in FILTER, a comma-separated list of member-join,
+      member-leave, member-failed, member-update, member-reap, user, query or *.
+      user:NAME and query:NAME match a user event or query by name.
+
+  retry:FILTER=SCRIPT
+      Retries a failed run with exponential backoff from 1s to 60s, for up to 10
+      attempts. New events are queued and coalesced in the meantime. A retry
+      omits members that have since joined or left, and a query is dropped once
+      its deadline has passed. With -handler-journal, leave and failure events
+      interrupted by a crash are replayed on restart. Not available in Serf.
+
+  state=SCRIPT
+      Receives the full list of alive members at startup and whenever the list
+      changes, and is retried until it exits with 0. Runs never overlap and
+      always get the current list. Use state:TAG=VALUE,TAG=VALUE=SCRIPT to
+      filter by tags, and state+json instead of state for JSON input. Not
+      available in Serf.
+
+  Use "gossipd handlers" to see the status of each handler, and
+  "gossipd handlers test" to test a script.
 
 Configuration files:
 
-  JSON objects. Every flag but -config-file and -config-dir has a key:
+  Each file contains a JSON object. Every flag except -config-file and
+  -config-dir has an equivalent key:
 ${wrapIndented(formatKeysWithFlags())}
-  and there are keys without a flag:
+
+  These keys have no flag:
 ${formatKeysWithoutFlags()}
-  Those of "run" may stand there, too.
+
+  The keys for the flags of "gossipd run" are also accepted.
 
 Environment variables:
 
-  Every key can also be given as GOSSIPD_ and the key in upper case, with _ for
-  each dot: GOSSIPD_NODE_NAME, GOSSIPD_MDNS_INTERFACE; GOSSIPD_CONFIG names
-  files and directories. They are read after the files and before the flags. An
-  empty one counts as none. A list is a JSON array or has an item on each line;
-  commas separate addresses, too. Tags are KEY=VALUE separated by commas or
-  newlines, or a JSON object. Handlers inherit the environment, but neither
-  GOSSIPD_ENCRYPT_KEY nor GOSSIPD_RPC_AUTH nor GOSSIPD_HTTP_TOKEN.
+  To set a key in the environment, convert it to upper case, replace dots with
+  underscores and add the prefix GOSSIPD_, as in GOSSIPD_NODE_NAME or
+  GOSSIPD_MDNS_INTERFACE. GOSSIPD_CONFIG lists configuration files and
+  directories. Variables override files, and flags override variables. Empty
+  variables are ignored.
 
-  "config check" says what is wrong with a configuration, "config show" where
-  each value comes from.`,
+  Write a list as a JSON array or with one item per line. Addresses can also be
+  separated by commas. Write tags as a JSON object, or as KEY=VALUE pairs
+  separated by commas or newlines.
+
+  Handlers inherit the agent's environment, except for GOSSIPD_ENCRYPT_KEY,
+  GOSSIPD_RPC_AUTH and GOSSIPD_HTTP_TOKEN.
+
+  Use "gossipd config check" to validate a configuration, and
+  "gossipd config show" to see where each value comes from.`,
   run: async (args, terminal) => {
     warnIfPidOne((text) => terminal.err(text));
     terminal.enableLogMode();
@@ -104,7 +120,7 @@ function formatKeysWithFlags(): string {
   const pairs = options.flatMap(({ flag, key, runOnly }) =>
     flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
   );
-  return `${pairs.join(", ")},`;
+  return pairs.join(", ");
 }
 
 function formatKeysWithoutFlags(): string {

@@ -14,16 +14,19 @@ const scripts = new Map(
   }),
 );
 
-const epilogue = `To enable it, once for the shell at hand or for every new one:
-
+const epilogue = `Enable completion in the current shell:
   bash   source <(gossipd completion bash)
-         (in ~/.bashrc; or, with the package bash-completion, put the script
-         into ~/.local/share/bash-completion/completions/gossipd)
   zsh    source <(gossipd completion zsh)
-         gossipd completion zsh > "\${fpath[1]}/_gossipd"
-         (both after compinit, which ~/.zshrc has to run)
   fish   gossipd completion fish | source
-         gossipd completion fish > ~/.config/fish/completions/gossipd.fish`;
+
+Enable it permanently:
+  bash   Add the line above to ~/.bashrc. If bash-completion is installed, you
+         can instead save the script as
+         ~/.local/share/bash-completion/completions/gossipd
+  zsh    gossipd completion zsh > "\${fpath[1]}/_gossipd"
+  fish   gossipd completion fish > ~/.config/fish/completions/gossipd.fish
+
+In zsh, both methods require that ~/.zshrc runs compinit.`;
 
 /**
  * Creates the `completion` command for the commands in `entries`, which include `completion`
@@ -34,17 +37,17 @@ export function createCompletionCommand(entries: readonly CommandEntry[]): Comma
     name: "completion",
     usage: "bash|zsh|fish",
     description:
-      "Prints a script that makes a shell complete commands, flags, the values of some flags, files, " +
-      "and the names of members where one is expected.",
+      "Prints a shell script that completes commands, flags, flag values, file names and member names.",
     options: [],
     positionals: [...scripts.keys()],
     epilogue,
     run: async ({ positionals: [shell] }, terminal) => {
-      if (shell === undefined) throw new UsageError("Say bash, zsh or fish.");
+      if (shell === undefined)
+        throw new UsageError("A shell must be specified: bash, zsh or fish.");
       const script = scripts.get(shell);
       if (script === undefined)
         throw new OperatorError(
-          `There is no completion for ${JSON.stringify(shell)}, but for bash, zsh and fish.`,
+          `Unsupported shell ${JSON.stringify(shell)} (expected bash, zsh or fish).`,
         );
       terminal.out(script(terminal.program, await loadCommandTree(entries)));
       return 0;

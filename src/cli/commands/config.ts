@@ -13,15 +13,15 @@ import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
 const allOptions: readonly OptionSpec[] = [...agentOptions, ...applicationOptions];
 
 const sharedDescription =
-  "Takes the flags of the agent and of run, reads the same files and environment variables, and starts nothing.";
+  "It reads the same flags, files and environment variables as the agent, but does not start one.";
 
 const checkCommand: Command = {
   name: "config check",
   usage: "[agent options]",
   description:
-    `Says whether an agent would start with this configuration. ${sharedDescription} All that is wrong is ` +
-    "listed, a line each, with the file, variable or flag that it came from. The exit code is 1 then. " +
-    "Warnings, such as of a handler whose script is missing, leave it 0.",
+    `Validates the agent's configuration. ${sharedDescription} Each error is printed on its own ` +
+    "line with the file, variable or flag that caused it. The exit code is 1 if there are errors. " +
+    "Warnings, such as a missing handler script, do not affect the exit code.",
   options: allOptions,
   run: async (args, terminal) => {
     const { config, faults, hasTrailingData } = await checkConfig(toConfigInputs(args, terminal));
@@ -59,9 +59,9 @@ const showCommand: Command = {
   name: "config show",
   usage: "[agent options] [-format=FORMAT]",
   description:
-    `Prints each value that an agent would have and where it comes from: a default, a file, an ` +
-    `environment variable or a flag. ${sharedDescription} Of a list every item has a line, of the tags every key. ` +
-    "Secrets are not shown. What is wrong is left out and listed on stderr as by check.",
+    "Prints the effective value of each setting and its source: a default, a file, an environment " +
+    `variable or a flag. ${sharedDescription} Each list item and tag has its own line, and secrets ` +
+    "are redacted. Invalid values are omitted and reported on standard error.",
   options: [...allOptions, formatOption],
   run: async (args, terminal) => {
     const print = createPrinter(args, terminal);
@@ -79,14 +79,15 @@ const showCommand: Command = {
 export const configCommand: Command = {
   name: "config",
   usage: "check|show [agent options]",
-  description: `Checks or shows the configuration of an agent. ${sharedDescription}`,
+  description: `Validates or shows the agent's configuration. ${sharedDescription}`,
   options: [],
   subcommands: [
-    { name: "check", summary: "Say what is wrong with a configuration", command: checkCommand },
-    { name: "show", summary: "Print each value and where it came from", command: showCommand },
+    { name: "check", summary: "Validate a configuration", command: checkCommand },
+    { name: "show", summary: "Print each setting and its source", command: showCommand },
   ],
   run: async ({ positionals: [subcommand] }) => {
-    if (subcommand === undefined) throw new UsageError("Say check or show.");
+    if (subcommand === undefined)
+      throw new UsageError("A subcommand must be specified: check or show.");
     throw await createUnknownSubcommandError(configCommand, subcommand);
   },
 };

@@ -42,15 +42,16 @@ const defaultTimeout = seconds(30);
 const doctorFlags: readonly OptionSpec[] = [
   ...defineFlags({
     "-proxy-config FILE...":
-      "The configuration file of an HAProxy or nginx that is kept by an event handler or by nobody. Without it those count that the agent's handlers name.",
-    "-keepalived FILE": "The configuration file of a keepalived that moves a shared address.",
+      "HAProxy or nginx configuration file to check, if it is managed by an event handler or by hand. Defaults to the files that the agent's handlers refer to.",
+    "-keepalived FILE":
+      "keepalived configuration file to check, if keepalived manages a virtual IP.",
     "-service COMMAND...":
-      "The command line that starts a service on this machine: names the program, the files and the folders that are missing for it, and whether its port is open.",
-    "-try": "Start each service that does not listen for at most 3 s, and show what it says.",
+      "Command line of a local service to check. Reports missing programs, files and directories, and whether its port is open.",
+    "-try": "Run each service that is not listening for up to 3s and show its output.",
     "-rpc-auth TOKEN":
-      "The token that the agent asks for. Otherwise that of its configuration counts, then SERF_RPC_AUTH.",
-    "-timeout DURATION": "What has not been checked then is left out. Default 30s.",
-    "-verbose": "List what is well and what was skipped, too.",
+      "RPC authentication token. Defaults to the token in the agent's configuration, then SERF_RPC_AUTH.",
+    "-timeout DURATION": "Maximum time for all checks (default 30s).",
+    "-verbose": "Also list passed and skipped checks.",
   }),
   formatOption,
 ];
@@ -65,7 +66,7 @@ export const doctorCommand: Command = {
   name: "doctor",
   usage: "[options] [agent options]",
   description:
-    "Looks for what keeps the cluster and its load balancers from working, and says for each fault the cause and the remedy; the likeliest root comes first. It asks the agent at -rpc-addr, and checks the configuration that an agent would have with these flags and files: ports, members to join, keys, handlers, load balancer. Nothing is changed. The exit code is 0 if no fault was found, 1 if one was, and 2 if that cannot be told.",
+    "Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.",
   options: [...doctorFlags, ...agentOptions],
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
@@ -136,7 +137,7 @@ function appendFlags(command: string, flags: readonly ParsedFlag[]): string {
   const secrets = options
     .filter((option) => option.secret)
     .flatMap((option) => [option.flag, option.alias?.flag]);
-  if (flags.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
+  if (flags.some(({ flag }) => secrets.includes(flag))) return `${command} (with the same flags)`;
   return [command, ...flags.map(({ flag, value }) => shellQuoteIfNeeded(`-${flag}=${value}`))].join(
     " ",
   );
@@ -215,29 +216,29 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   const lines = symptoms.map(({ about, found }) => `${about}: ${found}`);
   if (symptoms.length > 0) lines.push("");
   if (causes.length > 0) {
-    const orderNote = causes.length === 1 ? "" : ", the likeliest cause of the others first";
-    lines.push(`${pluralize(causes.length, "fault")}${orderNote}:`, "");
+    const orderNote = causes.length === 1 ? "" : ", most likely root cause first";
+    lines.push(`${pluralize(causes.length, "problem")} found${orderNote}:`, "");
     for (const [index, finding] of causes.entries())
       lines.push(...formatFinding(finding, `${index + 1}.`));
   }
   const warnings = withResult("warn");
   if (warnings.length > 0) {
-    lines.push("To be looked at:", "");
+    lines.push("Warnings:", "");
     for (const finding of warnings) lines.push(...formatFinding(finding, "-"));
   }
-  for (const check of report.cutOff) lines.push(`Not finished in time: ${check}`);
+  for (const check of report.cutOff) lines.push(`Check timed out: ${check}`);
   if (verbose) {
-    for (const { about, found } of withResult("ok")) lines.push(`well     ${about}: ${found}`);
+    for (const { about, found } of withResult("ok")) lines.push(`ok       ${about}: ${found}`);
     for (const { about, found } of withResult("skipped")) lines.push(`skipped  ${about}: ${found}`);
   }
   const [passed, skipped] = [withResult("ok").length, withResult("skipped").length];
-  const verboseHint = verbose || passed + skipped === 0 ? "" : "; -verbose lists them";
+  const verboseHint = verbose || passed + skipped === 0 ? "" : " (use -verbose to list them)";
   const prefixes = {
-    well: warnings.length > 0 ? "Nothing else found: " : "No fault found: ",
-    unable: "Unable to tell: ",
+    well: warnings.length > 0 ? "No other problems found: " : "No problems found: ",
+    unable: "Inconclusive: ",
     faults: "",
   };
-  const counts = `${pluralize(passed, "check")} well, ${skipped} skipped`;
+  const counts = `${pluralize(passed, "check")} passed, ${skipped} skipped`;
   lines.push(`${prefixes[getVerdict(report)]}${counts}${verboseHint}.`);
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
@@ -245,9 +246,9 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
 function formatFinding({ about, found, cause, remedy }: Finding, bullet: string): string[] {
   const indent = " ".repeat(bullet.length + 1);
   const lines = [`${bullet} ${about}: ${found}`];
-  if (cause !== null) lines.push(`${indent}cause:  ${cause}`);
+  if (cause !== null) lines.push(`${indent}Cause: ${cause}`);
   for (const [index, step] of remedy.entries()) {
-    lines.push(`${indent}${index === 0 ? "remedy:" : "       "} ${step}`);
+    lines.push(`${indent}${index === 0 ? "Fix:  " : "      "} ${step}`);
   }
   return [...lines, ""];
 }

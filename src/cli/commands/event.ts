@@ -7,10 +7,10 @@ export const eventCommand: Command = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   description:
-    "Sends a user event to all members. Their handlers and streams get it as user:NAME, the payload on standard input. Nobody answers.",
+    "Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Events have no responses; use the query command if you need them.",
   options: defineClientFlags({
     "-coalesce":
-      "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
+      "Allow members to deliver only the latest of several events with the same name that arrive close together (default true). Use -coalesce=false to deliver every event.",
   }),
   tail: "payload",
   run: async (args, terminal) => {
@@ -44,7 +44,9 @@ export async function parseNameAndPayload(
   }
   const [, flag] = /^--?([^=]+)/.exec(payload) ?? [];
   if (options.some((option) => option.flag === flag)) {
-    terminal.err(`-${flag} is sent as the payload, as in Serf. Put flags before the name.\n`);
+    terminal.err(
+      `Warning: -${flag} is treated as the payload, as in Serf. To use it as a flag, put it before the name.\n`,
+    );
   }
   if (!/[\udc80-\udcff]/.test(payload)) return { name, payload: Buffer.from(payload) };
   // The payload contains bytes that are not UTF-8. See `recoverRawArguments` in main.ts.

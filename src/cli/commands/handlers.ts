@@ -1,7 +1,7 @@
 import { type Millis, seconds } from "../../base/units.js";
 import type { RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
-import { UsageError } from "../argv.js";
+import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { Command, ParsedArgs } from "../command.js";
 import {
   didLastRunSucceed,
@@ -22,20 +22,21 @@ const logCommand: Command = {
   name: "handlers log",
   usage: "[options]",
   description:
-    "Shows the runs of the agent's event handlers that are on record, oldest first: number, start, result, duration, whether it repeats another run, what it was for, and the script. The exit code is 0.",
+    "Lists recent handler runs, oldest first. The columns are run ID, start time, result, duration, retry or rerun, event and script. Failed runs do not affect the exit code.",
   options: defineClientFlags({
-    "-script COMMAND": "Only runs of this handler, spelt as in the configuration.",
-    "-node NAME": { value: "member", help: "Only runs that told of this member." },
-    "-failed": "Only runs that did not end well.",
-    "-since DURATION": "Only runs that began in this time before now.",
-    "-limit NUMBER": `At most the last so many. Default ${defaultLimit}; 0 is all on record.`,
-    "-output": "Also what each script wrote, its end.",
+    "-script COMMAND": "Show only runs of this script, exactly as it appears in the configuration.",
+    "-node NAME": { value: "member", help: "Show only runs whose event included this member." },
+    "-failed": "Show only unsuccessful runs.",
+    "-since DURATION": "Show only runs that started within this period, such as 10m.",
+    "-limit NUMBER": `Maximum number of runs to show (default ${defaultLimit}; 0 shows all).`,
+    "-output": "Include the end of each run's output.",
     "-format FORMAT": formatOption,
   }),
   run: async (args, terminal) => {
-    if (args.positionals.length > 0) throw new UsageError("handlers log takes flags only.");
+    if (args.positionals.length > 0)
+      throw new UsageError("The handlers log command takes no arguments.");
     const print = createPrinter(args, terminal);
-    const response = await callAgent(args, terminal, "Error asking for runs", (agent) =>
+    const response = await callAgent(args, terminal, "Error retrieving handler runs", (agent) =>
       agent.ask("handlers-log", parseLogFilter(args)),
     );
     print(response, () => formatHandlerLog(response.runs, args.isEnabled("output"), Date.now()));
@@ -67,16 +68,16 @@ const rerunCommand: Command = {
   name: "handlers rerun",
   usage: "[options] [RUN|SCRIPT]",
   description:
-    "Has the agent run a handler again for what it was run for, with the members as they are now: members that a join told of and that are not alive any more are left out, and those of a loss that are back. RUN is a number of handlers log; of SCRIPT the last run that failed is meant, or else the last; without either the last that failed at all. Payloads are remembered only while the agent runs, and a query cannot be answered twice. The exit code is 0 if it succeeded, 1 if it failed or there is nothing to run, and 2 if it had not ended in time.",
+    'Repeats a handler run. RUN is a run ID from "handlers log". SCRIPT selects that script\'s last failed run, or its last run if none failed. The default is the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running after -wait.',
   options: defineClientFlags({
-    "-wait DURATION": "How long to wait for its end, at most 60s. Default 30s.",
+    "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": formatOption,
   }),
   run: async (args, terminal) => {
     const print = createPrinter(args, terminal);
     const wait = args.duration("wait") ?? defaultWait;
-    if (wait < 0 || wait > maxWait) throw new UsageError("-wait is a time of up to 60s.");
-    const response = await callAgent(args, terminal, "Error running a handler again", (agent) =>
+    if (wait < 0 || wait > maxWait) throw new UsageError("-wait must be between 0s and 60s.");
+    const response = await callAgent(args, terminal, "Error rerunning handler", (agent) =>
       agent.ask("handlers-rerun", { ...parseRerunTarget(args), wait }, wait + seconds(10)),
     );
     print(response, () => formatRerun(response));
@@ -89,7 +90,10 @@ function parseRerunTarget({ positionals: [target, ...extra] }: ParsedArgs): {
   id?: number;
   script?: string;
 } {
-  if (extra.length > 0) throw new UsageError("Give one run, or one script as a single argument.");
+  if (extra.length > 0)
+    throw new UsageError(
+      "Too many arguments. Specify one run ID or one script, quoted if it contains spaces.",
+    );
   if (target === undefined) return {};
   return /^\d+$/.test(target) ? { id: Number(target) } : { script: target };
 }
@@ -98,18 +102,23 @@ export const handlersCommand: Command = {
   name: "handlers",
   usage: "[options] | COMMAND [options]",
   description:
-    "Shows how each event handler of the agent fares: what it runs or waits for, how often it ran and failed, and whom it knows to be here. The exit code is 0 if the last run of each was well, and 1 if not.",
+    "Shows the status of each event handler: its current activity, last run, failure counts and view of the membership. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
   options: [formatOption, ...rpcOptions],
   subcommands: [
-    { name: "log", summary: "Show the runs on record", command: logCommand },
-    { name: "rerun", summary: "Run a handler again", command: rerunCommand },
-    { name: "test", summary: "Try a script out as a handler", command: handlerTestCommand },
+    { name: "log", summary: "List recent handler runs", command: logCommand },
+    { name: "rerun", summary: "Repeat a handler run", command: rerunCommand },
+    {
+      name: "test",
+      summary: "Test a handler script without an agent",
+      command: handlerTestCommand,
+    },
   ],
   run: async (args, terminal) => {
     const [subcommand] = args.positionals;
-    if (subcommand !== undefined) throw new UsageError(`There is no handlers ${subcommand}`);
+    if (subcommand !== undefined)
+      throw await createUnknownSubcommandError(handlersCommand, subcommand);
     const print = createPrinter(args, terminal);
-    const response = await callAgent(args, terminal, "Error asking for handlers", (agent) =>
+    const response = await callAgent(args, terminal, "Error retrieving handlers", (agent) =>
       agent.ask("handlers", {}),
     );
     print(response, () => formatHandlerStates(response, Date.now()));

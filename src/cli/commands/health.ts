@@ -14,14 +14,17 @@ export const healthCommand: Command = {
   name: "health",
   usage: "[options]",
   description:
-    "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined a member if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
+    "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds, has joined the cluster (if join addresses are configured), and its application is no longer starting. Failures of other members and network partitions do not make it unhealthy. The exit code is 0 if it is healthy and 1 otherwise.",
   options: defineClientFlags({
     "-ready":
-      "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
-    "-timeout DURATION": `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
+      "Also fail while the member is draining or in maintenance. Use this for readiness probes.",
+    "-timeout DURATION": `Maximum time to wait for the agent (default ${formatDuration(defaultTimeout)}).`,
   }),
   run: async (args, terminal) => {
-    if (args.positionals.length > 0) throw new UsageError("Only the local agent can be asked.");
+    if (args.positionals.length > 0)
+      throw new UsageError(
+        "The health command takes no arguments. Use -rpc-addr to check another agent.",
+      );
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const fetchFacts = (agent: RpcClient) =>
       withPrefixAsync("Error querying agent", () => fetchHealthFacts(agent));

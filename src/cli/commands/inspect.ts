@@ -17,7 +17,7 @@ export const infoCommand: Command = {
   name: "info",
   usage: "[options]",
   description:
-    "Prints what the agent says about itself: counters, clocks, queues, tags and handlers.",
+    "Prints the agent's statistics: member counts, Lamport clocks, queue lengths, tags and event handlers.",
   options: [formatOption, ...rpcOptions],
   run: async (args, terminal) => {
     const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
@@ -48,11 +48,11 @@ export const monitorCommand: Command = {
   name: "monitor",
   usage: "[options]",
   description:
-    "Prints the latest log lines of the agent, then follows its log and its events until it is interrupted. Lines below the level of the agent's own log can be seen as well.",
+    "Prints the agent's recent log lines, then streams its log and events until interrupted. The log level can be more verbose than the agent's own.",
   options: defineClientFlags({
     "-log-level LEVEL": {
       value: ["trace", "debug", "info", "warn", "err"],
-      help: "The least level to show: trace, debug, info (the default), warn or err.",
+      help: "Minimum log level: trace, debug, info (default), warn or err.",
     },
   }),
   run: async (args, terminal) => {

@@ -8,7 +8,7 @@ export const keygenCommand: Command = {
   name: "keygen",
   usage: "",
   description:
-    "Prints a new random key for the agent's -encrypt flag, in the base64 form that it takes. All members of a cluster need the same key.",
+    "Generates a random 32-byte encryption key and prints it in base64, for use with the agent's -encrypt flag. All members of a cluster must use the same key.",
   options: [],
   run: async (_args, terminal) => {
     terminal.out(`${randomBytes(keyBytes).toString("base64")}\n`);

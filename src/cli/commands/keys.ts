@@ -35,13 +35,14 @@ export const keysCommand: Command = {
   name: "keys",
   usage: "[options]",
   description:
-    "Changes the encryption keys on all members, or lists them. To replace a key, install the new one, use it, then remove the old one; each step can be repeated. If a member reports a failure, or does not answer, the exit code is 1.",
+    "Lists or changes the encryption keys on all members. To rotate a key, run -install and -use with the new key, then -remove with the old one. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
   options: defineClientFlags({
     "-install KEY":
-      "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
-    "-use KEY": "Encrypt with this key, which every member must have.",
-    "-remove KEY": "Take a key out of the keyring of every member. It may not be the one in use.",
-    "-list": "Show each key, and how many members have it.",
+      "Add a base64-encoded key to every member's keyring. It is used only for decryption until you select it with -use.",
+    "-use KEY":
+      "Make this the primary key, which encrypts messages. It must be installed on every member.",
+    "-remove KEY": "Remove a key from every member's keyring. The primary key cannot be removed.",
+    "-list": "List each key and the number of members that have it.",
   }),
   run: async (args, terminal) => {
     const operation = parseKeyOperation(args);

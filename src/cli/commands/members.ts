@@ -9,60 +9,61 @@ const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
-export const wholeMatchHelp = "The pattern must match the whole text.";
+export const wholeMatchHelp = "The pattern is anchored at both ends.";
 
 /** Flags that filter the member list. */
 export const memberFilterOptions = defineFlags({
-  "-name REGEXP": `Only members whose name matches. ${wholeMatchHelp}`,
-  "-status REGEXP": "Only members whose status (alive, leaving, left, failed) matches.",
-  "-tag KEY=REGEXP...": `Only members with a tag KEY that matches. ${wholeMatchHelp}`,
+  "-name REGEXP": `Show only members whose name matches. ${wholeMatchHelp}`,
+  "-status REGEXP": "Show only members whose status matches (alive, leaving, left or failed).",
+  "-tag KEY=REGEXP...": `Show only members whose tag KEY matches. ${wholeMatchHelp}`,
 });
 
-const epilogue = `Formats, all sorted by name:
+const epilogue = `Output formats:
 
-  text      rows of name, address, status and tags (the default)
-  json      an object as Serf prints it
-  csv       name, ip, port, status, protocol and tags (RFC 4180; tags are a
-            cell of JSON)
-  hosts     lines for /etc/hosts of the members that are alive, or as -status
-            says; names that are no host names, and those with a dot that
-            do not lie under -domain, are left out with a warning
-  env       assignments for a shell, eval "$(gossipd members -format env)":
-            GOSSIPD_MEMBERS (how many), GOSSIPD_ADDRESSES, and of each member
-            GOSSIPD_MEMBER_1_NAME, _IP, _PORT, _STATUS and _TAG_...
-  template  what -template makes of members[]: name, address, ip, port, status
-            and tags, in the language of LiquidJS:
-            '{% for m in members %}{{ m.ip }} {{ m.name }}\\n{% endfor %}'
-            A tag that not all have: {{ m.tags.role | default: "none" }}
-            Values are escaped as in rows, but behind the filters json, shell
-            (one word for a shell) and raw.
+  text      Name, address, status and tags, in columns (default).
+  json      The same JSON object as "serf members -format json".
+  csv       RFC 4180 CSV with the columns name, ip, port, status, protocol and
+            tags. The tags column contains a JSON object.
+  hosts     Lines for /etc/hosts. Lists alive members unless -status is set.
+            Invalid host names, and dotted names outside -domain, are skipped
+            with a warning.
+  env       Shell variables, for eval "$(gossipd members -format env)". Sets
+            GOSSIPD_MEMBERS (the count), GOSSIPD_ADDRESSES and, for each member,
+            GOSSIPD_MEMBER_<N>_NAME, _IP, _PORT, _STATUS and _TAG_<KEY>.
+  template  The output of the LiquidJS template in -template. Each element of
+            members has the fields name, address, ip, port, status and tags:
+              '{% for m in members %}{{ m.ip }} {{ m.name }}\\n{% endfor %}'
+            Provide a default for tags that some members lack:
+              {{ m.tags.role | default: "none" }}
+            Control characters are escaped unless you use the json, shell
+            (quotes a shell argument) or raw filter.
 
-With -agree the exit code is 0 if all who answered see the same members, 1 if
-not, and 2 if nobody else answered or the agent could not be asked.`;
+With -agree, the exit code is 0 if all responding members agree, 1 if they do
+not, and 2 if no other member responds or the agent is unreachable.`;
 
 export const membersCommand: Command = {
   name: "members",
   usage: "[options]",
   description:
-    "Lists the members that the agent knows, sorted by name: name, address, status and tags. Control characters are escaped, and blanks in a name too, so that every member has one row and every row the same columns; the JSON form has them as they are. Members that a load balancer of the agent holds out, because they came and went too often, say so.",
+    "Lists the members of the cluster, sorted by name. The text format escapes control characters, and spaces in names, so that each member has one row with the same columns. JSON output keeps the original values. Members that the agent's load balancers exclude for flapping are marked as flap-damped.",
   options: [
     ...defineFlags({
-      "-detailed": "Add the protocol versions to the rows of the text format.",
+      "-detailed": "Include protocol versions in text output.",
       "-format FORMAT": {
         value: formats,
-        help: "text (the default), json, csv, hosts, env or template; see below.",
+        help: "Output format: text (default), json, csv, hosts, env or template.",
       },
-      "-template TEXT|@FILE": "The template of the format template, or the file that it is in.",
+      "-template TEXT|@FILE": "Template for -format template, inline or read from a file.",
       "-domain SUFFIX":
-        "With the format hosts: also names with a dot, if they lie under this domain. Without it only names without a dot, as members choose their names themselves.",
+        "With -format hosts, also include dotted names in this domain. They are skipped by default because a member can choose any name.",
     }),
     ...memberFilterOptions,
     ...defineClientFlags({
-      "-role REGEXP": "The old form of -tag role=REGEXP.",
+      "-role REGEXP": "Deprecated. Use -tag role=REGEXP instead.",
       "-agree":
-        "Ask all members what they see instead, and name those that see something else, and what. Agents of Serf do not answer. Formats: text and json.",
+        "Compare every member's view of the cluster and report the differences. Serf agents do not respond. Supports text and json output.",
       "-watch":
-        "Go on and show changes as they happen: on a terminal in place until q or ctrl-c, otherwise a line for each change. Formats: text and json (a line of it for each change).",
+        "Keep running and show changes: as a live table on a terminal (press q to quit), or otherwise as one line per change. Supports text and json output.",
     }),
   ],
   epilogue,
@@ -71,7 +72,8 @@ export const membersCommand: Command = {
       args.string("format") ?? (args.string("template") === undefined ? "text" : "template");
     if (args.isEnabled("agree")) {
       const displayFormat = requireTextOrJson(format, "-agree");
-      if (args.isEnabled("watch")) throw new UsageError("-agree and -watch do not go together.");
+      if (args.isEnabled("watch"))
+        throw new UsageError("-agree and -watch cannot be used together.");
       const { showAgreement } = await import("../members/agreement-report.js");
       return await showAgreement(displayFormat, args, terminal);
     }
@@ -80,7 +82,7 @@ export const membersCommand: Command = {
     if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = parseMemberFilter(args);
     if (args.string("domain") !== undefined && validateFormat(formats, format) !== "hosts") {
-      throw new UsageError("-domain goes with -format hosts.");
+      throw new UsageError("-domain requires -format hosts.");
     }
     if (!args.isEnabled("watch")) return await listMembers(filter, format, args, terminal);
     const displayFormat = requireTextOrJson(format, "-watch");
@@ -131,5 +133,5 @@ async function listMembers(
 function requireTextOrJson(formatName: string, flag: string): "text" | "json" {
   const format = validateFormat(formats, formatName);
   if (format === "text" || format === "json") return format;
-  throw new UsageError(`${flag} goes with -format text and json.`);
+  throw new UsageError(`${flag} requires -format text or json.`);
 }

@@ -6,9 +6,9 @@ export const joinCommand: Command = {
   name: "join",
   usage: "[options] ADDRESS...",
   description:
-    "Makes the agent join the cluster of which the addresses are members. One that answers is enough.",
+    "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds.",
   options: defineClientFlags({
-    "-replay": "Deliver user events that happened before the join to this agent as well.",
+    "-replay": "Replay user events that were sent before the join.",
   }),
   run: async (args, terminal) => {
     if (args.positionals.length === 0) {
@@ -27,7 +27,7 @@ export const leaveCommand: Command = {
   name: "leave",
   usage: "[options]",
   description:
-    "Makes the agent leave the cluster gracefully and stop. The other members see it as left, not as failed.",
+    "Leaves the cluster gracefully and stops the agent. Other members mark it as left instead of failed.",
   options: rpcOptions,
   run: async (args, terminal) => {
     await callAgent(args, terminal, "Error leaving", (agent) => agent.leave());
@@ -40,9 +40,9 @@ export const forceLeaveCommand: Command = {
   name: "force-leave",
   usage: "[options] NAME",
   description:
-    "Declares a member that failed, and will not come back, as left, so that nobody tries to reach it any more. A member that is alive comes back by itself. Naming an unknown member is no error.",
+    "Marks a failed member as left, so that the cluster stops trying to reconnect to it. A member that is still alive rejoins automatically. The command succeeds even if the member is unknown.",
   options: defineClientFlags({
-    "-prune": "Forget the member at once instead of keeping it in the list as left.",
+    "-prune": "Remove the member from the member list immediately.",
   }),
   positionals: "member",
   run: async (args, terminal) => {
@@ -62,10 +62,10 @@ export const tagsCommand: Command = {
   name: "tags",
   usage: "[options]",
   description:
-    "Changes the tags of the running agent. All members learn of it; each of them gets a member-update event. Tags are deleted first, then set.",
+    "Changes the running agent's tags and triggers a member-update event on every member. -delete is applied before -set.",
   options: defineClientFlags({
     "-set KEY=VALUE...": "Add a tag or replace its value.",
-    "-delete KEY...": "Remove a tag, if it is there.",
+    "-delete KEY...": "Delete a tag if it exists.",
   }),
   run: async (args, terminal) => {
     const remove = args.strings("delete");

@@ -16,18 +16,19 @@ export const queryCommand: Command = {
   name: "query",
   usage: "[options] NAME [PAYLOAD]",
   description:
-    "Asks the members a question and shows what their handlers of query:NAME answer, until the time is over. That nobody answers is no error.",
+    "Sends a query to the cluster and prints the responses from the members' query:NAME handlers until the timeout expires. The exit code is 0 even if no member responds.",
   options: defineClientFlags({
     "-format FORMAT": formatOption,
-    "-node NAME...": { value: "member", help: "Ask only members of this name." },
+    "-node NAME...": { value: "member", help: "Send the query only to this member." },
     "-tag KEY=REGEXP...":
-      "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
+      "Send the query only to members whose tag KEY matches. Unlike in the members command, the pattern is not anchored.",
     "-timeout DURATION":
-      "How long answers are taken: 15s, 500ms. By default as long as a cluster of that size needs, 3.2s with up to 9 members.",
-    "-no-ack": "Do not have the members confirm that they were asked.",
-    "-relay-factor COUNT": "Have each answer sent through so many other members as well, 0 to 255.",
+      "Time to wait for responses, such as 15s or 500ms. The default grows with the cluster size (3.2s for up to 9 members).",
+    "-no-ack": "Do not request acknowledgements.",
+    "-relay-factor COUNT":
+      "Number of other members that relay each response for redundancy (0 to 255, default 0).",
     "-early":
-      "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
+      "Exit as soon as every alive recipient has responded. Members without a matching handler never respond. Not available in Serf.",
   }),
   tail: "payload",
   run: async (args, terminal) => {

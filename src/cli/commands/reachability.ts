@@ -8,23 +8,23 @@ import { defineClientFlags, waitForInterrupt, withAgent } from "../rpc-options.j
 import { getAliveNames, sendQuery } from "../rpc-requests.js";
 
 const troubleshootingTips = `
-What to look at:
-* Can every member reach the address and port that each other one advertises?
-* Does an advertised address lead to the one that its agent is bound to?
-* Is a member behind address translation?
-* Do firewalls let the port through, UDP as well as TCP, in both directions?
-* Is the network itself in order?
+Troubleshooting:
+* Check that every member can reach every other member's advertised address.
+* Check that each advertised address routes to the agent's bind address.
+* If a member is behind NAT, set -advertise to its external address.
+* Check that firewalls allow the gossip port, UDP and TCP, in both directions.
+* Check the network for packet loss.
 `;
 
 export const reachabilityCommand: Command = {
   name: "reachability",
   usage: "[options]",
   description:
-    "Sends a ping through the cluster and compares who confirms it with who is thought to be alive. If they are not the same, the exit code is 1.",
+    "Broadcasts a ping and compares the members that acknowledge it with the list of alive members. The exit code is 1 if they differ.",
   options: defineClientFlags({
-    "-verbose": "Show each confirmation, and how long they took.",
+    "-verbose": "Print each ack and the response time.",
     "-early":
-      "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
+      "Exit as soon as all alive members have acknowledged, without waiting for unexpected acks. Not available in Serf.",
   }),
   run: (args, terminal) =>
     withAgent(args, terminal, (agent) => {
@@ -65,7 +65,9 @@ async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): 
   }
   const hasDuplicates = count > acked.size;
   if (hasDuplicates)
-    terminal.out("Who answers twice is two nodes: each needs a name of its own.\n");
+    terminal.out(
+      "Duplicate responses usually mean that two nodes share a name. Node names must be unique.\n",
+    );
   terminal.out(formatAckSummary(live, acked, count));
   return count === live.length && !hasDuplicates ? 0 : 1;
 }
@@ -80,11 +82,11 @@ function formatAckSummary(
   if (count > live.length) {
     const unexpected = formatNameLines([...acked].filter((name) => !live.includes(name)));
     return `Received more acks than live nodes! Acks from non-live nodes:
-${unexpected}It seems that members are taken for failed which are not.\n${troubleshootingTips}`;
+${unexpected}Healthy members may have been wrongly marked as failed.\n${troubleshootingTips}`;
   }
   const missing = formatNameLines(live.filter((name) => !acked.has(name)));
   return `Received less acks than live nodes! Missing acks from:
-${missing}It seems that packets of the cluster are lost on their way.\n${troubleshootingTips}`;
+${missing}Gossip packets may be getting dropped.\n${troubleshootingTips}`;
 }
 
 function formatNameLines(names: readonly string[]): string {

@@ -15,13 +15,14 @@ export const resolveCommand: Command = {
   name: "resolve",
   usage: "[options] NAME",
   description:
-    "Shows what a program gets that looks up a name in DNS, and why each member is in it or not. A name may lack the domain: web is the members of role web, _web._tcp the same with ports, db1.node one member. If there is no address, the exit code is 1.",
+    "Shows the DNS records that the agent returns for NAME, and why each member is included or excluded. The domain is optional: web returns the members with the role web, _web._tcp adds their ports, and db1.node returns a single member. The exit code is 1 if the name has no addresses.",
   options: [formatOption, ...rpcOptions],
   run: async (args, terminal) => {
     const print = createPrinter(args, terminal);
     const [name, ...extra] = args.positionals;
-    if (name === undefined || extra.length > 0) throw new UsageError("One name must be specified");
-    const resolution = await callAgent(args, terminal, "Error resolving", (agent) =>
+    if (name === undefined || extra.length > 0)
+      throw new UsageError("Exactly one name must be specified.");
+    const resolution = await callAgent(args, terminal, "Error resolving name", (agent) =>
       agent.ask("resolve", { name }),
     );
     print(resolution, () => formatResolution(resolution));
@@ -44,19 +45,19 @@ function formatResolution({ members, name, places, result, servers, some }: Reso
   const lines = [`${escapeField(name)}: ${resultDescriptions[result]}`];
   if (rows.length + excluded.length > 0) lines.push(formatColumns([...rows, ...excluded]));
   if (some !== null && places.length > some) {
-    lines.push(`Of these ${some} by chance in each answer.`);
+    lines.push(`Each response contains ${some} of these, chosen at random.`);
   }
   if (servers.length === 0) {
-    lines.push("This agent does not answer DNS itself: that needs -dns-addr.");
+    lines.push("This agent's DNS server is disabled. Enable it with -dns-addr.");
   }
   return `${lines.join("\n")}\n`;
 }
 
 const resultDescriptions: Readonly<Record<Resolution["result"], string>> = {
   found: "found",
-  empty: "exists, and has no address now",
-  unknown: "there is no such name",
-  foreign: "another name server has to know",
+  empty: "name exists but currently has no addresses",
+  unknown: "name not found",
+  foreign: "outside the agent's DNS domain",
 };
 
 function toRecordCells({ ip, port, weight }: ResolvedPlace, name: string): string[] {

@@ -13,7 +13,7 @@ export const rttCommand: Command = {
   name: "rtt",
   usage: "[options] NAME1 [NAME2]",
   description:
-    "Estimates the round trip time between two members from the network coordinates that the agent knows, without sending anything to them. Without a second name it is that of the agent.",
+    "Estimates the round-trip time between two members from their network coordinates, without contacting them. NAME2 defaults to the local member.",
   options: rpcOptions,
   positionals: "member",
   run: async (args, terminal) =>
@@ -27,7 +27,7 @@ export const rttCommand: Command = {
       const to = await fetchCoordinate(agent, secondNode);
       if (from.vec.length !== to.vec.length) {
         throw new OperatorError(
-          `Error getting coordinates: ${from.vec.length} and ${to.vec.length} dimensions do not go together`,
+          `Error getting coordinates: incompatible dimensions (${from.vec.length} and ${to.vec.length})`,
         );
       }
       const rtt = (distanceNanos(from, to) / nanosPerMilli).toFixed(3);

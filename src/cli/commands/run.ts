@@ -9,55 +9,63 @@ export const runCommand: Command = {
   name: "run",
   usage: "[options] [agent options] -- APP [ARGS...]",
   description:
-    "Runs an application together with an agent, a member of the cluster that stands for it: the " +
-    "main process of a container. Others see the application as ready when it is, and load " +
-    "balancers send nothing more before it is stopped.",
+    "Runs an application with a sidecar agent, typically as the main process of a container. " +
+    "The member is marked ready once the application passes its health checks, and is drained " +
+    "from the load balancers before the application is stopped.",
   options: [...applicationOptions, ...agentOptions],
   tail: "application",
-  epilogue: `The application:
+  epilogue: `Application process:
 
-  Gets standard input, output and error as they are; what gossipd itself has to
-  say goes to standard error. It leads a process group of its own, and what it
-  leaves running in that is ended with it. SERF_RPC_ADDR in its environment
-  names the agent, so that it can call gossipd, and RUN_BY_GOSSIPD marks what
-  one start has started; the agent's secrets are not there. gossipd exits with
-  its status, 128 and the number of the signal that ended it, 127 if there is no
-  such program and 126 if it is none.
+  The application inherits standard input, output and error; gossipd logs to
+  standard error. It runs in its own process group, and any processes left in
+  that group are terminated when it exits. Its environment includes
+  SERF_RPC_ADDR, so that it can run gossipd commands, and RUN_BY_GOSSIPD, which
+  identifies the processes of one start. The agent's secrets are removed.
 
-The tag "state":
+Exit code:
 
-  starting until all checks have passed, also while the application is started
-  again; without a check until it runs. Then ready. Load balancers send requests
-  to ready members alone. "maint" and "drain" have the last word, until "ready".
+  The application's exit code, 128+N if it was killed by signal N, 127 if the
+  command is not found, or 126 if it is not executable.
+
+Readiness:
+
+  The member's state tag is "starting" until all health checks pass, and again
+  during a restart. It then changes to "ready". Without health checks, the
+  member is ready as soon as the application starts. Load balancers send
+  requests only to ready members. "gossipd drain" and "gossipd maint" override
+  the state until you run "gossipd ready".
 
 Signals:
 
-  TERM, INT and the stop signal: the member says draining, load balancers
-  confirm that they send nothing here any more (-drain-timeout, -stop-delay),
-  the application is told to end (-stop-signal, -stop-timeout), then the member
-  leaves. Sent once more they kill the application at once. An application that
-  ends by itself and is not started again ends its member, too.
-  HUP is for both: the agent reads its configuration again, the application does
-  what it does. QUIT, USR1, USR2, ALRM, WINCH and CONT are the application's.
-  An image whose STOPSIGNAL is one of these (nginx: QUIT, HAProxy: USR1, Apache:
-  WINCH) needs it as -stop-signal, or nothing is drained when it is stopped.
+  TERM, INT and the -stop-signal start a graceful shutdown:
+    1. The state tag changes to "draining".
+    2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
+    3. The application is stopped (-stop-signal, -stop-timeout).
+    4. The agent leaves the cluster.
+  A second signal kills the application immediately. The agent also leaves if
+  the application exits and is not restarted.
 
-At a terminal (docker run -it):
+  HUP reloads the agent's configuration and is forwarded to the application.
+  QUIT, USR1, USR2, ALRM, WINCH and CONT are only forwarded. If an image uses
+  one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1, Apache: WINCH),
+  set -stop-signal to match, or the container will stop without draining.
 
-  The application is in front of it, as without gossipd: a shell has its jobs,
-  and ctrl-C reaches the program that runs there, not gossipd. So nothing is
-  drained, and an application that ctrl-C has ended is not started again; TERM
-  drains as elsewhere. -log-level err keeps the agent's lines out of a shell.
+Interactive use (docker run -it):
+
+  The application runs in the terminal's foreground, so job control works and
+  Ctrl-C goes to the application instead of gossipd. An application stopped by
+  Ctrl-C is neither drained nor restarted. TERM still drains it. Use
+  -log-level err to keep the agent's log out of an interactive shell.
 
 Configuration:
 
-  Every flag has a key and a variable, as those of the agent have: check_http is
-  GOSSIPD_CHECK_HTTP. Of several checks each is a line of the variable, and all
-  have to pass. "gossipd agent -h" tells more.`,
+  Every flag has a configuration key and an environment variable, such as
+  check_http and GOSSIPD_CHECK_HTTP. To define several checks in a variable, put
+  one on each line. All checks must pass.`,
   run: async (args, terminal) => {
     const [program, ...rest] = args.positionals;
     if (program === undefined || program === "") {
-      throw new UsageError("Say which application to run: gossipd run [options] -- APP [ARGS...]");
+      throw new UsageError("An application to run must be specified.");
     }
     const err = (text: string): void => terminal.err(text);
     warnIfPidOne(err);

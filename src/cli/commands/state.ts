@@ -31,19 +31,19 @@ const stateQueryTimeout: Millis = seconds(6);
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
-  "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
+  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member stays in the cluster with the tag state=draining until you run "gossipd ready". Load balancers are found by their balancer tag. The exit code is 1 if any of them does not confirm before the timeout.',
 );
 
 export const maintCommand = createStateCommand(
   "maint",
   "maint",
-  "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
+  'Takes NODE (default: the local member) out of rotation immediately, without waiting for in-flight requests. The member stays in the cluster with the tag state=maint until you run "gossipd ready". The exit code is 1 if any load balancer does not confirm before the timeout.',
 );
 
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
+  "Puts NODE (default: the local member) back into rotation after drain or maint by deleting its state tag. The exit code is 1 if any load balancer does not confirm before the timeout.",
 );
 
 /**
@@ -56,11 +56,12 @@ function createStateCommand(name: string, state: MemberState, description: strin
     description,
     positionals: "member",
     options: defineClientFlags({
-      "-timeout DURATION": `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
-      "-no-wait": "Only set the tag, and do not wait for the load balancers.",
+      "-timeout DURATION": `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`,
+      "-no-wait": "Update the tag without waiting for the load balancers.",
     }),
     run: async (args, terminal) => {
-      if (args.positionals.length > 1) throw new UsageError("Name one node at most.");
+      if (args.positionals.length > 1)
+        throw new UsageError("Too many arguments. Specify at most one member.");
       return await withAgent(args, terminal, (agent) =>
         runUntilInterrupted(terminal, () => changeState(state, agent, args, terminal)),
       );
@@ -78,7 +79,7 @@ async function changeState(
   const node = args.positionals[0] ?? self;
   if (node === self) await withPrefixAsync("Error setting tags", () => setLocalState(agent, state));
   else await setRemoteState(agent, node, state);
-  terminal.out(`${escapeControls(node)} is ${state}\n`);
+  terminal.out(`${escapeControls(node)} is ${state === "maint" ? "in maintenance" : state}\n`);
   if (args.isEnabled("no-wait")) return 0;
   const target = state === "ready" ? "serving" : "out";
   const timeout = args.duration("timeout") ?? defaultTimeout;
@@ -94,7 +95,7 @@ async function changeState(
   );
   progress.clear();
   if (acks.length === 0) {
-    terminal.out("No member has a tag balancer: there is nobody to wait for.\n");
+    terminal.out("No load balancers to wait for (no member has a balancer tag).\n");
     return 0;
   }
   const sorted = acks.toSorted((a, b) =>
@@ -104,12 +105,12 @@ async function changeState(
     terminal.out(`${formatBalancerName(ack)}: ${describeAcknowledgement(ack, target)}\n`);
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
-    const traffic = target === "out" ? "no requests any more" : "requests";
-    terminal.out(`${escapeControls(node)} gets ${traffic}\n`);
+    const traffic = target === "out" ? "no longer receiving" : "receiving";
+    terminal.out(`${escapeControls(node)} is ${traffic} requests\n`);
     return 0;
   }
   const names = missing.map(formatBalancerName).join(", ");
-  terminal.out(`Not acknowledged within ${formatDuration(timeout)}: ${names}\n`);
+  terminal.out(`Timed out after ${formatDuration(timeout)} waiting for ${names}\n`);
   return 1;
 }
 
@@ -123,10 +124,13 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
   const members = await withPrefixAsync("Error getting members", () => agent.members());
   const member = members.find(({ name }) => name === node);
   const quoted = escapeControls(node);
-  if (member === undefined) throw new OperatorError(`There is no member ${quoted}`);
+  if (member === undefined)
+    throw new OperatorError(
+      `Unknown member "${quoted}". Run "gossipd members" to list the members.`,
+    );
   if (member.status !== "alive") {
     throw new OperatorError(
-      `${quoted} is ${member.status}, only a member that is alive can be asked`,
+      `Cannot change the state of ${quoted}: its status is ${member.status}, not alive.`,
     );
   }
   const responses = await withPrefixAsync("Error sending query", () =>
@@ -143,10 +147,11 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
   if (response === undefined) {
     const tags = state === "ready" ? "-delete state" : `-set state=${state}`;
     throw new OperatorError(
-      `${quoted} did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags ${tags}`,
+      `${quoted} did not respond. If it is a Serf agent, run this on its host: serf tags ${tags}`,
     );
   }
-  if (response !== state) throw new OperatorError(`${quoted} refused: ${escapeControls(response)}`);
+  if (response !== state)
+    throw new OperatorError(`${quoted} rejected the request: ${escapeControls(response)}`);
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
@@ -166,9 +171,9 @@ function formatBalancerName({ balancer, member }: BalancerAck): string {
 }
 
 function describeAcknowledgement({ done, inUse, state }: BalancerAck, target: DrainTarget): string {
-  if (state === undefined) return "no answer";
-  if (state === "unknown") return "unknown, its proxy cannot be asked";
-  if (state === "out" && target === "serving" && done) return "out, as it is not in its pools";
+  if (state === undefined) return "no response";
+  if (state === "unknown") return "unknown (cannot query the proxy)";
+  if (state === "out" && target === "serving" && done) return "out (not in any pool)";
   if (state === "out" || inUse === 0) return state;
-  return `${state}, ${pluralize(inUse, "request")} under way`;
+  return `${state}, ${pluralize(inUse, "request")} in flight`;
 }

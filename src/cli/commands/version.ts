@@ -4,8 +4,7 @@ import type { Command } from "../command.js";
 export const versionCommand: Command = {
   name: "version",
   usage: "",
-  description:
-    "Prints the version of the program, and the versions of Serf's protocol that it speaks.",
+  description: "Prints the gossipd version and the supported Serf protocol versions.",
   options: [],
   run: async (_args, terminal) => {
     // Upgrade scripts grep for the second line, so it must not change.

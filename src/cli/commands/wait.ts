@@ -42,23 +42,25 @@ export const waitCommand: Command = {
   name: "wait",
   usage: "[options]",
   description:
-    "Waits until all that is asked for holds at once, for scripts: a number of members, that the agent has settled, that all see the same, that the load balancers have applied it. An agent that is not there yet is waited for as well. The exit code is 0 when it holds, 2 when the time is over before, with what was missing last, and 1 for an error.",
+    "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, it also waits for the agent to start. The exit code is 0 on success, 1 on an error, and 2 on a timeout, in which case the unmet condition is printed.",
   options: defineClientFlags({
     "-members COUNT":
-      "At least so many members match -name, -status and -tag. Default 1 if one of these is given.",
-    "-exactly": "So many members, and not more.",
-    "-name REGEXP": `Members whose name matches. ${wholeMatchHelp}`,
-    "-status REGEXP": "Members whose status matches. Default alive.",
-    "-tag KEY=REGEXP...": `Members with a tag KEY that matches. ${wholeMatchHelp}`,
+      "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
+    "-exactly": "Require exactly the number in -members.",
+    "-name REGEXP": `Count only members whose name matches. ${wholeMatchHelp}`,
+    "-status REGEXP": "Count only members whose status matches (default alive).",
+    "-tag KEY=REGEXP...": `Count only members whose tag KEY matches. ${wholeMatchHelp}`,
     "-settled":
-      "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
-    "-agree": "All members see the same members present as the agent; agents of Serf are left out.",
+      "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
+    "-agree":
+      "Wait until all members agree with the agent on who is in the cluster. Serf agents are ignored.",
     "-lb-applied":
-      "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
-    "-timeout DURATION": `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
+      "Wait until every load balancer in the cluster is in sync with the agent's member list.",
+    "-timeout DURATION": "Maximum time to wait (default 1m; 0 checks once).",
   }),
   run: async (args, terminal) => {
-    if (args.positionals.length > 0) throw new UsageError("Everything is said by flags.");
+    if (args.positionals.length > 0)
+      throw new UsageError("The wait command takes no arguments. Specify conditions with flags.");
     return await waitFor(parseConditions(args), args, terminal);
   },
 };
@@ -73,8 +75,9 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   const expected = args.integer("members");
   const isFiltered = memberFilterOptions.some(({ flag }) => args.string(flag) !== undefined);
   const exactly = args.isEnabled("exactly");
-  if (expected !== undefined && expected < 0) throw new UsageError("-members must be 0 or more.");
-  if (expected === undefined && exactly) throw new UsageError("-exactly goes with -members.");
+  if (expected !== undefined && expected < 0)
+    throw new UsageError("-members must not be negative.");
+  if (expected === undefined && exactly) throw new UsageError("-exactly requires -members.");
   if (expected !== undefined || isFiltered) {
     const status = filter.status === "" ? "alive" : filter.status;
     conditions.push(createMemberCountCondition({ ...filter, status }, expected ?? 1, exactly));
@@ -82,7 +85,10 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   if (args.isEnabled("settled")) conditions.push(createSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkViewsAgree);
   if (args.isEnabled("lb-applied")) conditions.push(checkBalancersApplied);
-  if (conditions.length === 0) throw new UsageError("Say what to wait for.");
+  if (conditions.length === 0)
+    throw new UsageError(
+      "A condition must be specified: -members, -settled, -agree or -lb-applied.",
+    );
   return conditions;
 }
 
@@ -106,7 +112,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     args.isEnabled("agree") || args.isEnabled("lb-applied") ? queryPollInterval : pollInterval;
   const startTime = performance.now();
   const progress = new StatusLine(terminal);
-  let last: ConditionState = { isMet: false, description: "the agent was not reached" };
+  let last: ConditionState = { isMet: false, description: "no response from the agent" };
   /** Hint to print if the last connection attempt found no agent. */
   let hint = "";
   const finished = deferred();
@@ -152,8 +158,9 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
 
   function printResult(): number {
     progress.clear();
-    const limit = timeout > 0 ? ` within ${formatDuration(timeout)}` : "";
-    terminal.out(`${last.isMet ? "" : `Not${limit}: `}${escapeControls(last.description)}\n`);
+    const failure =
+      timeout > 0 ? `Timed out after ${formatDuration(timeout)}` : "Condition not met";
+    terminal.out(`${last.isMet ? "" : `${failure}: `}${escapeControls(last.description)}\n`);
     if (hint !== "") terminal.err(hint);
     return last.isMet ? 0 : timeoutExitCode;
   }

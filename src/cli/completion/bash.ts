@@ -19,9 +19,9 @@ export function generateBashCompletion(program: string, tree: CommandTree): stri
     commands
       .map((entry) => renderCase(entry.name, `echo ${shellQuote(format(entry.options))}`))
       .join("\n");
-  return `# Completion of ${program} for bash: source <(${program} completion bash)
+  return `# bash completion for ${program}. Enable with: source <(${program} completion bash)
 
-# Members that the agent knows, but those whose names would have to be quoted.
+# Lists member names, except those that would need quoting.
 ${name}_members() {
   local run=(${program} members) rows
   command -v timeout >/dev/null && run=(timeout 2 "\${run[@]}")
@@ -29,7 +29,7 @@ ${name}_members() {
   printf '%s\\n' "$rows" | cut -d ' ' -f 1 | grep -E '^[A-Za-z0-9._-]+$'
 }
 
-# Offers the lines that are read and begin with the word at hand, after what already stands.
+# Adds each input line that starts with the current word, prefixed with $before.
 ${name}_offer() {
   local line
   while IFS= read -r line; do
@@ -44,7 +44,7 @@ ${name}_offer_paths() {
   while IFS= read -r line; do COMPREPLY+=("$before$line"); done < <(compgen -f -- "$word")
 }
 
-# The flags of a command, and which of them take no value.
+# List a command's flags, and the subset that takes no value.
 ${name}_flags() {
   case "$1" in
 ${renderEchoCases(formatFlagNames)}
@@ -57,7 +57,7 @@ ${renderEchoCases((options) => ` ${formatFlagNames(options.filter(({ kind }) => 
   esac
 }
 
-# Offers values: of a flag (command, flag), or of positional arguments (command, no flag).
+# Completes the value of flag $2 of command $1, or a positional argument if $2 is empty.
 ${name}_values() {
   case "$1:$2" in
 ${commands.flatMap((command) => renderValueCases(name, command)).join("\n")}
@@ -86,7 +86,7 @@ ${name}() {
   case "$command" in
 ${commands.flatMap((command) => renderSubcommandCase(name, command) ?? []).join("\n")}
   esac
-  # A flag that is no switch takes the next word.
+  # A non-boolean flag consumes the next word.
   local switches ended=''
   switches=$(${name}_switches "$command")
   for ((index = next; index < last; index++)); do

@@ -11,23 +11,23 @@ export function generateFishCompletion(program: string, tree: CommandTree): stri
   const sections = flattenCommandTree(tree).map(({ command }) =>
     renderCommandCompletions(program, name, command),
   );
-  return `# Completion of ${program} for fish: ${program} completion fish | source
+  return `# fish completion for ${program}. Enable with: ${program} completion fish | source
 
-# True if the words before the cursor begin with the command that is given.
+# Succeeds if the command line starts with the specified command.
 function ${name}_in
     set -l words (commandline -opc)
     set -e words[1]
     string match -q -- "$argv *" "$words "
 end
 
-# True if exactly these words stand before the cursor.
+# Succeeds if the words before the cursor are exactly the arguments.
 function ${name}_after
     set -l words (commandline -opc)
     set -e words[1]
     test "$words" = "$argv"
 end
 
-# Members that the agent knows, but those whose names would have to be quoted.
+# Lists member names, except those that would need quoting.
 function ${name}_members
     set -l run ${program} members
     command -sq timeout; and set run timeout 2 $run
@@ -37,8 +37,8 @@ end
 
 complete -c ${program} -e
 complete -c ${program} -f
-complete -c ${program} -n '${name}_after' -s h -d 'show the commands'
-complete -c ${program} -n '${name}_after' -l version -d 'show the version'
+complete -c ${program} -n '${name}_after' -s h -d 'List the commands'
+complete -c ${program} -n '${name}_after' -l version -d 'Print the version'
 ${[...renderCommandNames(program, `${name}_after`, tree), ...sections].join("\n")}
 `;
 }
@@ -46,7 +46,7 @@ ${[...renderCommandNames(program, `${name}_after`, tree), ...sections].join("\n"
 function renderCommandCompletions(program: string, name: string, command: Command): string {
   const { name: path, subcommands = [] } = command;
   const prefix = `complete -c ${program} -n '${name}_in ${path}'`;
-  const lines = [`${prefix} -s h -d 'show the help'`];
+  const lines = [`${prefix} -s h -d 'Show help'`];
   for (const { flag, help, kind, value } of command.options) {
     // fish calls flags with a single dash and a long name "old-style" options (`-o`).
     const line = `${prefix} -o ${flag} -d ${quoteForFish(getFirstSentence(help))}`;

@@ -13,9 +13,9 @@ export function generateZshCompletion(program: string, tree: CommandTree): strin
     renderCommandFunction(name, command),
   );
   return `#compdef ${program}
-# Completion of ${program} for zsh: source <(${program} completion zsh), after compinit
+# zsh completion for ${program}. Enable after compinit with: source <(${program} completion zsh)
 
-# Members that the agent knows, but those whose names would have to be quoted.
+# Lists member names, except those that would need quoting.
 ${name}_members() {
   setopt localoptions extendedglob
   local -a run=(${program} members) members
@@ -31,8 +31,8 @@ ${name}() {
   local curcontext="$curcontext" state line
   local -a commands
   _arguments -C -A '-*' \\
-    '(- *)-h[show the commands]' \\
-    '(- *)--version[show the version]' \\
+    '(- *)-h[List the commands]' \\
+    '(- *)--version[Print the version]' \\
     '1:command:->command' \\
     '*::argument:->arguments' && return
 ${renderDispatch(name, tree)}
@@ -52,7 +52,7 @@ function renderCommandFunction(name: string, command: Command): string {
     return renderDispatchFunction(functionName, command.subcommands);
   const { options, positionals } = command;
   const specs = [
-    "'(- *)-h[show the help]'",
+    "'(- *)-h[Show help]'",
     ...options.map((option) => renderOptionSpec(name, option)),
   ];
   if (positionals !== undefined) {
@@ -70,7 +70,7 @@ function renderDispatchFunction(functionName: string, subcommands: CommandTree):
   return `${functionName}() {
   local curcontext="$curcontext" state line
   local -a commands
-  _arguments -C '(- *)-h[show the help]' '1:command:->command' '*::argument:->arguments' && return
+  _arguments -C '(- *)-h[Show help]' '1:command:->command' '*::argument:->arguments' && return
 ${renderDispatch(functionName, subcommands)}
 }
 `;

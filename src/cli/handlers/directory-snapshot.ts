@@ -39,7 +39,7 @@ export function checkWatchable(directories: readonly string[]): void {
       count += 1;
       if (count <= maxWatchedFiles) continue;
       throw new OperatorError(
-        `${directory}: has more than ${maxWatchedFiles} files, too many to see which the script changes; run it in another folder`,
+        `${directory}: too many files to watch (limit ${maxWatchedFiles}); use a smaller directory`,
       );
     }
   }
@@ -88,7 +88,9 @@ function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Gene
     // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
     // readable.
     if (!isRoot) return;
-    throw new OperatorError(`${directory}: cannot be read (${errnoCode(cause) ?? ""})`, { cause });
+    throw new OperatorError(`${directory}: cannot read directory (${errnoCode(cause) ?? ""})`, {
+      cause,
+    });
   }
 }
 

@@ -27,7 +27,8 @@ export function formatHandlerStates(
     ]);
     return `${escapeControls(`${state.filters.join(",")}=${state.script}`)}\n${formatColumns(rows)}\n`;
   });
-  const journalLocation = journal ?? "in memory only (give the agent -handler-journal to keep it)";
+  const journalLocation =
+    journal ?? "in memory only (start the agent with -handler-journal to persist it)";
   return `${blocks.join("\n")}\nJournal: ${escapeControls(journalLocation)}\n`;
 }
 
@@ -37,7 +38,7 @@ export function formatHandlerLog(
   withOutput: boolean,
   now: number,
 ): string {
-  if (runs.length === 0) return "No run on record is meant.\n";
+  if (runs.length === 0) return "No matching handler runs.\n";
   const rows = runs.map((run) => [
     `${run.id}`,
     formatTimestamp(run.startedAt, now),
@@ -59,11 +60,12 @@ export function formatHandlerLog(
 /** Renders the result of `handlers rerun`. */
 export function formatRerun(rerun: RerunResult): string {
   const { leftOut, run, script } = rerun;
-  let text = `Ran '${escapeControls(script)}' again for ${formatEvent(rerun)}\n`;
+  let text = `Reran '${escapeControls(script)}' for ${formatEvent(rerun)}\n`;
   if (leftOut.length > 0) {
-    text += `Left out, because that holds no more of them: ${leftOut.map(escapeField).join(", ")}\n`;
+    text += `Skipped members whose status has changed: ${leftOut.map(escapeField).join(", ")}\n`;
   }
-  if (run === null) return `${text}It has not ended yet; see handlers log.\n`;
+  if (run === null)
+    return `${text}The handler is still running. Check the result with "gossipd handlers log".\n`;
   return `${text}Run ${run.id}: ${formatResultWithDuration(run)}\n${formatScriptOutput(run.output)}`;
 }
 
@@ -80,7 +82,7 @@ export function formatScriptOutput(output: string): string {
 function toHandlerRows(state: HandlerState, now: number): [string, string][] {
   const { counts, lastRun, lastSuccessAt, seen } = state;
   const { failures, givenUp, retries, runs, timeouts } = counts;
-  const rows: [string, string][] = [["now", formatActivity(state, now)]];
+  const rows: [string, string][] = [["status", formatActivity(state, now)]];
   if (lastRun !== null) {
     const text = `${lastRun.id}: ${formatEvent(lastRun)}: ${formatResultWithDuration(lastRun)}, ${formatTimeAgo(lastRun.startedAt, now)}`;
     rows.push(["last run", text]);
@@ -89,32 +91,31 @@ function toHandlerRows(state: HandlerState, now: number): [string, string][] {
   }
   const tally = [`${runs}`, `${failures} failed`];
   if (timeouts > 0) tally.push(`${timeouts} timed out`);
-  if (retries > 0) tally.push(`${retries} repeated`);
-  if (givenUp > 0) tally.push(`${givenUp} given up`);
+  if (retries > 0) tally.push(`${retries} retried`);
+  if (givenUp > 0) tally.push(`${givenUp} dropped`);
   rows.push(["runs", tally.join(", ")]);
-  rows.push(["if it fails", state.retries ? "it runs again" : "the next event is handled"]);
-  if (seen !== null)
-    rows.push(["knows", `${seen.present} members to be here${formatMissedChanges(seen)}`]);
+  rows.push(["on failure", state.retries ? "retry" : "continue with the next event"]);
+  if (seen !== null) rows.push(["members", `${seen.present} known${formatMissedChanges(seen)}`]);
   return rows;
 }
 
 function formatMissedChanges({ gone, unknown }: NonNullable<HandlerState["seen"]>): string {
-  const lost = gone.length === 0 ? "" : `; was not told that these are gone: ${gone.join(", ")}`;
-  const missing = unknown.length === 0 ? "" : `; does not know ${unknown.join(", ")}`;
+  const lost = gone.length === 0 ? "" : `; not notified of departure: ${gone.join(", ")}`;
+  const missing = unknown.length === 0 ? "" : `; not notified of join: ${unknown.join(", ")}`;
   return `${lost}${missing}`;
 }
 
 function formatActivity({ resting, running, waiting }: HandlerState, now: number): string {
-  const queueNote = waiting === 0 ? "" : `; ${waiting} waiting`;
+  const queueNote = waiting === 0 ? "" : `; ${waiting} queued`;
   if (running !== null) {
     const elapsed = formatDuration(Math.max(0, now - Date.parse(running.startedAt)));
-    return `runs for ${formatEvent(running)}, since ${elapsed} (run ${running.id})${queueNote}`;
+    return `handling ${formatEvent(running)} (run ${running.id}, started ${elapsed} ago)${queueNote}`;
   }
   if (resting !== null) {
     const remaining = formatDuration(Math.max(0, Math.round(Date.parse(resting.until) - now)));
-    return `rests until try ${resting.attempt} in ${remaining}${queueNote}`;
+    return `retrying in ${remaining} (attempt ${resting.attempt})${queueNote}`;
   }
-  return waiting === 0 ? "idle" : `${waiting} waiting`;
+  return waiting === 0 ? "idle" : `${waiting} queued`;
 }
 
 function formatResult({ failure, result }: HandlerRun): string {

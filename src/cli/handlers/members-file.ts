@@ -52,13 +52,13 @@ export function createSampleMember(
 function parseMemberEntry(value: unknown): Member {
   if (!isObject(value)) throw new OperatorError("expected an object");
   const { name, status: rawStatus = "alive", tags = {} } = value;
-  if (typeof name !== "string" || name === "") throw new OperatorError("has no name");
+  if (typeof name !== "string" || name === "") throw new OperatorError('missing "name"');
   const status = statuses.find((candidate) => candidate === rawStatus);
   if (status === undefined) {
-    throw new OperatorError("status is none of alive, leaving, left and failed");
+    throw new OperatorError('"status" must be alive, leaving, left or failed');
   }
   if (!isObject(tags) || !isStringArray(Object.values(tags))) {
-    throw new OperatorError("tags is no object of texts");
+    throw new OperatorError('"tags" must be an object with string values');
   }
   const pairs = Object.entries(tags as Record<string, string>);
   return { name, address: parseMemberAddress(value), tags: new Map(pairs), status, ...versions };
@@ -68,10 +68,11 @@ function parseMemberAddress({ addr, ip, port }: Record<string, unknown>): Member
   const text = [ip, addr].find((field) => typeof field === "string") ?? "";
   const [, bracketed, plain, portSuffix] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
   const bytes = parseIp(bracketed ?? plain ?? text);
-  if (bytes === undefined) throw new OperatorError("has no address (addr or ip)");
+  if (bytes === undefined)
+    throw new OperatorError('missing or invalid IP address in "addr" or "ip"');
   const parsedPort = Number(portSuffix ?? port ?? defaultPort);
   if (!Number.isInteger(parsedPort) || parsedPort < 0 || parsedPort > 65_535) {
-    throw new OperatorError("port is none");
+    throw new OperatorError("port must be an integer from 0 to 65535");
   }
   return { ip: bytes, port: parsedPort };
 }

@@ -1,5 +1,6 @@
 import { sortedByKey } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { slowScriptThreshold } from "../../handlers/script/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
@@ -45,31 +46,33 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
   return {
     "value-executed":
       executed &&
-      "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
+      "The script executes part of a tag value, so any member could run arbitrary commands on this host. Pass tag values as arguments, never through eval, sh -c or a command template.",
     "value-globbed":
       globbed &&
-      'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
+      'The script expands glob patterns in a tag value. Put the variable in double quotes ("$TAGS").',
     "value-split":
       split &&
-      `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
-    failed: failed && `fails: ${trial.failure}${explainFailure(trial)}`,
+      `The script splits a tag value on spaces. Put the variable in double quotes ("$TAGS"), and read the tab-separated input with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS.`,
+    failed: failed && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
       (timedOutAfterExit || trial.heldMillis >= heldOutputThreshold) &&
-      `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
+      `A background process kept the script's output open for ${formatDuration(trial.heldMillis)}. The agent waits for the output to close, up to handler_timeout. Redirect the output of background processes (>/dev/null 2>&1).`,
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
-        `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
+        `The script left ${name} (PID ${pid}) running. This test terminated it, but the agent does not, so each event could leak a process.`,
     ),
     "stdin-unread":
       hasUnreadInput &&
-      `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
+      `The script left ${pluralize(trial.unreadBytes ?? 0, "byte")} of standard input unread. Read all of it, because one event can list several members.`,
     "hostile-failed":
       failedHostile &&
-      `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
-    slow: isSlow && `takes ${formatDuration(duration)}: events wait and are merged meanwhile.`,
+      `The script failed when one member had a hostile tag (${hostile.trial.failure}), which also affects the other members in the event. Skip invalid members and continue.`,
+    slow:
+      isSlow &&
+      `The script took ${formatDuration(duration)}. New events are delayed and coalesced while it runs.`,
     "wrote-outside":
       outside.length > 0 &&
-      `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
+      `The script wrote outside the watched directories: ${outside.join(", ")}. Use -watch-dir to see the changes.`,
   };
 }
 
@@ -95,11 +98,11 @@ export async function formatHandlerTestReport(
     lines.push(formatHostileChanges(hostile.putBack));
   }
   if (outsideUnattributed.length > 0) {
-    lines.push("Other files that the script names, changed by it or by another program:\n");
+    lines.push("Other files that the script refers to, changed by it or by another program:\n");
     for (const path of outsideUnattributed) lines.push(`  ${escapeControls(path)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
-  for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
+  for (const { text } of warnings) lines.push(`  - ${escapeControls(text)}\n`);
   // Leftover test data is not the script's fault, so it is not a warning and does not affect the
   // exit code.
   for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
@@ -127,13 +130,13 @@ export function formatHandlerInput(environment: Environment, stdin: Bytes): stri
   const text = Buffer.from(stdin).toString("utf8");
   const input =
     text === "" ? "Standard input: empty\n" : `Standard input:\n${formatScriptOutput(text)}`;
-  return `Environment, beside what the agent itself was given:\n${variables.join("")}${input}`;
+  return `Environment (in addition to inherited variables):\n${variables.join("")}${input}`;
 }
 
 function explainFailure({ exitStatus, isTimedOut }: ScriptTrial): string {
-  if (isTimedOut) return ", as it took longer than -timeout";
-  if (exitStatus === 126) return ", which says that it is not executable (chmod +x)";
-  if (exitStatus === 127) return ", which says that a command was not found";
+  if (isTimedOut) return " (exceeded -timeout)";
+  if (exitStatus === 126) return " (not executable; run chmod +x)";
+  if (exitStatus === 127) return " (command not found)";
   return "";
 }
 

@@ -17,23 +17,23 @@ export const handlerTestCommand: Command = {
   name: "handlers test",
   usage: "[options] SCRIPT",
   description:
-    "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a command line as in -event-handler, without filters. The script really runs, in the current directory. The report shows its exit status, its output, and the files that changed meanwhile in the current directory and in each -watch-dir. " +
+    "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a command line as in -event-handler, without filters. This is not a dry run: the script is executed in the current directory. The report shows its exit status, its output, and the files that changed during the run in the current directory and in each -watch-dir. " +
     "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB reach the real files. Changes to real files are never reverted, because another program may have made them. They are reported, and the previous content of each watched file is saved. " +
     "The exit code is 0 if the script succeeded without warnings, and 1 otherwise.",
   options: defineFlags({
     "-members FILE":
-      "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
+      'JSON file with the event\'s members, in the format of "members -format json". Defaults to two sample web servers.',
     "-event KIND": {
       value: [...memberEvents, "state", "state+json", "user:NAME", "query:NAME"],
-      help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
+      help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
     },
     "-payload TEXT": "Payload of the user event or query.",
-    "-node NAME": "The agent's own name. Default: the name of this host.",
-    "-tag KEY=VALUE...": "A tag of the agent itself.",
+    "-node NAME": "Node name of the simulated agent (default: the host name).",
+    "-tag KEY=VALUE...": "Set a tag on the simulated agent.",
     "-watch-dir DIR...": "Also report changes to files in this directory.",
-    "-timeout DURATION": "When the script is told to end, like handler_timeout. Default 60s.",
+    "-timeout DURATION": "Time limit for the script, like handler_timeout (default 60s).",
     "-hostile": "Run the script a second time with hostile tags (default true).",
-    "-show": "Only print the environment and the standard input that it would be given.",
+    "-show": "Print the script's environment and standard input without running it.",
     "-format FORMAT": formatOption,
   }),
   positionals: "path",
@@ -65,13 +65,13 @@ export const handlerTestCommand: Command = {
 function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOptions {
   const [script, ...extra] = args.positionals;
   if (script === undefined || extra.length > 0) {
-    throw new UsageError("Give the script as one argument, in quotes if it has blanks.");
+    throw new UsageError("Exactly one script must be specified. Quote it if it contains spaces.");
   }
   const file = args.string("members");
   const warn = (warning: string): void => terminal.err(`${warning}\n`);
   const members = file === undefined ? sampleMembers : readMembersFile(file, warn);
   const timeout = args.duration("timeout") ?? defaultTimeout;
-  if (timeout <= 0) throw new UsageError("-timeout must be above 0.");
+  if (timeout <= 0) throw new UsageError("-timeout must be greater than 0.");
   const name = args.string("node") ?? hostname();
   const self = { ...(sampleMembers[0] as Member), name, tags: parseTagPairs(args.strings("tag")) };
   return {
@@ -111,10 +111,10 @@ function createHandlerEvent(
   const memberEvent = memberEvents.find((type) => type === event);
   if (memberEvent === undefined) {
     throw new OperatorError(
-      `-event: there is no ${event}; it is one of ${memberEvents.join(", ")}, state, state+json, user:NAME and query:NAME`,
+      `-event: unknown event type "${event}" (expected ${memberEvents.join(", ")}, state, state+json, user:NAME or query:NAME)`,
     );
   }
   if (sorted.length === 0)
-    throw new OperatorError(`-members: a ${event} is of one member at least`);
+    throw new OperatorError(`-members: a ${event} event requires at least one member`);
   return { kind: memberEvent, members: sorted };
 }

@@ -68,7 +68,7 @@ export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal
     const bottomLine =
       state.kind === "away"
         ? paint(
-            truncateToWidth(`agent away: ${escapeControls(state.reason)}${range}`, columns),
+            truncateToWidth(`agent unreachable: ${escapeControls(state.reason)}${range}`, columns),
             "red",
           )
         : paint(truncateToWidth(footer + range, columns), "dim");

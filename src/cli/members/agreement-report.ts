@@ -36,27 +36,28 @@ function formatAgreement(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
   const responded = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
   const summary = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
-  const verdict = agree ? "agree" : "do not agree";
+  const verdict = agree ? "views agree" : "views differ";
   const isLargestGroup = others.every(({ nodes }) => nodes.length <= same.length);
-  const minorityNote =
-    agree || isLargestGroup ? "" : `; most see it otherwise than ${escapeField(node)}`;
+  const minorityNote = agree || isLargestGroup ? "" : ` (${escapeField(node)} is in the minority)`;
   return [
-    `${summary}\n${responded} of ${responded + silent.length} answered and ${verdict}${minorityNote}\n`,
-    `same here:  ${formatNames(same)}\n`,
+    `${summary}\n${responded} of ${responded + silent.length} responded; ${verdict}${minorityNote}\n`,
+    `same view:  ${formatNames(same)}\n`,
     ...others.map(formatDivergentView),
     silent.length === 0
       ? ""
-      : `no answer:  ${formatNames(silent)} (agents of Serf never answer this)\n`,
+      : `no reply:   ${formatNames(silent)} (Serf agents do not support this query)\n`,
   ].join("");
 }
 
 function formatDivergentView({ nodes, differences, partial }: DivergentView): string {
   const names = formatNames(nodes);
-  if (differences === undefined) return `differs:    ${names}, in what was not found out\n`;
+  if (differences === undefined) return `differs:    ${names} (details unavailable)\n`;
   if (differences.length === 0 && !partial)
-    return `changing:   ${names}, what differed is the same by now\n`;
-  const label =
-    !partial && differences.every(({ remembered }) => remembered) ? "remembers:" : "differs:  ";
+    return `changing:   ${names} (converged during the comparison)\n`;
+  const isHarmless = !partial && differences.every(({ remembered }) => remembered);
+  const heading = isHarmless
+    ? `harmless:   ${names} (only failed or left members differ)`
+    : `differs:    ${names}`;
   const rows = differences
     .slice(0, maxShownDifferences)
     .map((difference) => [
@@ -67,14 +68,14 @@ function formatDivergentView({ nodes, differences, partial }: DivergentView): st
   const omitted = differences.length - rows.length;
   const atLeast = partial ? "at least " : "";
   const rest =
-    omitted > 0 || partial ? `  and ${atLeast}${pluralize(omitted, "difference")} more\n` : "";
-  return `${label}  ${names}\n${formatColumns(rows)}\n${rest}`;
+    omitted > 0 || partial ? `  and ${atLeast}${pluralize(omitted, "more difference")}\n` : "";
+  return `${heading}\n${formatColumns(rows)}\n${rest}`;
 }
 
 function describeDifference({ what, here, there }: ViewDifference): string {
-  if (what === "status") return `${there ?? "unknown"} there, ${here ?? "unknown"} here`;
+  if (what === "status") return `remote: ${there ?? "unknown"}, local: ${here ?? "unknown"}`;
   if (here === null || there === null) return `${what} differ`;
-  return `${what} ${there || "none"} there, ${here || "none"} here`;
+  return `remote ${what}: ${there || "none"}, local: ${here || "none"}`;
 }
 
 function formatNames(names: readonly string[]): string {

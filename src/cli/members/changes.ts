@@ -25,7 +25,7 @@ export function diffMemberLists(
       return { member, kind: "new", description };
     }
     if (!current.has(name)) {
-      return { member, kind: "gone", description: `gone from the list, was ${member.status}` };
+      return { member, kind: "gone", description: `removed from the list, was ${member.status}` };
     }
     const description = describeMemberChanges(previousMember, member).join(", ");
     return description === "" ? [] : { member, kind: "changed", description };

@@ -75,7 +75,7 @@ export function formatMembersHosts(members: readonly Member[], domain?: string):
   for (const { name, address } of members) {
     const problem = findHostNameProblem(name, suffix, counts);
     if (problem === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
-    else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${problem}`);
+    else warnings.push(`skipping member ${JSON.stringify(escapeControls(name))}: ${problem}`);
   }
   return { text: lines.join(""), warnings };
 }
@@ -88,7 +88,7 @@ function parseDomainSuffix(text: string): string {
   const suffix = text.toLowerCase().replace(/^\./, "").replace(/\.$/, "");
   if (hostNamePattern.test(suffix)) return suffix;
   throw new OperatorError(
-    `-domain: ${JSON.stringify(text)} is no domain, such as example.internal`,
+    `-domain: invalid domain ${JSON.stringify(text)} (expected a name such as example.internal)`,
   );
 }
 
@@ -100,14 +100,14 @@ function findHostNameProblem(
   const lower = name.toLowerCase();
   // Resolvers interpret names such as 10.1 and 0x7f000001 as IP addresses.
   if (!hostNamePattern.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower))
-    return "it is no host name";
-  if (reservedHostPattern.test(lower)) return "the name has a meaning of its own";
+    return "not a valid host name";
+  if (reservedHostPattern.test(lower)) return "reserved host name";
   if (lower.includes(".")) {
-    if (domain === undefined) return "it has a dot; -domain says under which such names may lie";
-    if (!lower.endsWith(`.${domain}`)) return `it does not lie under ${domain}`;
+    if (domain === undefined) return "names that contain a dot require -domain";
+    if (!lower.endsWith(`.${domain}`)) return `not in the domain ${domain}`;
   }
   if (name === lower || counts.get(lower) === 1) return undefined;
-  return "another member has the same name, but for its case";
+  return "differs from another member's name only in case";
 }
 
 /**
@@ -137,7 +137,7 @@ export function formatMembersEnv(members: readonly Member[]): FormattedMembers {
       if (values.has(variable)) {
         const tag = JSON.stringify(escapeControls(key));
         warnings.push(
-          `tag ${tag} of ${escapeControls(name)} is left out: ${prefix}${variable} is of another`,
+          `skipping tag ${tag} of ${escapeControls(name)}: another tag already maps to ${prefix}${variable}`,
         );
       } else values.set(variable, value);
     }
@@ -168,12 +168,12 @@ export async function renderMembersTemplate(
   template: string | undefined,
 ): Promise<string> {
   if (template === undefined)
-    throw new OperatorError("-format template needs -template TEXT or @FILE");
+    throw new OperatorError("-format template requires -template TEXT or @FILE");
   const path = template.startsWith("@") ? template.slice(1) : undefined;
   const text =
     path === undefined
       ? template.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
-      : withPrefix(`-template=${template}: cannot be read`, () => readTextFile(path));
+      : withPrefix(`-template=${template}: cannot read file`, () => readTextFile(path));
   const { Liquid } = await import("liquidjs");
   const engine = new Liquid({
     strictVariables: true,

@@ -107,9 +107,9 @@ async function fetchDampingHolds(agent: RpcClient): Promise<Map<string, DampingH
   return held;
 }
 
-/** Formats holds as `held out of edge, api until 12:00:05.000`. */
+/** Formats holds as `flap-damped by edge, api until 12:00:05.000`. */
 function formatHolds(holds: readonly DampingHold[]): string {
   const names = holds.map(({ balancer }) => balancer).join(", ");
   const last = Math.max(...holds.map(({ until }) => Date.parse(until)));
-  return `held out of ${names} until ${formatTimestamp(last, Date.now())}`;
+  return `flap-damped by ${names} until ${formatTimestamp(last, Date.now())}`;
 }

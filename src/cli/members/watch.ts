@@ -66,7 +66,7 @@ function createLinePrinter(format: "text" | "json", detailed: boolean, terminal:
   let last: FeedState<MemberListing> | undefined;
   return (state: FeedState<MemberListing>): void => {
     if (state.kind === "away") {
-      if (last?.kind !== "away") terminal.err(`${state.reason}; looking for the agent again\n`);
+      if (last?.kind !== "away") terminal.err(`${state.reason}; reconnecting\n`);
     } else if (last === undefined && format === "text") {
       terminal.out(formatMembersText(state.value, detailed));
     } else {
@@ -122,7 +122,7 @@ async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): 
       formatStatusSummary(members.map(({ status }) => status)),
       columns,
     );
-    return { header: [colorize(summary, "bold"), titles], body, footer: "q quits, arrows scroll" };
+    return { header: [colorize(summary, "bold"), titles], body, footer: "q: quit  arrows: scroll" };
   }
 }
 
