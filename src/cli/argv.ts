@@ -12,10 +12,13 @@ export class FlagError extends Error {
   override readonly name = "FlagError";
   /** Name of the flag, if the command does not define it. */
   readonly unknownFlag: string | undefined;
+  /** How to fix the error. It is printed on its own line, so that the message matches Serf's. */
+  readonly hint: string | undefined;
 
-  constructor(message: string, unknownFlag?: string) {
+  constructor(message: string, details: { unknownFlag?: string; hint?: string } = {}) {
     super(message);
-    this.unknownFlag = unknownFlag;
+    this.unknownFlag = details.unknownFlag;
+    this.hint = details.hint;
   }
 }
 
@@ -93,7 +96,7 @@ function parseFlags(
     if (option !== undefined) flags.push({ flag, value: takeValue(option, value, rest) });
     else if (flag === "h" || flag === "help") throw new HelpWanted();
     else if (positionals.length > 0) positionals.push(argument);
-    else throw new FlagError(`flag provided but not defined: -${flag}`, flag);
+    else throw new FlagError(`flag provided but not defined: -${flag}`, { unknownFlag: flag });
   }
   return createArguments(flags, [...positionals, ...rest]);
 }
@@ -168,7 +171,17 @@ function parseIntegerFlag(flag: string, text: string): number {
 function parseDurationFlag(flag: string, text: string): Millis {
   const duration = tryOrUndefined(() => parseDuration(text));
   if (duration !== undefined && Math.abs(duration) < maxDuration) return duration;
-  throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
+  const hint =
+    duration === undefined ? explainDurationSyntax(flag, text) : "The duration is too long.";
+  throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`, {
+    hint,
+  });
+}
+
+function explainDurationSyntax(flag: string, text: string): string {
+  return /^\d+(\.\d+)?$/.test(text)
+    ? `A duration needs a unit (ms, s, m or h), for example -${flag}=${text}s.`
+    : `A duration is a number with a unit (ms, s, m or h), for example -${flag}=1m30s.`;
 }
 
 /** Creates the error for an unknown subcommand, with a suggestion if there is a close match. */
@@ -176,9 +189,13 @@ export async function createUnknownSubcommandError(
   command: Command,
   name: string,
 ): Promise<UsageError> {
-  const suggestion = await suggestName(name, command.subcommands ?? []);
-  const hint = suggestion === undefined ? "" : ` Did you mean "${command.name} ${suggestion}"?`;
-  return new UsageError(`Unknown command "${command.name} ${name}".${hint}`);
+  // Imported lazily because only typos need it.
+  const { suggestCommand } = await import("./suggestions.js");
+  const input = `${command.name} ${name}`;
+  const siblings = (command.subcommands ?? []).map((subcommand) => subcommand.name);
+  const suggestion = suggestCommand(input, siblings);
+  const hint = suggestion === undefined ? "" : ` Did you mean "${suggestion}"?`;
+  return new UsageError(`Unknown command "${input}".${hint}`);
 }
 
 /**

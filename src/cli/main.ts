@@ -2,14 +2,7 @@ import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
 import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import {
-  FlagError,
-  HelpWanted,
-  hasHelpFlag,
-  parseArguments,
-  suggestName,
-  UsageError,
-} from "./argv.js";
+import { FlagError, HelpWanted, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { Command, Terminal } from "./command.js";
 import { escapeField } from "./output.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
@@ -110,7 +103,11 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     return await runCommand(invocation.command, invocation.rest, terminal);
   const name = argv[position] as string;
   terminal.err(`Unknown command "${escapeField(name)}".\n`);
-  const suggestion = await suggestName(name, commandRegistry);
+  const { suggestCommand } = await import("./suggestions.js");
+  const suggestion = suggestCommand(
+    name,
+    commandRegistry.map((entry) => entry.name),
+  );
   if (suggestion !== undefined) terminal.err(`Did you mean "${suggestion}"?\n`);
   terminal.err(`Run "${terminal.program} -h" for a list of commands.\n`);
   return usageExitCode;
@@ -192,10 +189,8 @@ async function runCommand(
 async function printError(error: unknown, command: Command, terminal: Terminal): Promise<1> {
   if (error instanceof FlagError) {
     terminal.err(`${error.message}\n`);
-    const flags = command.options.map(({ flag }) => ({ name: flag }));
-    const suggestion = error.unknownFlag && (await suggestName(error.unknownFlag, flags));
-    const hint = suggestion ? `Did you mean -${suggestion}?\n` : "";
-    terminal.err(hint);
+    const hint = await getFlagHint(error, command);
+    if (hint !== "") terminal.err(`${hint}\n`);
     await showUsage(`${error.message} ${hint}`, command, terminal);
   } else if (error instanceof UsageError) {
     if (error.message !== "") terminal.out(`${error.message}\n\n`);
@@ -207,6 +202,17 @@ async function printError(error: unknown, command: Command, terminal: Terminal):
     throw error;
   }
   return 1;
+}
+
+/** Returns advice on how to fix a flag error, or an empty string if there is none. */
+async function getFlagHint({ hint, unknownFlag }: FlagError, command: Command): Promise<string> {
+  if (unknownFlag === undefined) return hint ?? "";
+  const { suggestFlag } = await import("./suggestions.js");
+  const suggestion = suggestFlag(
+    unknownFlag,
+    command.options.map(({ flag }) => flag),
+  );
+  return suggestion === undefined ? "" : `Did you mean -${suggestion}?`;
 }
 
 async function showUsage(errorText: string, command: Command, terminal: Terminal): Promise<void> {

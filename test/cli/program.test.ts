@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { flattenCommandTree, loadCommandTree } from "../../src/cli/completion/command-tree.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { commandRegistry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -54,6 +55,10 @@ test.for([
   ["memers", 'Did you mean "members"?\n'],
   ["Members", 'Did you mean "members"?\n'],
   ["force_leave -h", 'Did you mean "force-leave"?\n'],
+  ["undrain web1", 'Did you mean "ready"?\n'],
+  ["uncordon web1", 'Did you mean "ready"?\n'],
+  ["validate", 'Did you mean "config check"?\n'],
+  ["unwait", ""],
   ["frobnicate", ""],
 ] as const)(
   "'%s' reports an unknown command and suggests a close match",
@@ -71,6 +76,11 @@ test.for([
   ["members -formt=json", "Did you mean -format?\n", "-format"],
   ["agent -config=x", "", undefined],
   ["agent -retryjoin=x", "Did you mean -retry-join?\n", "-retry-join"],
+  ["tags -unset=x", "Did you mean -delete?\n", "-delete"],
+  ["keys -uninstall=x", "Did you mean -remove?\n", "-remove"],
+  ["members -o=json", "Did you mean -format?\n", "-format"],
+  ["members -nowatch", "", undefined],
+  ["agent -enable-compression", "", undefined],
   ["members -bogus", "", undefined],
 ] as const)(
   "'%s' reports an unknown flag as Go does and suggests a close match",
@@ -98,6 +108,29 @@ test.for([
   const { code, stdout } = await run(line);
   expect(code).toBe(1);
   expect(stdout.match(/(?<=^ {2})-\S+/gm)?.join(" ")).toBe(flags);
+});
+
+test.for([
+  ["lb unpause", "lb resume"],
+  ["lb drain", "drain"],
+  ["handlers logs", "handlers log"],
+] as const)("'%s' suggests '%s'", async ([line, suggestion]) => {
+  const [message] = (await run(line)).stdout.split("\n");
+  expect(message).toBe(`Unknown command "${line}". Did you mean "${suggestion}"?`);
+});
+
+const durationFlags = flattenCommandTree(await loadCommandTree(commandRegistry)).flatMap(
+  ({ command }) =>
+    command.options
+      .filter(({ kind }) => kind === "duration")
+      .map(({ flag }) => [command.name, flag] as const),
+);
+
+test.for(durationFlags)("'%s -%s 2' asks for a unit", async ([command, flag]) => {
+  expect((await run(`${command} -${flag} 2`)).stderr).toBe(
+    `invalid value "2" for flag -${flag}: parse error\n` +
+      `A duration needs a unit (ms, s, m or h), for example -${flag}=2s.\n`,
+  );
 });
 
 test("treats -v after the command as one of the command's flags", async () => {

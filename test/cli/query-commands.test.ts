@@ -78,22 +78,28 @@ test.for([
   expect(await runCliCommand(await TestRpcServer.start(), ...args)).toEqual(failureResult(line));
 });
 
-test.for(["5", "", "1y", "1e3s", "300000000000000000000h"])(
-  "query rejects the timeout '%s'",
-  async (timeout) => {
-    const result = await runCliCommand(
-      await TestRpcServer.start(),
-      "query",
-      `-timeout=${timeout}`,
-      "a",
-    );
-    expect(result).toMatchObject({
-      code: 1,
-      stderr: `invalid value ${JSON.stringify(timeout)} for flag -timeout: parse error\n`,
-      stdout: expect.stringMatching(/^Usage: gossipd query /),
-    });
-  },
-);
+const durationSyntaxHint =
+  "A duration is a number with a unit (ms, s, m or h), for example -timeout=1m30s.";
+
+test.for([
+  ["5", "A duration needs a unit (ms, s, m or h), for example -timeout=5s."],
+  ["", durationSyntaxHint],
+  ["1y", durationSyntaxHint],
+  ["1e3s", durationSyntaxHint],
+  ["300000000000000000000h", "The duration is too long."],
+])("query rejects the timeout '%s'", async ([timeout, hint]) => {
+  const result = await runCliCommand(
+    await TestRpcServer.start(),
+    "query",
+    `-timeout=${timeout}`,
+    "a",
+  );
+  expect(result).toMatchObject({
+    code: 1,
+    stderr: `invalid value ${JSON.stringify(timeout)} for flag -timeout: parse error\n${hint}\n`,
+    stdout: expect.stringMatching(/^Usage: gossipd query /),
+  });
+});
 
 describe("query command", () => {
   test("prints acks and responses in arrival order, followed by totals", async () => {
