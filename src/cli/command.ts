@@ -21,6 +21,11 @@ export interface OptionSpec {
    * Whether the flag can be repeated, with its values kept in order. Otherwise the last value wins.
    */
   readonly repeatable?: boolean;
+  /**
+   * Whether the flag is borrowed from another command, whose help documents it. It is parsed and
+   * completed as usual, but omitted from this command's help.
+   */
+  readonly inherited?: boolean;
   readonly help: string;
 }
 
@@ -53,6 +58,16 @@ export function defineFlags(
     if (placeholder === undefined) return { kind: "switch", ...option };
     return { kind: "text", placeholder, ...placeholders[placeholder], ...option };
   });
+}
+
+/** Marks flags as {@link OptionSpec.inherited}. */
+export function inheritFlags(options: readonly OptionSpec[]): readonly OptionSpec[] {
+  return options.map((option) => ({ ...option, inherited: true }));
+}
+
+/** Returns the flags that a command's help and man page section list. */
+export function getOwnFlags({ options }: Command): readonly OptionSpec[] {
+  return options.filter(({ inherited }) => inherited !== true);
 }
 
 /**

@@ -1,5 +1,5 @@
 import { Command as HelpPage, Option } from "commander";
-import type { Command, OptionSpec } from "./command.js";
+import { type Command, getOwnFlags, type OptionSpec } from "./command.js";
 import { formatExamples } from "./examples.js";
 import { formatColumns } from "./output.js";
 
@@ -7,7 +7,10 @@ const width = 80;
 
 /** Renders the `-h` page of a command. */
 export function formatCommandHelp(program: string, command: Command): string {
-  return formatPage(program, command, [formatExamples(program, command.name), command.epilogue]);
+  return formatPage(program, { ...command, options: getOwnFlags(command) }, [
+    formatExamples(program, command.name),
+    command.epilogue,
+  ]);
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { OptionSpec, Subcommand } from "./command.js";
+import { getOwnFlags, type OptionSpec, type Subcommand } from "./command.js";
 import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
 import { getExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
@@ -25,14 +25,14 @@ ${sections.join("")}`;
 }
 
 function renderCommandSection({ command, summary }: Subcommand): string {
-  const { description, epilogue, name, options, usage } = command;
+  const { description, epilogue, name, usage } = command;
   const epilogueSection =
     epilogue === undefined ? "" : `.PP\n.nf\n${escapeRoff(epilogue.trimEnd())}\n.fi\n`;
   return `.SS ${escapeRoff(`gossipd ${name} ${usage}`)}
 ${escapeRoff(`${summary}.`)}
 .PP
 ${escapeRoff(description)}
-${options.map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
+${getOwnFlags(command).map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
 }
 
 function renderExamples(commandName: string): string {

@@ -133,6 +133,20 @@ test.for(durationFlags)("'%s -%s 2' asks for a unit", async ([command, flag]) =>
   );
 });
 
+test.for([
+  ["run", "-check-http"],
+  ["doctor", "-rpc-addr"],
+  ["config show", "-format"],
+] as const)("'%s -h' lists %s and refers to agent for the other flags", async ([command, flag]) => {
+  const { stdout } = await run(`${command} -h`);
+  const listed = stdout.match(/(?<=^ {2})-\S+/gm);
+  expect(listed).toContain(flag);
+  expect(listed).not.toContain("-bind");
+  expect(stdout).toMatch(/"gossipd\s+agent/);
+  expect((await run(`${command} -bind`)).stderr).toBe("flag needs an argument: -bind\n");
+  expect((await run("completion fish")).stdout).toContain(`_in ${command}' -o bind `);
+});
+
 test("treats -v after the command as one of the command's flags", async () => {
   const result = await run("members -v");
   expect(result.stderr).toBe("flag provided but not defined: -v\n");

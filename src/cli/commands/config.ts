@@ -5,15 +5,15 @@ import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import type { Command, OptionSpec, Terminal } from "../command.js";
+import { type Command, inheritFlags, type Terminal } from "../command.js";
 import { createPrinter, escapeControls, formatColumns, formatOption } from "../output.js";
 import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
-const allOptions: readonly OptionSpec[] = [...agentOptions, ...applicationOptions];
+const allOptions = inheritFlags([...agentOptions, ...applicationOptions]);
 
 const sharedDescription =
-  "It reads the same flags, files and environment variables as the agent, but does not start one.";
+  'It reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
 
 const checkCommand: Command = {
   name: "config check",

@@ -30,12 +30,13 @@ import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.j
 import {
   type Command,
   defineFlags,
+  inheritFlags,
   type OptionSpec,
   type ParsedArgs,
   type Terminal,
 } from "../command.js";
 import { escapeControls, formatOption, parseOutputFormat, toJson } from "../output.js";
-import { agentOptions, toConfigInputs } from "./agent.js";
+import { agentFlagsNote, agentOptions, toConfigInputs } from "./agent.js";
 
 const defaultTimeout = seconds(30);
 
@@ -48,6 +49,8 @@ const doctorFlags: readonly OptionSpec[] = [
     "-service COMMAND...":
       "Command line of a local service to check. Reports missing programs, files and directories, and whether its port is open.",
     "-try": "Run each service that is not listening for up to 3s and show its output.",
+    "-rpc-addr HOST:PORT":
+      "RPC address of the agent. Defaults to the address in the agent's configuration, then SERF_RPC_ADDR, then 127.0.0.1:7373.",
     "-rpc-auth TOKEN":
       "RPC authentication token. Defaults to the token in the agent's configuration, then SERF_RPC_AUTH.",
     "-timeout DURATION": "Maximum time for all checks (default 30s).",
@@ -65,9 +68,13 @@ const exitCodes = { well: 0, faults: 1, unable: 2 };
 export const doctorCommand: Command = {
   name: "doctor",
   usage: "[options] [agent options]",
-  description:
-    "Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.",
-  options: [...doctorFlags, ...agentOptions],
+  description: `Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${agentFlagsNote}`,
+  options: [
+    ...doctorFlags,
+    ...inheritFlags(
+      agentOptions.filter(({ flag }) => !doctorFlags.some((own) => own.flag === flag)),
+    ),
+  ],
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
     const { env } = terminal;

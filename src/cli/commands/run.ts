@@ -1,9 +1,9 @@
 import { runAgent } from "../../agent/run-agent.js";
 import { createAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import { type Command, inheritFlags } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
-import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
+import { agentFlagsNote, agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
 
 export const runCommand: Command = {
   name: "run",
@@ -11,8 +11,8 @@ export const runCommand: Command = {
   description:
     "Runs an application with a sidecar agent, typically as the main process of a container. " +
     "The member is marked ready once the application passes its health checks, and is drained " +
-    "from the load balancers before the application is stopped.",
-  options: [...applicationOptions, ...agentOptions],
+    `from the load balancers before the application is stopped.\n\n${agentFlagsNote}`,
+  options: [...applicationOptions, ...inheritFlags(agentOptions)],
   tail: "application",
   epilogue: `Application process:
 
