@@ -31,35 +31,35 @@ export interface ChangedFile {
   readonly after: string | undefined;
 }
 
-/** Throws {@link OperatorError} if a directory cannot be read or has too many files to be watched. */
-export function checkWatchable(directories: readonly string[]): void {
+interface SnapshotOptions {
+  /** A directory to leave out. */
+  readonly excluded?: string;
+  /** Whether to fail if a directory has more than {@link maxWatchedFiles} files. */
+  readonly enforceLimit?: boolean;
+}
+
+/**
+ * Takes a snapshot of the files in `directories`. Throws {@link OperatorError} if one of them cannot be
+ * read or, with `enforceLimit`, has too many files.
+ */
+export function snapshotDirectories(
+  directories: readonly string[],
+  { enforceLimit = false, excluded }: SnapshotOptions = {},
+): DirectorySnapshot {
+  const files = new Map<string, FileState>();
   for (const directory of directories) {
-    let count = 0;
-    for (const _path of walkFiles(directory, true)) {
-      count += 1;
-      if (count <= maxWatchedFiles) continue;
+    // List first, so that an oversized directory is rejected before any file is read.
+    const paths: string[] = [];
+    for (const path of walkFiles(directory, true, excluded)) {
+      paths.push(path);
+      if (!enforceLimit || paths.length <= maxWatchedFiles) continue;
       throw new OperatorError(
         `${directory}: too many files to watch (limit ${maxWatchedFiles}); use a smaller directory`,
       );
     }
-  }
-}
-
-/**
- * Takes a snapshot of the files in `directories`, except for those in the directory `excluded`. Throws
- * {@link OperatorError} if one of `directories` cannot be read.
- */
-export function snapshotDirectories(
-  directories: readonly string[],
-  excluded?: string,
-): DirectorySnapshot {
-  const files = new Map<string, FileState>();
-  for (const directory of directories) {
-    let count = 0;
-    for (const path of walkFiles(directory, true, excluded)) {
-      count += 1;
+    for (const [index, path] of paths.entries()) {
       // Other programs can add files during the test. That must neither fail it nor exhaust memory.
-      const state = readFileState(path, count <= maxWatchedFiles);
+      const state = readFileState(path, index < maxWatchedFiles);
       if (state !== undefined) files.set(path, state);
     }
   }

@@ -21,12 +21,7 @@ import {
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { copyDirectory } from "./directory-copy.js";
-import {
-  type ChangedFile,
-  checkWatchable,
-  diffSnapshots,
-  snapshotDirectories,
-} from "./directory-snapshot.js";
+import { type ChangedFile, diffSnapshots, snapshotDirectories } from "./directory-snapshot.js";
 import { HostileMembers, type Mishandling } from "./hostile-members.js";
 import { findOutsideChanges } from "./outside-changes.js";
 import { runScriptTrial, type ScriptTrial } from "./script-trial.js";
@@ -110,8 +105,7 @@ export function getAgentVariables(options: HandlerTestOptions): Environment {
 /** Runs the script once as the agent would, and optionally once more with hostile members. */
 export async function runHandlerTest(options: HandlerTestOptions): Promise<HandlerTestReport> {
   const { cwd, watchedDirectories, script, timeout } = options;
-  checkWatchable(watchedDirectories);
-  const before = snapshotDirectories(watchedDirectories);
+  const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });
   const startedAt = Date.now();
   const trial = await runScriptTrial({ script, cwd, timeout, ...buildScriptInput(options) });
   const files = diffSnapshots(before, snapshotDirectories(watchedDirectories));
@@ -150,7 +144,7 @@ async function runHostile(
 
     const [copyBefore, sharedBefore] = [
       snapshotDirectories([copy]),
-      snapshotDirectories(watchedDirectories, scratch),
+      snapshotDirectories(watchedDirectories, { excluded: scratch }),
     ];
     const trial = await runScriptTrial({
       script,
@@ -162,7 +156,7 @@ async function runHostile(
     const copyChanges = diffSnapshots(copyBefore, snapshotDirectories([copy]));
     const sharedChanges = diffSnapshots(
       sharedBefore,
-      snapshotDirectories(watchedDirectories, scratch),
+      snapshotDirectories(watchedDirectories, { excluded: scratch }),
     );
 
     const commands = readRecordedCalls(shimDirectory);
