@@ -35,11 +35,11 @@ export function createMemberCountCondition(
     const { length } = await fetchMembers(agent, filter);
     const isMet = exactly ? length === expected : length >= expected;
     const { name, status, tags } = filter;
-    const parts = [...tags].map(([key, pattern]) => `tag ${key}=${pattern}`);
-    if (name !== "") parts.unshift(`name ${name}`);
+    const criteria = [...tags].map(([key, pattern]) => `tag ${key}=${pattern}`);
+    if (name !== "") criteria.unshift(`name ${name}`);
     const ofTotal = isMet && !exactly ? "" : ` of ${expected}`;
     const noun = expected === 1 || (ofTotal === "" && length === 1) ? "member" : "members";
-    const filtered = parts.length === 0 ? "" : ` with ${parts.join(", ")}`;
+    const filtered = criteria.length === 0 ? "" : ` with ${criteria.join(", ")}`;
     return {
       isMet,
       description: escapeControls(`${length}${ofTotal} ${noun} ${status}${filtered}`),

@@ -31,10 +31,10 @@ const values = (states: readonly FeedState<number>[]) => states.map(({ value }) 
 test("reads immediately after a member event", async () => {
   const fakeAgent = await TestRpcServer.start();
   const { ran, states, stop } = startFeed(fakeAgent, hour);
-  await eventually("it has read", () => states.length === 1);
+  await eventually("the first read", () => states.length === 1);
   fakeAgent.api.memberList = [member("a")];
   fakeAgent.api.emit({ kind: "member", event: "member-join", members: fakeAgent.api.memberList });
-  await eventually("it has read again", () => states.length === 2);
+  await eventually("the next read", () => states.length === 2);
   expect(values(states)).toEqual([0, 1]);
   stop();
   await ran;
@@ -43,7 +43,7 @@ test("reads immediately after a member event", async () => {
 test("polls at the interval when there are no events", async () => {
   const fakeAgent = await TestRpcServer.start();
   const { states } = startFeed(fakeAgent, 10);
-  await eventually("it has read again", () => states.length === 3);
+  await eventually("the next read", () => states.length === 3);
   expect(new Set(values(states))).toEqual(new Set([0]));
 });
 
@@ -51,10 +51,10 @@ test("keeps the last value while the agent is unreachable", async () => {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = [member("a")];
   const { states } = startFeed(fakeAgent, hour);
-  await eventually("it has read", () => states.length === 1);
+  await eventually("the first read", () => states.length === 1);
   await fakeAgent.server.close();
-  await eventually("it is away", () => states.at(-1)?.kind === "away");
-  expect(states.at(-1)).toMatchObject({ kind: "away", value: 1 });
+  await eventually("the feed to disconnect", () => states.at(-1)?.kind === "disconnected");
+  expect(states.at(-1)).toMatchObject({ kind: "disconnected", value: 1 });
 });
 
 test("rejects on the first connection failure unless waitForAgent is set", async () => {
@@ -62,7 +62,7 @@ test("rejects on the first connection failure unless waitForAgent is set", async
   await fakeAgent.server.close();
   await expect(startFeed(fakeAgent, hour).ran).rejects.toThrow(OperatorError);
   const waiting = startFeed(fakeAgent, hour, true);
-  await eventually("it says so", () => waiting.states.length > 1);
+  await eventually("the message on stderr", () => waiting.states.length > 1);
   waiting.stop();
   await waiting.ran;
 });

@@ -156,7 +156,7 @@ test("members -agree reports agreement between two real agents", async () => {
     join: [getGossipAddress(first)],
     tags: { role: "web" },
   });
-  await eventually("both know both", () =>
+  await eventually("both agents to see each other", () =>
     [first, second].every((agent) => agent.members({ status: "alive" }).length === 2),
   );
   const port = Number(/:(\d+)$/.exec(first.rpcAddress ?? "")?.[1]);

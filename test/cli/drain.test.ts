@@ -31,21 +31,22 @@ async function startFakeCluster(...replies: readonly QueryRecord[]): Promise<Tes
 const hex = (text: string): string => Buffer.from(text).toString("hex");
 
 describe.for([
-  { command: "drain", state: "draining", set: '[["state","draining"]] []', wanted: "out" },
-  { command: "maint", state: "maint", set: '[["state","maint"]] []', wanted: "out" },
-  { command: "ready", state: "ready", set: '[] ["state"]', wanted: "serving" },
-])("$command", ({ command, set, state, wanted }) => {
+  { command: "drain", state: "draining", set: '[["state","draining"]] []', expectedState: "out" },
+  { command: "maint", state: "maint", set: '[["state","maint"]] []', expectedState: "out" },
+  { command: "ready", state: "ready", set: '[] ["state"]', expectedState: "serving" },
+])("$command", ({ command, set, state, expectedState }) => {
   const label = state === "maint" ? "in maintenance" : state;
 
-  const outcome = wanted === "out" ? "is no longer receiving requests" : "is receiving requests";
+  const outcome =
+    expectedState === "out" ? "is no longer receiving requests" : "is receiving requests";
 
   test("sets the local tag, queries the alive balancers and prints their responses", async () => {
     const fakeAgent = await startFakeCluster(
-      responseFrom("lb1", drainStatusLine("edge", wanted)),
+      responseFrom("lb1", drainStatusLine("edge", expectedState)),
       done,
     );
     expect(await runCliCommand(fakeAgent, command)).toEqual(
-      successResult(`web1 is ${label}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
+      successResult(`web1 is ${label}\nedge on lb1: ${expectedState}\nweb1 ${outcome}\n`),
     );
     expect(fakeAgent.api.calls).toEqual([
       `setTags ${set}`,
@@ -55,7 +56,7 @@ describe.for([
   });
 
   test("exits with 1 and names the balancers that did not acknowledge", async () => {
-    const pendingState = wanted === "out" ? "serving" : "draining";
+    const pendingState = expectedState === "out" ? "serving" : "draining";
     const fakeAgent = await startFakeCluster(
       responseFrom("lb1", drainStatusLine("edge", pendingState, 1)),
       done,
@@ -141,7 +142,7 @@ test("drain shows a progress line on a TTY and clears it afterwards", async () =
   );
   const { result, terminal } = startCommand(fakeAgent, "drain", "-timeout=20s");
   terminal.stderrColumns = 60;
-  await eventually("a line", () => terminal.stderr !== "");
+  await eventually("the progress line", () => terminal.stderr !== "");
   expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests in flight)\x1b[K");
   fakeAgent.api.replies = [responseFrom("lb1", drainStatusLine("edge", "out")), done];
   expect(await result).toMatchObject({ code: 0 });
@@ -154,7 +155,9 @@ test("drain exits with 1 when interrupted", async () => {
     done,
   );
   const { result, terminal } = startCommand(fakeAgent, "drain");
-  await eventually("it asks", () => fakeAgent.api.calls.some((call) => call.startsWith("query")));
+  await eventually("the first query", () =>
+    fakeAgent.api.calls.some((call) => call.startsWith("query")),
+  );
   terminal.interrupt();
   expect(await result).toEqual(failureResult("web1 is draining\n"));
 });

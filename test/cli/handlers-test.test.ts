@@ -61,58 +61,58 @@ const readRows = `while IFS="$(printf '\\t')" read -r name ip role tags`;
 describe("handlers test warnings", () => {
   test.for([
     {
-      what: "nothing, if all is quoted",
+      scenario: "quotes every variable",
       script: `${readRows}; do echo "$name $tags" >>"$DIR/out"; done`,
       ids: [],
     },
     {
-      what: "nothing, if hostile values are cleaned",
+      scenario: "sanitises tag values",
       script: `${readRows}; do echo "$tags" | tr -cd 'a-z0-9=,\\n' >>$DIR/out; done`,
       ids: [],
     },
     {
-      what: "nothing, if it encodes blanks",
+      scenario: "encodes spaces",
       script: `${readRows}; do printf %s "$tags" | sed 's/ /%20/g'; done`,
       ids: [],
     },
-    { what: "input that it leaves", script: "exit 0", ids: ["stdin-unread"] },
+    { scenario: "ignores stdin", script: "exit 0", ids: ["stdin-unread"] },
     {
-      what: "input of which it reads the first line alone",
+      scenario: "reads only the first line",
       script: "head -n 1 >/dev/null & read -r one; wait",
       ids: ["stdin-unread"],
     },
-    { what: "a failure", script: "cat >/dev/null; exit 3", ids: ["failed"] },
+    { scenario: "exits with 3", script: "cat >/dev/null; exit 3", ids: ["failed"] },
     {
-      what: "words of a tag, told apart by its output",
+      scenario: "splits a tag in its output",
       script: `${readRows}; do echo $tags; done`,
       ids: ["value-globbed", "value-split"],
     },
     {
-      what: "words of a tag, told apart by the files",
+      scenario: "splits a tag into file names",
       script: `set -f; ${readRows}; do for word in $tags; do : >"$DIR/$(basename "$word")"; done; done`,
       ids: ["value-split"],
     },
     {
-      what: "words of a tag, told apart by the commands",
+      scenario: "splits a tag into command arguments",
       script: `set -f; ${readRows}; do expr $tags : x >/dev/null || true; done`,
       ids: ["value-split"],
     },
     {
-      what: "columns that blanks break",
+      scenario: "splits columns on spaces",
       script: 'while read -r name ip role tags; do echo "$role" ; done',
       ids: ["value-split"],
     },
     {
-      what: "a tag that it runs",
+      scenario: "evaluates a tag",
       script: `${readRows}; do eval "set -f; tag='' && : $tags" ; done`,
       ids: ["value-executed"],
     },
     {
-      what: "a tag that makes it fail",
+      scenario: "fails on a hostile tag",
       script: "grep -q touch && exit 4; true",
       ids: ["hostile-failed"],
     },
-  ])("warns about $what", async ({ ids, script }) => {
+  ])("reports $ids for a script that $scenario", async ({ ids, script }) => {
     expect((await testScript(script)).ids).toEqual(ids);
   });
 
@@ -123,7 +123,7 @@ describe("handlers test warnings", () => {
     expect(ids).toEqual(["child-left"]);
     const [left] = report.trial.leftBehind;
     expect(left?.name).toBe("sleep");
-    await eventually("it has ended", () => hasExited(left?.pid ?? 0), { interval: 5 });
+    await eventually("the process to exit", () => hasExited(left?.pid ?? 0), { interval: 5 });
   });
 
   test("warns when a background process holds the output open until the timeout", async () => {

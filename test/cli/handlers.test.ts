@@ -146,17 +146,17 @@ test("handlers log sends the filters and prints one row per run", async () => {
 });
 
 test.for([
-  { words: ["12"], asked: { id: 12, wait: 30_000 }, ended: createRun({ id: 13 }), code: 0 },
+  { args: ["12"], request: { id: 12, wait: 30_000 }, run: createRun({ id: 13 }), code: 0 },
   {
-    words: ["a b"],
-    asked: { script: "a b", wait: 30_000 },
-    ended: createRun({ result: "failed" }),
+    args: ["a b"],
+    request: { script: "a b", wait: 30_000 },
+    run: createRun({ result: "failed" }),
     code: 1,
   },
-  { words: ["-wait", "0s"], asked: { wait: 0 }, ended: null, code: 2 },
+  { args: ["-wait", "0s"], request: { wait: 0 }, run: null, code: 2 },
 ] as const)(
-  "handlers rerun $words sends the request and exits according to the result",
-  async ({ asked, code, ended, words }) => {
+  "handlers rerun $args sends the request and exits according to the result",
+  async ({ args, code, request, run }) => {
     const fakeAgent = await TestRpcServer.start();
     const response: RerunResult = {
       script: "a b",
@@ -164,11 +164,11 @@ test.for([
       nodes: ["x"],
       count: 1,
       leftOut: ["y"],
-      run: ended,
+      run,
     };
     fakeAgent.api.topics = new Map([["handlers-rerun", response]]);
-    const outcome = await runCliCommand(fakeAgent, "handlers", "rerun", ...words);
-    expect(fakeAgent.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
+    const outcome = await runCliCommand(fakeAgent, "handlers", "rerun", ...args);
+    expect(fakeAgent.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(request)}`]);
     expect(outcome.code).toBe(code);
     expect(outcome.stdout).toContain("Reran 'a b' for member-join x\nSkipped members whose");
   },

@@ -104,13 +104,13 @@ describe("members -format=hosts", () => {
   });
 
   test.for([
-    { names: ["DB", "Db", "db"], written: "127.0.0.1\tdb\n" },
-    { names: ["DB", "Db"], written: "" },
-    { names: ["DB"], written: "127.0.0.1\tDB\n" },
-  ])("keeps only the lower-case name when $names collide by case", ({ names, written }) => {
+    { names: ["DB", "Db", "db"], expected: "127.0.0.1\tdb\n" },
+    { names: ["DB", "Db"], expected: "" },
+    { names: ["DB"], expected: "127.0.0.1\tDB\n" },
+  ])("keeps only the lower-case name when $names collide by case", ({ names, expected }) => {
     const { text, warnings } = formatMembersHosts(names.map((name) => member(name)));
-    expect(text).toBe(written);
-    expect(warnings).toHaveLength(names.length - (written === "" ? 0 : 1));
+    expect(text).toBe(expected);
+    expect(warnings).toHaveLength(names.length - (expected === "" ? 0 : 1));
   });
 
   test("includes dotted names only if they are under -domain", async () => {

@@ -26,7 +26,7 @@ test.for([
   [undefined, "web: new, alive at 127.0.0.1:7946", web],
   [web, "web: removed from the list, was alive", undefined],
   [web, "", web],
-] as const)("diffMemberLists describes change %# of %s", ([before, expected, after]) => {
+] as const)("diffMemberLists reports $1", ([before, expected, after]) => {
   const toList = (entry: typeof before) => (entry === undefined ? [] : [entry]);
   const changes = diffMemberLists(toList(before), toList(after));
   expect(changes.map((change) => `${change.member.name}: ${change.description}`).join()).toBe(
@@ -85,7 +85,7 @@ test("members -watch reconnects to a restarted agent and prints the changes", as
   const { terminal, result } = startCommand(fakeAgent, "members", "-watch");
   await eventually("the list", () => terminal.stdout.includes("alive"));
   await fakeAgent.server.close();
-  await eventually("it says so", () => terminal.stderr.includes("reconnecting\n"));
+  await eventually("the message on stderr", () => terminal.stderr.includes("reconnecting\n"));
   const restarted = new TestRpcServer({});
   onTestFinished(() => restarted.server.close());
   restarted.api.memberList = [{ ...web, status: "left" }];
@@ -117,22 +117,22 @@ function startWatch(fakeAgent: TestRpcServer, columns: number, rows: number) {
   terminal.display = screen;
   terminal.useColours = true;
   Object.assign(screen, { columns, rows });
-  const ran = runCommandLine(["members", "-watch"], terminal);
+  const exitCode = runCommandLine(["members", "-watch"], terminal);
   /** Returns the lines of the latest frame, without colours. */
   const getFrame = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
     return lines.map((line) => line.trimEnd());
   };
-  return { terminal, screen, ran, shown: getFrame };
+  return { terminal, screen, exitCode, getFrame };
 }
 
 test("members -watch redraws in place on a TTY, highlights changes and exits on q", async () => {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = [web, member("db")];
-  const { ran, screen, shown, terminal } = startWatch(fakeAgent, 80, 6);
-  await eventually("it is drawn", () => screen.listener !== undefined);
-  expect(shown()).toEqual([
+  const { exitCode, screen, getFrame, terminal } = startWatch(fakeAgent, 80, 6);
+  await eventually("the first frame", () => screen.listener !== undefined);
+  expect(getFrame()).toEqual([
     "2 members: 2 alive",
     "NAME  ADDRESS         STATUS  CHANGED  TAGS",
     "db    127.0.0.1:7946  alive",
@@ -142,11 +142,11 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
   ]);
   fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("db")];
   emitMemberEvent(fakeAgent);
-  await eventually("it is drawn anew", () => shown()[0] === "2 members: 1 alive, 1 failed");
-  expect(shown()[2]).toBe("web   127.0.0.1:7946  failed  alive -> failed  role=web,zone=1");
+  await eventually("a redraw", () => getFrame()[0] === "2 members: 1 alive, 1 failed");
+  expect(getFrame()[2]).toBe("web   127.0.0.1:7946  failed  alive -> failed  role=web,zone=1");
   expect(terminal.stdout).toContain("\u001b[31mfailed");
   screen.listener?.onKey("q");
-  expect(await ran).toBe(0);
+  expect(await exitCode).toBe(0);
   expect(screen.listener).toBeUndefined();
   expect(terminal.stdout.split("\u001b[J").at(-1)).toBe(
     "db   127.0.0.1:7946  alive   \nweb  127.0.0.1:7946  failed  role=web,zone=1\n",
@@ -156,10 +156,10 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
 test("members -watch scrolls a long list and adapts to a resize", async () => {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
-  const { ran, screen, shown } = startWatch(fakeAgent, 80, 10);
-  await eventually("it is drawn", () => screen.listener !== undefined);
+  const { exitCode, screen, getFrame } = startWatch(fakeAgent, 80, 10);
+  await eventually("the first frame", () => screen.listener !== undefined);
   const names = () =>
-    shown()
+    getFrame()
       .slice(2, -1)
       .map((line) => line.split(" ")[0]);
   expect(names()).toEqual(["n10", "n11", "n12", "n13", "n14", "n15", "n16"]);
@@ -167,11 +167,11 @@ test("members -watch scrolls a long list and adapts to a resize", async () => {
   expect(names()[0]).toBe("n11");
   screen.listener?.onKey("end");
   expect(names().at(-1)).toBe("n39");
-  expect(shown().at(-1)).toContain("(24-30 of 30)");
+  expect(getFrame().at(-1)).toContain("(24-30 of 30)");
   Object.assign(screen, { rows: 5, columns: 20 });
   screen.listener?.onResize();
-  expect(shown()).toHaveLength(5);
-  expect(Math.max(...shown().map((line) => line.length))).toBeLessThanOrEqual(20);
+  expect(getFrame()).toHaveLength(5);
+  expect(Math.max(...getFrame().map((line) => line.length))).toBeLessThanOrEqual(20);
   screen.listener?.onKey("ctrl-c");
-  expect(await ran).toBe(0);
+  expect(await exitCode).toBe(0);
 });

@@ -28,7 +28,7 @@ export class Pty {
     size: { readonly columns: number; readonly rows: number },
   ): Promise<Pty> {
     const pty = new Pty(args, env, size);
-    await eventually("the terminal is there", () => pty.#readRecord("tty").includes("/dev/pts/"));
+    await eventually("the terminal to open", () => pty.#readRecord("tty").includes("/dev/pts/"));
     return pty;
   }
 

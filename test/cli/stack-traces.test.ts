@@ -54,8 +54,8 @@ test.for(["npm", "image"] as const)("an uncaught error names its source line (%s
 });
 
 test("frames in the agent's chunk are mapped too", () => {
-  const fault = `os.hostname = () => { throw new Error("injected fault"); }`;
-  const { stderr } = runCli(entryPoints.npm, fault, "agent", "-profile=moon");
+  const injectedError = `os.hostname = () => { throw new Error("injected fault"); }`;
+  const { stderr } = runCli(entryPoints.npm, injectedError, "agent", "-profile=moon");
   expect(firstSourceLine(stderr)).toContain("hostname");
   expect(stderr).not.toMatch(/^ +at .*\/dist\/bundle\//m);
 });

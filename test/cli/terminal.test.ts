@@ -77,19 +77,19 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
       "%s draws, follows a resize and restores the terminal on %j",
       async ([commandLine, key]) => {
         const { pty } = await startOnPty(commandLine.split(" "));
-        await eventually("it is drawn", () => pty.output.includes("\u001b[J"), {
+        await eventually("the first frame", () => pty.output.includes("\u001b[J"), {
           last: () => pty.output,
         });
         expect(pty.output.split(enter)).toHaveLength(2);
         expect(getFrame(pty)).toHaveLength(12);
         expect(pty.output).toContain("\u001b[31mfailed");
         pty.resize(40, 8);
-        await eventually("it has shrunk", () => getFrame(pty).length === 8, {
+        await eventually("the view to shrink", () => getFrame(pty).length === 8, {
           last: () => getFrame(pty),
         });
         expect(Math.max(...getFrame(pty).map((line) => line.length))).toBeLessThanOrEqual(40);
         pty.press("\u001b[F");
-        await eventually("it has scrolled", () =>
+        await eventually("the view to scroll", () =>
           getFrame(pty).some((line) => line.startsWith("n49 ")),
         );
         pty.press(key);
@@ -101,7 +101,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
 
     test("top restores the terminal on SIGTERM", async () => {
       const { pty } = await startOnPty(["top"]);
-      await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
+      await eventually("the first frame", () => pty.output.includes("\u001b[J"));
       pty.signal("SIGTERM");
       expect(await pty.waitForExit()).toEqual({ code: 143, restored: true });
       expect(pty.output.split(leave)).toHaveLength(2);
@@ -109,7 +109,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
 
     test("top uses no colours when NO_COLOR is set", async () => {
       const { pty } = await startOnPty(["top"], { NO_COLOR: "1" });
-      await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
+      await eventually("the first frame", () => pty.output.includes("\u001b[J"));
       expect(pty.output).toContain("failed");
       expect(pty.output).not.toContain("\u001b[31m");
       expect(pty.output).not.toContain("\u001b[1m");

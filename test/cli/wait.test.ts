@@ -51,7 +51,7 @@ describe("wait -members", () => {
   test("returns as soon as enough members have joined", async () => {
     const fakeAgent = await startFakeAgent(web("a"));
     const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
-    await eventually("it has looked", () => fakeAgent.api.calls.length > 1);
+    await eventually("the first check", () => fakeAgent.api.calls.length > 1);
     expect(terminal.stdout).toBe("");
     fakeAgent.api.memberList = [web("a"), web("b")];
     fakeAgent.api.emit({ kind: "member", event: "member-join", members: [web("b")] });
@@ -61,7 +61,7 @@ describe("wait -members", () => {
   test("accepts a -timeout above Node's maximum timer delay", async () => {
     const fakeAgent = await startFakeAgent(web("a"));
     const { result } = startCommand(fakeAgent, "wait", "-members=2", "-timeout=1000h");
-    await eventually("it has looked", () => fakeAgent.api.calls.length > 1);
+    await eventually("the first check", () => fakeAgent.api.calls.length > 1);
     fakeAgent.api.memberList = [web("a"), web("b")];
     expect(await result).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
@@ -110,11 +110,13 @@ test("wait keeps retrying while the agent is not running or restarts", async () 
   await fakeAgent.server.close();
   const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
   terminal.stderrColumns = 200;
-  await eventually("it waits", () => terminal.stderr.includes("connection refused"));
+  await eventually("the first connection error", () =>
+    terminal.stderr.includes("connection refused"),
+  );
   const first = new TestRpcServer({});
   first.api.memberList = [web("a")];
   await first.server.listen(host, port);
-  await eventually("it sees one", () => terminal.stderr.includes("1 of 2 members alive"));
+  await eventually("the first member", () => terminal.stderr.includes("1 of 2 members alive"));
   await first.server.close();
   const second = new TestRpcServer({});
   onTestFinished(() => second.server.close());
@@ -136,7 +138,7 @@ test("wait honours -timeout when the agent accepts the connection but does not r
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
   expect(terminal.stdout).toBe("Timed out after 100ms: no response from the agent\n");
-  await eventually("it has hung up", () =>
+  await eventually("the client to disconnect", () =>
     sockets.every((socket) => socket.destroyed || socket.readableEnded),
   );
 });
@@ -154,7 +156,7 @@ test("wait shows a progress line truncated to the terminal width", async () => {
   const fakeAgent = await startFakeAgent(web("a"));
   const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2", "-timeout=10s");
   terminal.stderrColumns = 30;
-  await eventually("it says so", () => terminal.stderr !== "");
+  await eventually("the message on stderr", () => terminal.stderr !== "");
   terminal.interrupt();
   expect((await result).code).toBe(1);
   const lines = terminal.stderr.split("\r").slice(1);
@@ -239,15 +241,15 @@ describe("wait -agree", () => {
   const all = [web("a"), web("b")];
 
   test.for([
-    ["both see the same", { a: all, b: all }, 0, "member lists agree (2 of 2 responded)\n"],
+    ["both views match", { a: all, b: all }, 0, "member lists agree (2 of 2 responded)\n"],
     [
-      "one remembers who is gone",
+      "one view also has a left member",
       { a: all, b: [...all, web("c", "left")] },
       0,
       "agree (2 of 2 responded)",
     ],
     [
-      "one sees less",
+      "one view lacks a member",
       { a: all, b: all.slice(1) },
       2,
       "Condition not met: b disagrees with the agent's member list\n",
@@ -266,16 +268,21 @@ describe("wait -lb-applied", () => {
   const all = [lb, web("a")];
 
   test.for([
-    ["it has", {}, 0, "1 load balancer in sync\n"],
-    ["not yet", { applied: "v1" }, 2, "Condition not met: edge on lb: changes not applied yet\n"],
+    ["in sync", {}, 0, "1 load balancer in sync\n"],
     [
-      "it failed",
+      "changes pending",
+      { applied: "v1" },
+      2,
+      "Condition not met: edge on lb: changes not applied yet\n",
+    ],
+    [
+      "sync failed",
       { ok: false, reason: "port taken\u001b" },
       2,
       "Condition not met: edge on lb: port taken\\x1b\n",
     ],
-    ["it is held", { holds: 2 }, 2, "Condition not met: edge on lb: 2 pools on hold\n"],
-    ["it knows nobody", { version: null, applied: null }, 2, "waiting for the member list"],
+    ["pools on hold", { holds: 2 }, 2, "Condition not met: edge on lb: 2 pools on hold\n"],
+    ["no member list yet", { version: null, applied: null }, 2, "waiting for the member list"],
   ] as const)("reports the balancer status (%s)", async ([_, status, code, message]) => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: all }, { lb: status });

@@ -26,19 +26,19 @@ export const healthCommand: Command = {
         "The health command takes no arguments. Use -rpc-addr to check another agent.",
       );
     const timeout = args.duration("timeout") ?? defaultTimeout;
-    const fetchFacts = (agent: RpcClient) =>
-      withPrefixAsync("Error querying agent", () => fetchHealthFacts(agent));
-    const facts = await withAgent(args, terminal, fetchFacts, {
+    const fetchInput = (agent: RpcClient) =>
+      withPrefixAsync("Error querying agent", () => fetchHealthInput(agent));
+    const input = await withAgent(args, terminal, fetchInput, {
       connect: timeout,
       answer: timeout,
     });
-    const { code, text } = evaluateHealth(facts, args.isEnabled("ready"));
+    const { code, text } = evaluateHealth(input, args.isEnabled("ready"));
     terminal.out(`${text}\n`);
     return code;
   },
 };
 
-async function fetchHealthFacts(agent: RpcClient): Promise<HealthInput> {
+async function fetchHealthInput(agent: RpcClient): Promise<HealthInput> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";

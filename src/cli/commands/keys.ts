@@ -10,24 +10,24 @@ import { defineClientFlags, withAgent } from "../rpc-options.js";
 /** Progress, success and failure messages for each keyring operation. */
 const operationMessages = {
   install: {
-    begins: "Installing key on all members...",
-    succeeds: "Successfully installed key!",
-    fails: "Error installing key",
+    progress: "Installing key on all members...",
+    success: "Successfully installed key!",
+    failure: "Error installing key",
   },
   use: {
-    begins: "Changing primary key on all members...",
-    succeeds: "Successfully changed primary key!",
-    fails: "Error changing primary key",
+    progress: "Changing primary key on all members...",
+    success: "Successfully changed primary key!",
+    failure: "Error changing primary key",
   },
   remove: {
-    begins: "Removing key on all members...",
-    succeeds: "Successfully removed key!",
-    fails: "Error removing key",
+    progress: "Removing key on all members...",
+    success: "Successfully removed key!",
+    failure: "Error removing key",
   },
   list: {
-    begins: "Asking all members for installed keys...",
-    succeeds: "Keys gathered, listing cluster keys...",
-    fails: "Failed to gather member keys",
+    progress: "Asking all members for installed keys...",
+    success: "Keys gathered, listing cluster keys...",
+    failure: "Failed to gather member keys",
   },
 };
 
@@ -46,18 +46,18 @@ export const keysCommand: Command = {
   }),
   run: async (args, terminal) => {
     const operation = parseKeyOperation(args);
-    const { begins, fails, succeeds } = operationMessages[operation];
+    const { failure, progress, success } = operationMessages[operation];
     const key = operation === "list" ? "" : args.string(operation);
     return await withAgent(args, terminal, async (agent) => {
-      terminal.out(`==> ${begins}\n`);
+      terminal.out(`==> ${progress}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
         .catch((cause: unknown) => rejectedKeyReport(asOperatorError(cause).message));
       if (error !== undefined) {
         terminal.out(formatFailures(messages));
-        throw new OperatorError(`${fails}: ${error}`);
+        throw new OperatorError(`${failure}: ${error}`);
       }
-      terminal.out(`==> ${succeeds}\n`);
+      terminal.out(`==> ${success}\n`);
       const rows = sortedByKey(keys).map(([encodedKey, count]) => [
         encodedKey,
         `[${count}/${numNodes}]`,

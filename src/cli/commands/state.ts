@@ -85,7 +85,7 @@ async function changeState(
   const timeout = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
   const acks = await withPrefixAsync("Error", () =>
-    waitForBalancerAcks(node, target, timeout, createBalancerGroup(agent), (updates) => {
+    waitForBalancerAcks(node, target, timeout, createBalancerCluster(agent), (updates) => {
       const waiting = updates.filter(({ done }) => !done);
       const descriptions = waiting.map(
         (ack) => `${formatBalancerName(ack)} (${describeAcknowledgement(ack, "out")})`,
@@ -155,7 +155,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function createBalancerGroup(agent: RpcClient): BalancerCluster {
+function createBalancerCluster(agent: RpcClient): BalancerCluster {
   const balancerFilter = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
     now: () => performance.now(),

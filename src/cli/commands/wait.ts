@@ -146,7 +146,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   }
 
   function onState(state: FeedState<ConditionState>): void {
-    last = state.kind === "here" ? state.value : { isMet: false, description: state.reason };
+    last = state.kind === "connected" ? state.value : { isMet: false, description: state.reason };
     showProgress();
     if (last.isMet || timeout <= 0) finished.resolve();
   }

@@ -55,8 +55,8 @@ function isModifiedSince(path: string, since: number): boolean {
 }
 
 function contains(path: string, marker: string): boolean {
-  const found = trySyscall(
+  const hasMarker = trySyscall(
     () => statSync(path).size <= maxFileBytes && readFileSync(path).includes(marker),
   );
-  return found === true;
+  return hasMarker === true;
 }

@@ -8,8 +8,8 @@ import { resolvesWithin } from "../../system/timers.js";
 /** The connection state of a feed and its latest value. */
 export type FeedState<T> =
   /** `reason` explains why the agent is unreachable, and `value` is the last one that was read. */
-  | { readonly kind: "away"; readonly reason: string; readonly value: T | undefined }
-  | { readonly kind: "here"; readonly value: T };
+  | { readonly kind: "disconnected"; readonly reason: string; readonly value: T | undefined }
+  | { readonly kind: "connected"; readonly value: T };
 
 export interface AgentFeed<T> {
   readonly connect: () => Promise<RpcClient>;
@@ -65,7 +65,7 @@ export async function followAgent<T, Result>(
         if (isStopped) return;
         const isPermanent = permanentErrors.includes(code);
         if (isPermanent || (value === undefined && !feed.waitForAgent)) throw error;
-        feed.onState({ kind: "away", reason: message, value });
+        feed.onState({ kind: "disconnected", reason: message, value });
         await sleepUntilWoken(reconnectDelay);
       }
     }
@@ -85,7 +85,7 @@ export async function followAgent<T, Result>(
         hasPendingEvent = false;
         value = await feed.read(agent);
         if (isStopped) return;
-        feed.onState({ kind: "here", value });
+        feed.onState({ kind: "connected", value });
         await Promise.race([waitForNextRead(), disconnected]);
       }
     } finally {

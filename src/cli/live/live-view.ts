@@ -39,7 +39,7 @@ export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal
 
   function onState(next: FeedState<T>): void {
     state = next;
-    if (next.kind === "here") view.onValue?.(next.value);
+    if (next.kind === "connected") view.onValue?.(next.value);
     // Enter full-screen mode only once there is data, so that a startup error remains visible.
     restore ??= screen.open({ onKey, onResize: draw });
     draw();
@@ -66,7 +66,7 @@ export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal
     const range =
       body.length > bodyHeight ? ` (${offset + 1}-${offset + bodyHeight} of ${body.length})` : "";
     const bottomLine =
-      state.kind === "away"
+      state.kind === "disconnected"
         ? paint(
             truncateToWidth(`agent unreachable: ${escapeControls(state.reason)}${range}`, columns),
             "red",
@@ -110,6 +110,8 @@ export function createStatusCell(status: string): Cell {
 /** Formats member counts, such as `5 members: 4 alive, 1 failed`. */
 export function formatStatusSummary(statuses: readonly string[]): string {
   const counts = countOccurrences(statuses);
-  const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
-  return pluralize(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);
+  const tallies = [...counts].sort().map(([status, count]) => `${count} ${status}`);
+  return (
+    pluralize(statuses.length, "member") + (tallies.length === 0 ? "" : `: ${tallies.join(", ")}`)
+  );
 }

@@ -65,8 +65,8 @@ const maxRounds = 3;
 export async function compareViews(agent: RpcClient): Promise<Agreement> {
   const node = await fetchNodeName(agent);
   for (let round = 1; ; round += 1) {
-    const { agreement, moved } = await compareOnce(agent, node);
-    if (!moved || round === maxRounds) return agreement;
+    const { agreement, viewChanged } = await compareOnce(agent, node);
+    if (!viewChanged || round === maxRounds) return agreement;
   }
 }
 
@@ -94,7 +94,7 @@ export async function queryDigests(
   return digests;
 }
 
-/** Runs one comparison. `moved` is true if a view changed in the meantime. */
+/** Runs one comparison. `viewChanged` is true if a view changed in the meantime. */
 async function compareOnce(agent: RpcClient, node: string) {
   const members = await fetchMembers(agent);
   const view = createViewDigest(members);
@@ -124,9 +124,9 @@ async function compareOnce(agent: RpcClient, node: string) {
     ),
   };
   const localDigest = responses.get(node)?.digest ?? view.digest;
-  const moved =
+  const viewChanged =
     localDigest !== view.digest || divergent.some(({ differences }) => differences?.length === 0);
-  return { agreement, moved };
+  return { agreement, viewChanged };
 }
 
 /**

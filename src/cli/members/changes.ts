@@ -33,9 +33,9 @@ export function diffMemberLists(
 }
 
 function describeMemberChanges(before: Member, after: Member): string[] {
-  const parts: string[] = [];
+  const changes: string[] = [];
   const add = (from: string, to: string): void => {
-    if (from !== to) parts.push(`${from} -> ${to}`);
+    if (from !== to) changes.push(`${from} -> ${to}`);
   };
   add(before.status, after.status);
   add(formatAddress(before.address), formatAddress(after.address));
@@ -43,9 +43,9 @@ function describeMemberChanges(before: Member, after: Member): string[] {
   for (const [key] of sortedByKey(keys)) {
     const [oldValue, newValue] = [before.tags.get(key), after.tags.get(key)];
     if (oldValue === newValue) continue;
-    if (newValue === undefined) parts.push(`tag ${key}=${oldValue} removed`);
-    else if (oldValue === undefined) parts.push(`tag ${key}=${newValue} added`);
-    else parts.push(`tag ${key}=${oldValue} -> ${newValue}`);
+    if (newValue === undefined) changes.push(`tag ${key}=${oldValue} removed`);
+    else if (oldValue === undefined) changes.push(`tag ${key}=${newValue} added`);
+    else changes.push(`tag ${key}=${oldValue} -> ${newValue}`);
   }
-  return parts;
+  return changes;
 }

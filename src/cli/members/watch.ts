@@ -65,8 +65,8 @@ export async function watchMembers(
 function createLinePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
   let last: FeedState<MemberListing> | undefined;
   return (state: FeedState<MemberListing>): void => {
-    if (state.kind === "away") {
-      if (last?.kind !== "away") terminal.err(`${state.reason}; reconnecting\n`);
+    if (state.kind === "disconnected") {
+      if (last?.kind !== "disconnected") terminal.err(`${state.reason}; reconnecting\n`);
     } else if (last === undefined && format === "text") {
       terminal.out(formatMembersText(state.value, detailed));
     } else {
