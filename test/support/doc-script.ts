@@ -7,6 +7,7 @@
  *     <!-- test hosts: lb1=192.0.2.11 web1=192.0.2.21 -->  The page's hosts, all in one /24.
  *     <!-- test on: web1 web2 -->                          Where the following blocks run.
  *     <!-- test skip: REASON -->                           Do not run the next block.
+ *     <!-- test expect: TEXT -->                           The next block may fail, but must print TEXT.
  *     <!-- test run: COMMANDS -->                          Hidden commands, such as set-up or checks.
  *
  * A page without `test hosts` has a single host, `host1` at 192.0.2.7. Blocks run on the first host
@@ -47,6 +48,7 @@ export function readDocScript(page: string): DocScript {
   let hosts = [defaultHost];
   let selectedHosts = [defaultHost.name];
   let skipNextBlock = false;
+  let expectedOutput: string | undefined;
   let needsContainers = false;
 
   for (const match of text.matchAll(blockOrDirective)) {
@@ -61,8 +63,12 @@ export function readDocScript(page: string): DocScript {
       // On the page of an example stack, all blocks after the first container command need the stack.
       needsContainers =
         containerCommands.test(block) || (needsContainers && page.startsWith("docker/"));
-      if (!skipNextBlock && !needsContainers) addSteps(block.replaceAll(installCommands, ""));
+      const commands = block.replaceAll(installCommands, "");
+      if (!skipNextBlock && !needsContainers) {
+        addSteps(expectedOutput === undefined ? commands : requireOutput(commands, expectedOutput));
+      }
       skipNextBlock = false;
+      expectedOutput = undefined;
     } else if (directive === "hosts") {
       hosts = argument.split(/\s+/).map(parseHost);
       selectedHosts = hosts.slice(0, 1).map(({ name }) => name);
@@ -70,6 +76,8 @@ export function readDocScript(page: string): DocScript {
       selectedHosts = argument.split(/\s+/);
     } else if (directive === "skip") {
       skipNextBlock = true;
+    } else if (directive === "expect") {
+      expectedOutput = argument;
     } else if (directive === "run") {
       addSteps(`${argument}\n`);
     } else if (directive !== undefined) {
@@ -80,6 +88,13 @@ export function readDocScript(page: string): DocScript {
   const stray = steps.find((step) => !hosts.some(({ name }) => name === step.host));
   if (stray !== undefined) throw new Error(`${page}:${stray.line}: unknown host "${stray.host}"`);
   return { hosts, steps };
+}
+
+/** Wraps `commands` so that their output, not their exit status, decides whether the step passes. */
+function requireOutput(commands: string, text: string): string {
+  const file = '"$SANDBOX/output"';
+  const pattern = `'${text.replaceAll("'", "'\\''")}'`;
+  return `{\n${commands}} >${file} 2>&1 || true\ncat ${file}\ngrep -qF -- ${pattern} ${file}\n`;
 }
 
 function parseHost(declaration: string): DocHost {
