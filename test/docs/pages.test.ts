@@ -5,11 +5,19 @@ import manifest from "../../package.json" with { type: "json" };
 import { FlagError, HelpWanted, parseArguments } from "../../src/cli/argv.js";
 import type { Command } from "../../src/cli/command.js";
 import { commandRegistry } from "../../src/cli/registry.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { docPages, readCodeBlocks, readDocPage, root } from "../support/doc-pages.js";
+
+const linkedPages = [...docPages, "CONTRIBUTING.md", "SECURITY.md"];
+
+/** Returns the page without its fenced code blocks, whose comments would look like headings. */
+function readProse(page: string): string {
+  return readDocPage(page).replaceAll(/^```.*?^```$/gms, "");
+}
 
 /** Returns the anchors that Git hosts generate for the page's headings. */
 function listAnchors(page: string): readonly string[] {
-  return Array.from(readDocPage(page).matchAll(/^#+ (.*)$/gm), ([, heading = ""]) =>
+  return Array.from(readProse(page).matchAll(/^#+ (.*)$/gm), ([, heading = ""]) =>
     heading
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
@@ -24,8 +32,8 @@ function isPackaged(path: string): boolean {
   );
 }
 
-test.for(docPages)("all links in %s resolve, also in the published package", (page) => {
-  const links = Array.from(readDocPage(page).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)/g));
+test.for(linkedPages)("all links in %s resolve, also in the published package", (page) => {
+  const links = Array.from(readProse(page).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)/g));
   const broken = links.flatMap(([link, path = "", anchor]) => {
     const target = path === "" ? page : normalize(join(dirname(page), path));
     const resolves =
@@ -38,18 +46,14 @@ test.for(docPages)("all links in %s resolve, also in the published package", (pa
 });
 
 test("the README links to every page", () => {
-  const missing = docPages.filter(
-    (page) => page.startsWith("docs/") && !readDocPage("README.md").includes(`](${page})`),
-  );
+  const pages = [...docPages.filter((page) => page.startsWith("docs/")), "CONTRIBUTING.md"];
+  const missing = pages.filter((page) => !readDocPage("README.md").includes(`](${page})`));
   expect(missing).toEqual([]);
 });
 
 /** Returns the gossipd command lines in a page's shell blocks and inline code spans. */
 function extractCommands(page: string): string[] {
-  const spans =
-    readDocPage(page)
-      .replaceAll(/^```.*?^```$/gms, "")
-      .match(/`[^`\n]+`/g) ?? [];
+  const spans = readProse(page).match(/`[^`\n]+`/g) ?? [];
   const code = [...readCodeBlocks(page, "sh"), ...readCodeBlocks(page, "console"), ...spans].join(
     "\n",
   );
@@ -95,4 +99,12 @@ test.for(docPages)("all npm scripts mentioned in %s exist", (page) => {
     ([, script]) => script,
   );
   expect(scripts.filter((name) => name !== undefined && !(name in manifest.scripts))).toEqual([]);
+});
+
+test.for(docPages)("all load balancer configurations in %s are valid", (page) => {
+  const examples = readCodeBlocks(page, "json").filter((text) => /"pools".*"members"/s.test(text));
+  for (const example of examples) {
+    const value = JSON.parse(example) as { load_balancer?: unknown };
+    expect(decodeLbConfig(value.load_balancer ?? value, page).balancers).not.toEqual([]);
+  }
 });
