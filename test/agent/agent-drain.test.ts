@@ -72,7 +72,7 @@ test("leaves after drain_timeout if a balancer does not remove the member", asyn
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(agent.output).toMatch(
-    /\[WARN\] agent: load balancer did not finish draining this member balancer=edge member=lb state=serving inUse=2 took=/,
+    /\[WARN\] agent: load balancer did not finish draining this member balancer=edge member=lb state=serving inUse=2 elapsedMs=/,
   );
   expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
 });

@@ -14,7 +14,7 @@ test("passes stdin and stdout to the application and exits with its status", asy
   const proc = run(["sh", "-c", 'cat; echo "$0/$1"; exit 7', "a b", "-x"], { input: "in\n" });
   expect(await proc.exited).toBe(7);
   expect(proc.stdout).toBe("in\na b/-x\n");
-  expect(proc.stderr).toContain('application exited end="exit status 7"');
+  expect(proc.stderr).toContain('application exited reason="exit status 7"');
 });
 
 test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", async ({ script }) => {
@@ -27,14 +27,14 @@ test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", asy
 
 test.for([
   { app: "no-such-program", status: 127, reason: "command not found in PATH" },
-  { app: "/no/such/file", status: 127, reason: "no such file" },
+  { app: "/no/such/file", status: 127, reason: "no such file or directory" },
   { app: "/usr", status: 126, reason: "is a directory" },
 ])(
   "fails to start $app with '$reason' and exit status $status",
   async ({ app, reason, status }, { run }) => {
     const proc = run([app]);
     expect(await proc.exited).toBe(status);
-    const line = `failed to start application end=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
+    const line = `failed to start application reason=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
     expect(proc.stderr).toContain(`[ERR] agent: ${line}`);
   },
 );
@@ -59,7 +59,7 @@ test.for([
 );
 
 test.for([
-  { flag: "-check-tcp=0", fault: '-check-tcp (check_tcp): "0" is no port' },
+  { flag: "-check-tcp=0", fault: '-check-tcp (check_tcp): invalid address "0"' },
   {
     flag: "-restart=often",
     fault: '-restart (restart): invalid policy "often" (expected no, on-failure',
@@ -200,7 +200,7 @@ test("restarts a failing application with backoff until the restart limit", asyn
   expect(await proc.exited).toBe(9);
   expect(readFileSync(startsFile, "utf8")).toBe("x\nx\nx\n");
   expect(
-    proc.stderr.match(/is started again .*rest=\d+/g)?.map((line) => /\d+$/.exec(line)?.[0]),
+    proc.stderr.match(/exited; restarting .*backoffMs=\d+/g)?.map((line) => /\d+$/.exec(line)?.[0]),
   ).toEqual(["100", "200"]);
   expect(await peerAgent.statuses()).toEqual({ app: "left", peer: "alive" });
 });
@@ -225,7 +225,7 @@ test("does not start a leave when stopped during restart backoff with leave_on_t
 }) => {
   const env = { GOSSIPD_LEAVE_ON_TERMINATE: "false" };
   const proc = script("exit 9", { flags: ["-restart=always"], env });
-  await proc.waitForOutput("rest=800");
+  await proc.waitForOutput("backoffMs=800");
   proc.signal("SIGTERM");
   await proc.exited;
   expect(proc.stderr).toContain("Shutdown without a Leave");

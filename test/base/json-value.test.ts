@@ -17,7 +17,7 @@ test.for([
 test("locates a syntax error after very long strings", () => {
   const text = `["${"x".repeat(9_000_000)}", "${"\\n".repeat(1_000_000)}" 1]`;
   const index = text.length - 2;
-  expect(findJsonSyntaxError(text, 0)).toEqual({ index, expected: ", or ]" });
+  expect(findJsonSyntaxError(text, 0)).toEqual({ index, expected: '"," or "]"' });
 });
 
 function syntaxErrorAt(line: number, column: number, expected: string): string {
@@ -33,19 +33,19 @@ test.for([
   { text: "{a:1}", fault: syntaxErrorAt(1, 2, "a key in double quotes") },
   { text: '{"a" 1}', fault: syntaxErrorAt(1, 6, "a colon") },
   { text: '{"a":1,}', fault: syntaxErrorAt(1, 8, "a key in double quotes") },
-  { text: '{\n  "a": 1\n  "b": 2\n}', fault: syntaxErrorAt(3, 3, ", or }") },
+  { text: '{\n  "a": 1\n  "b": 2\n}', fault: syntaxErrorAt(3, 3, '"," or "}"') },
   { text: "# web\n{}", fault: /expected a value; comments are not allowed in JSON$/ },
   {
     text: '{"a":1, // one\n}',
     fault: /column 9: expected a key .*; comments are not allowed in JSON$/,
   },
   { text: "[1,\n]", fault: /line 2, column 1: .*; trailing commas are not allowed$/ },
-  { text: "[1 2]", fault: syntaxErrorAt(1, 4, ", or ]") },
+  { text: "[1 2]", fault: syntaxErrorAt(1, 4, '"," or "]"') },
   { text: "[1,]", fault: syntaxErrorAt(1, 4, "a value") },
   { text: "[01]", fault: syntaxErrorAt(1, 2, "a value") },
   { text: "[truely]", fault: syntaxErrorAt(1, 2, "a value") },
   { text: '["a\nb"]', fault: /line 1, column 2: expected a single-line string/ },
-  { text: '["\\x"]', fault: /line 1, column 2: expected a string/ },
+  { text: '["\\x"]', fault: /line 1, column 2: expected a single-line string/ },
   { text: "[}]", fault: syntaxErrorAt(1, 2, "a value") },
   { text: "nonsense", fault: syntaxErrorAt(1, 1, "a value") },
   { text: "}", fault: syntaxErrorAt(1, 1, "a value") },

@@ -163,7 +163,9 @@ test("stops with a reason after retryMaxAttempts is exhausted", async () => {
   });
   expect(await agent.closed).toBe("could not reach any -retry-join address");
   expect(() => agent.members()).not.toThrow();
-  await expect(agent.setTags({})).rejects.toThrow(/^agent is no longer running: none of/);
+  await expect(agent.setTags({})).rejects.toThrow(
+    /^agent is no longer running: could not reach any/,
+  );
 });
 
 test("serves RPC only if rpcAddr is set, and enforces rpcAuth", async () => {
@@ -194,7 +196,7 @@ test("passes log lines at or above logLevel to the log callback", async () => {
 test.for<{ options: object; message: string }>([
   { options: { nmae: "a" }, message: 'unknown option "nmae", did you mean name?' },
   { options: { role: "a" }, message: 'unknown option "role"' },
-  { options: { bind: 7946 }, message: 'option "bind" must be a string, not 7946' },
+  { options: { bind: 7946 }, message: 'option "bind" must be a string, got 7946' },
   { options: { encryptKey: {} }, message: 'option "encryptKey" must be a string' },
   {
     options: { tags: { port: 80 } },
@@ -204,13 +206,13 @@ test.for<{ options: object; message: string }>([
   { options: { join: "10.0.0.5" }, message: 'option "join" must be an array of strings' },
   {
     options: { retryInterval: -1 },
-    message: 'option "retryInterval" must be a non-negative number of milliseconds, not -1',
+    message: 'option "retryInterval" must be a non-negative number of milliseconds, got -1',
   },
   {
     options: { protocol: 2.5 },
-    message: 'option "protocol" must be a non-negative integer, not 2.5',
+    message: 'option "protocol" must be a non-negative integer, got 2.5',
   },
-  { options: { compression: 1 }, message: 'option "compression" must be a boolean, not 1' },
+  { options: { compression: 1 }, message: 'option "compression" must be a boolean, got 1' },
   { options: { log: "x" }, message: 'option "log" must be a function' },
   { options: { profile: "moon" }, message: "Unknown profile: moon" },
   {

@@ -36,17 +36,23 @@ test.for<{ text: string; url: string }>([
 });
 
 test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
-  { given: { checkTcp: ["0"] }, fault: /^-check-tcp \(check_tcp\): "0" is no port/ },
-  { given: { checkTcp: ["65536"] }, fault: /"65536" is no port/ },
-  { given: { checkTcp: ["::1:80"] }, fault: /is no port/ },
-  { given: { checkTcp: ["web"] }, fault: /is no port/ },
-  { given: { checkHttp: ["99999/"] }, fault: /^-check-http \(check_http\): "99999\/" is no URL/ },
-  { given: { checkHttp: ["ht tp"] }, fault: /is no URL/ },
+  { given: { checkTcp: ["0"] }, fault: /^-check-tcp \(check_tcp\): invalid address "0"/ },
+  { given: { checkTcp: ["65536"] }, fault: /invalid address "65536"/ },
+  { given: { checkTcp: ["::1:80"] }, fault: /invalid address/ },
+  { given: { checkTcp: ["web"] }, fault: /invalid address/ },
+  {
+    given: { checkHttp: ["99999/"] },
+    fault: /^-check-http \(check_http\): invalid target "99999\/"/,
+  },
+  { given: { checkHttp: ["ht tp"] }, fault: /invalid target/ },
   {
     given: { checkExec: [" "] },
     fault: /^-check-exec \(check_exec\): the command must not be empty/,
   },
-  { given: { checkTcp: Array.from({ length: 33 }, () => "80") }, fault: /33 readiness checks/ },
+  {
+    given: { checkTcp: Array.from({ length: 33 }, () => "80") },
+    fault: /too many readiness checks: 33 configured/,
+  },
 ])("rejects the invalid check settings $given", ({ given, fault }) => {
   expect(() => parseChecks({ ...noChecks, ...given })).toThrow(OperatorError);
   expect(() => parseChecks({ ...noChecks, ...given })).toThrow(fault);

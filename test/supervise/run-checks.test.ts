@@ -26,7 +26,7 @@ describe("exec checks", () => {
   test.for<{ command: string; fault: string | undefined }>([
     { command: 'test "$GIVEN" = given', fault: undefined },
     { command: "exit 3", fault: "exit 3: exit status 3" },
-    { command: "kill -9 $$", fault: "kill -9 $$: ended by SIGKILL" },
+    { command: "kill -9 $$", fault: "kill -9 $$: terminated by SIGKILL" },
   ])("reports $fault for the command $command", async ({ command, fault }) => {
     expect(await runCheck(exec(command))).toBe(fault);
   });
@@ -39,7 +39,7 @@ describe("exec checks", () => {
     const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
     const file = join(directory, "pids");
     expect(await runCheck(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(
-      /: no end in 500 ms$/,
+      /: timed out after 500ms$/,
     );
     expect(await runCheck(exec(`sleep 60 & echo $! >> ${file}`))).toBeUndefined();
     const pids = readFileSync(file, "utf8").trim().split("\n").map(Number);
@@ -96,7 +96,7 @@ describe("TCP and HTTP checks", () => {
 
   test("fails an HTTP check that times out", async () => {
     expect(await runCheck({ kind: "http", target: url("/silent") }, 200)).toBe(
-      `GET ${url("/silent")}: no answer in 200 ms`,
+      `GET ${url("/silent")}: timed out after 200ms`,
     );
   });
 

@@ -190,7 +190,7 @@ test("logs each distinct check failure once", async () => {
   const failures = harness.log.lines.filter(
     ({ message }) => message === "application is not ready yet",
   );
-  expect(failures.map(({ fields }) => fields.fault)).toEqual(["refused", "status 503"]);
+  expect(failures.map(({ fields }) => fields.reason)).toEqual(["refused", "status 503"]);
 });
 
 test("clears readiness after three consecutive failed checks but not after two", async () => {

@@ -25,7 +25,7 @@ describe("decodeFileText", () => {
     {
       saved: "Latin-1",
       bytes: Buffer.from('{\n"node_name":\n"Zürich"}', "latin1"),
-      says: /^line 3 is not valid UTF-8 (possibly Windows-1252 or Latin-1); save the file as UTF-8$/,
+      says: /^line 3 is not valid UTF-8 \(possibly Windows-1252 or Latin-1\); save the file as UTF-8$/,
     },
     {
       saved: "UTF-16LE without a mark",
@@ -37,7 +37,7 @@ describe("decodeFileText", () => {
       bytes: Buffer.from(utf16).swap16(),
       says: /UTF-16 without a byte-order mark/,
     },
-    { saved: "a program", bytes: Buffer.from("\x7fELF\0\0\0"), says: /holds NUL characters/ },
+    { saved: "a program", bytes: Buffer.from("\x7fELF\0\0\0"), says: /contains NUL bytes/ },
     {
       saved: "UTF-16 that ends in the middle of a character",
       bytes: Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1),

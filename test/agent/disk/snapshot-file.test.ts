@@ -144,7 +144,7 @@ test.for([
   snapshot.advance(1_000);
   await snapshot.disk.finishSyncs();
   expect(snapshot.text?.startsWith("alive: long")).toBe(true);
-  expect(snapshot.log.messagesAt("info")).toEqual(["able to compacted snapshot again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["able to compact snapshot again"]);
 });
 
 test.for([
@@ -193,7 +193,7 @@ test("logs a full disk once and writes all lines intact when space is available"
   snapshot.advance(5_000);
   expect(snapshot.text).toMatch(/^alive: a 10.0.1.1:7946\nalive: b 10.0.1.2:7946\nclock: 1\n/);
   expect(snapshot.text).toMatch(/\nclock: 9\n$/);
-  expect(snapshot.log.messagesAt("info")).toEqual(["able to written snapshot again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["able to write snapshot again"]);
 });
 
 test("retries a failed truncate before appending the next line", () => {

@@ -17,8 +17,8 @@ test("parses unix:/run/g.sock as a Unix socket path", () => {
 });
 
 test.for([
-  { text: "localhost", fault: "no port: say HOST:PORT, PORT or unix:/PATH" },
-  { text: "", fault: "no port: say HOST:PORT, PORT or unix:/PATH" },
+  { text: "localhost", fault: "missing port (expected HOST:PORT, PORT or unix:/PATH)" },
+  { text: "", fault: "missing port (expected HOST:PORT, PORT or unix:/PATH)" },
   { text: "127.0.0.1:x", fault: "unknown port" },
   { text: ":70000", fault: "invalid port" },
   { text: "70000", fault: "invalid port" },

@@ -32,11 +32,11 @@ function findings(probed: ProbedPath, receivedUdp = false): PathFindings {
 
 describe("diagnosePath", () => {
   test.for([
-    ["answers", "answers", "192.0.2.7", false, /address translation \(NAT\)/],
-    ["answers", "silent", "192.0.2.7", true, /address translation \(NAT\)/],
-    ["answers", "silent", "10.9.0.2", false, /another of its addresses/],
-    ["answers", "answers", "172.17.0.2", false, /^datagrams to the advertised address/],
-    ["answers", "answers", undefined, false, /^datagrams to the advertised address/],
+    ["answers", "answers", "192.0.2.7", false, /a different address \(NAT\)/],
+    ["answers", "silent", "192.0.2.7", true, /a different address \(NAT\)/],
+    ["answers", "silent", "10.9.0.2", false, /another of its local addresses/],
+    ["answers", "answers", "172.17.0.2", false, /^inbound UDP to the advertised address/],
+    ["answers", "answers", undefined, false, /^inbound UDP to the advertised address/],
     ["answers", "silent", "172.17.0.2", false, /^no UDP packets are arriving from a member/],
     ["answers", "silent", "172.17.0.2", true, /^outbound UDP to a member is blocked/],
     ["answers", "refused", undefined, true, /^outbound UDP to a member is blocked/],

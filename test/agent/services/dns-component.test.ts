@@ -82,7 +82,10 @@ test.for([
   { dnsServices: { a: "role=" }, fault: "dns_services a: selector" },
   { dnsServices: { a: 1 }, fault: 'dns_services a: expected a selector string such as "role=web"' },
   { dnsAllow: ["10.0.0.0/33"], fault: 'dns_allow: invalid IP address or CIDR range "10.0.0.0/33"' },
-  { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say HOST:PORT or PORT" },
+  {
+    dnsAddr: ["localhost"],
+    fault: "-dns-addr localhost: missing port (expected HOST:PORT or PORT)",
+  },
 ])("rejects invalid DNS settings with: $fault", async ({ fault, ...invalid }) => {
   const settings = { ...defaultSettings, dnsAddr: ["53"], ...invalid };
   await expect(parseDnsPlan(settings)).rejects.toThrow(fault);

@@ -312,7 +312,7 @@ describe("LbComponent reload", () => {
     await harness.component.open(harness.config());
     harness.component.start();
     await harness.component.reload(async () => harness.config());
-    expect(harness.log.lines.filter((line) => line.includes("taken over"))).toEqual([]);
+    expect(harness.log.lines.filter((line) => line.includes("configuration applied"))).toEqual([]);
     expect(harness.tags).toHaveLength(1);
   });
 

@@ -107,8 +107,8 @@ describe("member info filter", () => {
   });
 
   test.for([
-    { ask: { name: 1 }, why: "name is no expression" },
-    { ask: { status: null }, why: "status is no expression" },
+    { ask: { name: 1 }, why: "the name filter must be a regular expression string" },
+    { ask: { status: null }, why: "the status filter must be a regular expression string" },
     {
       ask: { tags: "role" },
       why: '"tags" must be an object that maps tag names to regular expressions',
@@ -117,7 +117,7 @@ describe("member info filter", () => {
       ask: { tags: ["role"] },
       why: '"tags" must be an object that maps tag names to regular expressions',
     },
-    { ask: { tags: { role: 2 } }, why: "tag role is no expression" },
+    { ask: { tags: { role: 2 } }, why: "the tag role filter must be a regular expression string" },
     { ask: { name: "(" }, why: "Failed to compile regex for name" },
   ])("rejects an invalid filter with: $why", ({ ask, why }) => {
     const filter = ask as Parameters<typeof infos.matching>[0];

@@ -217,7 +217,7 @@ describe("handler timeout", () => {
     {
       what: "also what ends in good order failed",
       trap: "trap 'exit 0' TERM",
-      failure: "told to end",
+      failure: "terminated by the agent",
     },
   ])("terminates a script that times out: $what", async ({ trap, failure }) => {
     const script = `${trap}\n${child} & wait; wait`;

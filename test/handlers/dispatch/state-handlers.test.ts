@@ -225,8 +225,8 @@ describe("StateHandlers", () => {
     await advance(120_000);
     expect(started()).toHaveLength(delays.length + 1);
     expect(log.lines.slice(0, 2)).toEqual([
-      'WARN state handler failed; retrying {"filter":"state","script":"x","rest":"1s"}',
-      'WARN state handler failed; retrying {"filter":"state","script":"x","rest":"2s"}',
+      'WARN state handler failed; retrying {"filter":"state","script":"x","retryIn":"1s"}',
+      'WARN state handler failed; retrying {"filter":"state","script":"x","retryIn":"2s"}',
     ]);
   });
 
@@ -285,14 +285,13 @@ describe("StateHandlers", () => {
   });
 
   test("runs only the added handlers after a reload", async () => {
-    const { started, finish, advance, replace, setMembers } = createHarness("state=x", "state=z");
+    const { started, advance, replace, setMembers } = createHarness("state=x", "state=z");
     setMembers(web("a"));
     await advance(50);
     expect(started()).toEqual(["x: a", "z: a"]);
     replace("state=x", "state=y");
     await advance(50);
     expect(started()).toEqual(["x: a", "z: a", "y: a"]);
-    expect(finish).toBeDefined();
   });
 
   test("cancels the retry of a handler that a reload removes", async () => {
