@@ -37,16 +37,18 @@ export class Semaphore {
     this.#permits = count;
   }
 
-  /** Runs `task` once a permit is available. `task` must not reject, or the permit is leaked. */
+  /** Runs `task` once a permit is available. The permit is released even if `task` fails. */
   async run<Result>(task: () => Promise<Result>): Promise<Result> {
     await new Promise<void>((resolve) => {
       this.#permits -= 1;
       if (this.#permits >= 0) resolve();
       else this.#waiters.push(resolve);
     });
-    const result = await task();
-    this.#permits += 1;
-    this.#waiters.shift()?.();
-    return result;
+    try {
+      return await task();
+    } finally {
+      this.#permits += 1;
+      this.#waiters.shift()?.();
+    }
   }
 }
