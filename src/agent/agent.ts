@@ -151,9 +151,15 @@ export class Agent {
 
   /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
   reload(config: Config, warn: Warn): string | undefined {
-    const { lbComponent, liveSettings, dns } = this.context;
+    const { lbComponent, liveSettings, dns, log } = this.context;
+    const settingsDiffer = liveSettings.differsFrom(config.settings);
     const levelError = liveSettings.reload(config);
-    void lbComponent.reload(() => loadLbConfig(config, warn));
+    // The load balancer's file can change while its path, and so the settings, stay the same.
+    void lbComponent
+      .reload(() => loadLbConfig(config, warn))
+      .then((result) => {
+        if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");
+      });
     void dns.reload(config.settings);
     return levelError;
   }

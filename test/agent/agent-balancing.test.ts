@@ -148,7 +148,7 @@ test("applies a new load balancer config on SIGHUP and keeps the old one if it i
     agent,
     "invalid load balancer configuration; keeping the previous configuration",
   );
-  expect(agent.output).toMatch(/refused.*poools.*did you mean/);
+  expect(agent.output).toMatch(/invalid load balancer configuration.*poools.*did you mean/);
   const pools = [{ members: "role=web", port: 81, include_self: true }];
   proxy.write({ load_balancer: proxy.section({ pools }) });
   agent.signal("SIGHUP");
@@ -160,6 +160,23 @@ test("applies a new load balancer config on SIGHUP and keeps the old one if it i
     const [self] = await agent.members();
     return self?.tags.balancer === undefined;
   });
+});
+
+test("reports an unchanged configuration on SIGHUP only if the -lb file is unchanged too", async ({
+  proxy,
+  start,
+}) => {
+  const agent = await start([`-lb=${proxy.write(proxy.section())}`]);
+  proxy.write(proxy.section({ poools: [] }));
+  agent.signal("SIGHUP");
+  await waitForOutput(agent, "invalid load balancer configuration");
+  proxy.write(proxy.section({ pools: [{ members: "role=web", port: 81 }] }));
+  agent.signal("SIGHUP");
+  await waitForOutput(agent, "load balancer configuration applied");
+  agent.signal("SIGHUP");
+  await waitForOutput(agent, "configuration is unchanged");
+  const sinceLastReload = agent.output.lastIndexOf("Reloading configuration");
+  expect(agent.output.indexOf("configuration is unchanged")).toBeGreaterThan(sinceLastReload);
 });
 
 test("fails to start with an invalid load balancer config, and config check lists all errors", async ({

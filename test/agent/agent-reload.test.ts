@@ -98,7 +98,7 @@ test("logs changed settings, settings that need a restart, and reloads without c
   writeFileSync(config, JSON.stringify({ log_level: "info", tags: { a: "1" } }));
   const agent = await start(["-log-level=", `-config-file=${config}`]);
   agent.signal("SIGHUP");
-  await waitForOutput(agent, "[INFO] agent: reload changed nothing");
+  await waitForOutput(agent, "[INFO] agent: configuration is unchanged");
   const changed = {
     log_level: "warn",
     tags: { a: "1", b: "2" },

@@ -31,6 +31,11 @@ export class LiveSettings {
     return this.#settings;
   }
 
+  /** Whether any of `settings` differs from the running ones, including those that need a restart. */
+  differsFrom(settings: Settings): boolean {
+    return options.some(({ field }) => hasChanged(field, this.#settings, settings));
+  }
+
   /**
    * Applies the reloadable settings (log level, handlers, tags and signal behavior), and logs what
    * changed and what requires a restart.
@@ -114,7 +119,6 @@ export function logSettingChanges(log: Log, before: Settings, after: Settings): 
       "changed settings require a restart to take effect",
     );
   }
-  if (changed.length === 0) log.info({}, "reload changed nothing");
 }
 
 /** Logs one line for each configured tag that changed. */

@@ -27,6 +27,8 @@ const openTimeout: Millis = seconds(3);
  */
 const stopTimeout: Millis = seconds(5);
 
+type LbReloadResult = "unchanged" | "changed" | "rejected";
+
 export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
@@ -54,7 +56,7 @@ export class LbComponent {
   readonly #deps: LbComponentDeps;
   #instance: LbInstance | undefined;
   /** Promise chain that serializes configuration reloads. */
-  #reloadQueue: Promise<void> = Promise.resolve();
+  #reloadQueue: Promise<unknown> = Promise.resolve();
   #isDirty = false;
   #isRunning = false;
   #stopped: Promise<void> | undefined;
@@ -90,11 +92,16 @@ export class LbComponent {
    * Applies the configuration that `read` returns. If reading or applying it fails with an {@link
    * OperatorError}, logs the error and keeps the previous configuration.
    */
-  reload(read: () => Promise<LbConfig | undefined>): Promise<void> {
+  reload(read: () => Promise<LbConfig | undefined>): Promise<LbReloadResult> {
     const { log } = this.#deps;
-    this.#reloadQueue = this.#reloadQueue.then(async () => {
+    const result = this.#reloadQueue.then(async (): Promise<LbReloadResult> => {
       try {
-        await this.#replace(await read());
+        const config = await read();
+        // Comparing JSON is enough, because selectors and other non-JSON values are derived from
+        // strings in the config.
+        if (JSON.stringify(config) === JSON.stringify(this.#instance?.config)) return "unchanged";
+        await this.#replace(config);
+        return "changed";
       } catch (error) {
         if (!(error instanceof OperatorError)) throw error;
         const message =
@@ -102,9 +109,11 @@ export class LbComponent {
             ? "invalid load balancer configuration"
             : "invalid load balancer configuration; keeping the previous configuration";
         for (const reason of error.message.split("\n")) log.error({ reason }, message);
+        return "rejected";
       }
     });
-    return this.#reloadQueue;
+    this.#reloadQueue = result;
+    return result;
   }
 
   /**
@@ -203,9 +212,6 @@ export class LbComponent {
   async #replace(config: LbConfig | undefined): Promise<void> {
     const previous = this.#instance;
     if (this.#stopped !== undefined) return;
-    // Comparing JSON is enough, because selectors and other non-JSON values are derived from
-    // strings in the config.
-    if (JSON.stringify(config) === JSON.stringify(previous?.config)) return;
     const { log } = this.#deps;
     // Stop the old instance first, because both use the same state directory and possibly the same
     // files.

@@ -69,7 +69,7 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
   {
     before: { startJoin: ["a"], tags: tags({ a: "1" }), configPaths: ["x"] },
     after: { startJoin: ["a"], tags: tags({ a: "1" }), configPaths: ["x"] },
-    lines: ["[INFO] agent: reload changed nothing"],
+    lines: [],
   },
 ])("logs the changes when reloading from $before to $after", ({ before, after, lines }) => {
   expect(reloadLogLines(before, after)).toEqual(lines);
