@@ -124,7 +124,7 @@ export function countDecodeError(
 ): DecodeError {
   if (!(error instanceof DecodeError)) throw error;
   counters.faults[error.reason] += 1;
-  const fields = { from: formatAddress(peer), reason: error.reason, fault: error.message };
+  const fields = { from: formatAddress(peer), reason: error.reason, error: error.message };
   host.log.debug(fields, "failed to decode message");
   return error;
 }

@@ -38,7 +38,7 @@ export function reportProbe(
   });
 }
 
-/** Records how late a timer fired that was due `after` the probe started. */
+/** Records how late a timer fired that was due `scheduledDelay` after the probe started. */
 export function recordTimerLag(
   { diagnostics, sentAt }: Probe,
   now: Instant,

@@ -40,7 +40,7 @@ export class Probe {
   }
 }
 
-/** The evidence that a probe has gathered for refusal detection (see refusals.ts). */
+/** The evidence that a probe has gathered for refusal detection (see refusal-detector.ts). */
 class ProbeRefusalState {
   /** Number of connections that the target's host refused, at most two. */
   refusals = 0;

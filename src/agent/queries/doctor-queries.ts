@@ -109,7 +109,7 @@ async function checkPort(port: number): Promise<PortState> {
 }
 
 /**
- * Parses a `ReachQuestion`, or returns undefined if the payload is invalid. `skip` is the number of
+ * Parses a `ReachRequest`, or returns undefined if the payload is invalid. `skip` is the number of
  * application findings that the requester already has.
  */
 function parseReachRequest(payload: Bytes) {
