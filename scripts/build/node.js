@@ -18,6 +18,17 @@ const externalPackages = [
   "re2js",
 ];
 
+/**
+ * Keeps pino's Node.js build, which only `-log-format json` loads, out of the bundles. Listing it in
+ * `external` would also exclude pino/browser.js, which every agent needs at start-up.
+ */
+const externalPino = {
+  name: "external-pino",
+  setup(build) {
+    build.onResolve({ filter: /^pino$/ }, ({ path }) => ({ path, external: true }));
+  },
+};
+
 /** Without bundling, the agent takes 3.5 times the CPU time to start and 5.7 MB more memory. */
 export const nodeOptions = {
   bundle: true,
@@ -26,6 +37,7 @@ export const nodeOptions = {
   target: "node20.19",
   mainFields: ["module", "main"],
   external: externalPackages,
+  plugins: [externalPino],
   sourcemap: "linked",
   sourcesContent: false,
   metafile: true,

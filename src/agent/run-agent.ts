@@ -15,7 +15,15 @@ import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
-import { LogRouter } from "./log/logs.js";
+import {
+  type AgentOutput,
+  type AgentTerminal,
+  type BannerEntry,
+  createJsonOutput,
+  createTextOutput,
+} from "./log/agent-output.js";
+import { parseLogFormat } from "./log/log-format.js";
+import type { LogRouter } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
 import { planAgent } from "./preflight/plan.js";
@@ -37,8 +45,8 @@ type AgentOutcome = "left" | "stopped" | "failed";
 /** Maximum time to wait for the leave broadcast. */
 const leaveTimeout: Millis = seconds(3);
 
-/** Matches the startup error for a gossip or RPC port that is in use, usually by another agent. */
-const portInUsePattern = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
+/** The code of the startup error for a gossip or RPC port that is in use, usually by another agent. */
+const portInUseCode = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portInUseHint =
   "Another agent may already be running on this host. To run a second one, use different ports, for example: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
 
@@ -66,16 +74,6 @@ const forwardedSignals = [
   "SIGCONT",
 ] as const;
 
-/** The program name and output streams of the agent's process. */
-export interface AgentTerminal {
-  /** The name that the program was invoked with. */
-  readonly program: string;
-  /** Writes `text` to stdout verbatim. */
-  out(text: string): void;
-  /** Writes `text` to stderr verbatim. */
-  err(text: string): void;
-}
-
 /**
  * Runs an agent until it is asked to stop or the application created by `createApp` exits. Resolves
  * with the process exit code.
@@ -94,7 +92,7 @@ export async function runAgent(
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
     on(signal, () => runner.handleSignal(signal));
   // Always handle SIGUSR1, because Node.js opens a debugger port if there is no listener.
-  if (createApp === undefined) on("SIGUSR1", () => terminal.err(runner.dumpMetrics()));
+  if (createApp === undefined) on("SIGUSR1", () => runner.dumpMetrics());
   else for (const signal of forwardedSignals) on(signal, () => runner.forwardSignal(signal));
   const code = await runner.run(createApp);
   for (const remove of cleanups) remove();
@@ -107,8 +105,10 @@ export async function runAgent(
 class AgentRunner {
   readonly #inputs: ConfigInputs;
   readonly #terminal: AgentTerminal;
+  /** Uses the text format until the configuration has been loaded. */
+  #output: AgentOutput;
   /** Prints directly instead of logging, so that no log level hides the warning. */
-  readonly #warn: Warn = (warning) => this.#printStatus(warning);
+  readonly #warn: Warn = (warning) => this.#output.status("warn", warning);
   readonly #outcome = deferred<AgentOutcome>();
   /** Whether the outcome has been decided and shutdown is in progress. */
   #isExiting = false;
@@ -126,6 +126,7 @@ class AgentRunner {
   constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
     this.#terminal = terminal;
+    this.#output = createTextOutput(terminal);
   }
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
@@ -141,13 +142,15 @@ class AgentRunner {
   async #start(createApp: SupervisedAppFactory | undefined): Promise<void> {
     const { program } = this.#terminal;
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
-    const config = this.#loadConfig();
-    const logs = new LogRouter(config.settings.logLevel, (text) => this.#terminal.out(text));
+    const config = await this.#loadConfigAndSelectOutput();
+    const logs = this.#output.createLogRouter(config.settings.logLevel);
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const app = createApp?.(config.settings);
     const plan = await planAgent(config, this.#warn);
     if (this.#isExiting) return;
-    for (const notice of plan.notices) this.#printStatus(notice);
+    for (const notice of plan.notices) {
+      this.#output.status(notice.startsWith("Warning: ") ? "warn" : "info", notice);
+    }
     this.#printStatus(`Starting ${title} agent...`);
     const failedTo = (verb: string): string => `Failed to ${verb} the ${title} agent`;
     const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings, this.#warn));
@@ -163,8 +166,7 @@ class AgentRunner {
     if (this.#isExiting) return await agent.stop();
     await agent.listen();
     if (this.#isExiting) return;
-    this.#printStatus(`${title} agent running!`);
-    for (const line of formatBanner(agent.context)) this.#printDetail(line);
+    this.#output.banner(`${title} agent running!`, getBanner(agent.context));
     // Do not start the application if a leave was requested during startup.
     if (!agent.isLeaving) this.#app = app;
     await this.#join(agent, logs);
@@ -174,22 +176,43 @@ class AgentRunner {
     const { replayOnJoin, startJoin } = agent.context.liveSettings.settings;
     if (startJoin.length > 0) this.#printStatus(`Joining cluster...(replay: ${replayOnJoin})`);
     const outcome = await agent.startAndJoin(() => this.#onAppExit(agent));
-    if (outcome?.contacted === 0) this.#printStatus(formatErrorList(outcome.failures));
+    if (outcome?.contacted === 0) this.#printError(formatErrorList(outcome.failures));
     else if (outcome !== undefined)
-      this.#printDetail(`Join completed. Synced with ${outcome.contacted} initial agents`);
+      this.#output.detail(`Join completed. Synced with ${outcome.contacted} initial agents`);
     // A leave or stop requested during the join takes precedence over the join's outcome.
     if (agent.isLeaving || this.#isExiting) return;
     if (outcome?.contacted !== 0) {
-      this.#printDetail("");
+      this.#output.detail("");
       this.#printStatus("Log data will now stream in as it occurs:");
-      this.#printDetail("");
+      this.#output.detail("");
     } else this.#finish("failed");
     logs.open();
   }
 
-  #loadConfig(): Config {
+  /**
+   * Loads the configuration at start-up. Warnings and the first error are held back until the log
+   * format is known, so that they are printed in that format too.
+   */
+  async #loadConfigAndSelectOutput(): Promise<Config> {
+    const errors: OperatorError[] = [];
+    const warnings: string[] = [];
+    const config = loadConfig(
+      this.#inputs,
+      (error) => errors.push(error),
+      (warning) => warnings.push(warning),
+    );
+    if (parseLogFormat(config.settings.logFormat) === "json") {
+      this.#output = await createJsonOutput(this.#terminal);
+    }
+    for (const warning of warnings) this.#warn(warning);
+    if (errors[0] !== undefined) throw errors[0];
+    for (const warning of config.warnings) this.#warn(warning);
+    return config;
+  }
+
+  #reloadConfig(): Config {
     const config = loadConfig(this.#inputs, throwConfigError, this.#warn);
-    for (const warning of config.warnings) this.#printStatus(warning);
+    for (const warning of config.warnings) this.#warn(warning);
     return config;
   }
 
@@ -201,8 +224,8 @@ class AgentRunner {
   }
 
   #failStartup({ code, message }: OperatorError): void {
-    this.#printStatus(message);
-    if (code === portInUsePattern) this.#printStatus(portInUseHint);
+    this.#printError(message);
+    if (code === portInUseCode) this.#printError(portInUseHint);
     if (this.#agent?.isLeaving !== true) this.#finish("failed");
   }
 
@@ -214,7 +237,7 @@ class AgentRunner {
     const forwarded = this.#lastForwarded;
     if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
     const { signal } = forwarded;
-    this.#printStatus(
+    this.#warn(
       `Warning: the application exited after a forwarded ${signal}, so load balancers did not drain it first. If this is its stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}`,
     );
   }
@@ -222,11 +245,11 @@ class AgentRunner {
   #reload(agent: Agent): void {
     this.#printStatus("Reloading configuration...");
     try {
-      const levelError = agent.reload(this.#loadConfig(), this.#warn);
-      if (levelError !== undefined) this.#printStatus(levelError);
+      const levelError = agent.reload(this.#reloadConfig(), this.#warn);
+      if (levelError !== undefined) this.#printError(levelError);
     } catch (error) {
-      this.#printStatus(asOperatorError(error).message);
-      this.#printStatus("Failed to reload configs");
+      this.#printError(asOperatorError(error).message);
+      this.#printError("Failed to reload configs");
     }
   }
 
@@ -244,9 +267,9 @@ class AgentRunner {
     } else if (signal !== "SIGHUP") this.handleSignal("SIGTERM");
   }
 
-  /** Returns the metrics dump, or an empty string if the agent has not started. */
-  dumpMetrics(): string {
-    return this.#agent?.context.metrics.dump() ?? "";
+  /** Prints the metrics, which are empty if the agent has not started. */
+  dumpMetrics(): void {
+    this.#output.metrics(this.#agent?.context.metrics.dump() ?? "");
   }
 
   handleSignal(signal: AgentSignal): void {
@@ -297,11 +320,11 @@ class AgentRunner {
   }
 
   #printStatus(text: string): void {
-    this.#terminal.out(`==> ${text}\n`);
+    this.#output.status("info", text);
   }
 
-  #printDetail(text: string): void {
-    this.#terminal.out(text === "" ? "\n" : `    ${text}\n`);
+  #printError(text: string): void {
+    this.#output.status("error", text);
   }
 }
 
@@ -334,26 +357,37 @@ function exitCode(
 }
 
 /** Returns the startup banner. Labels are aligned as in Serf. */
-function formatBanner({
+function getBanner({
   addressMonitor,
   files,
   liveSettings,
   dns,
   listeners,
-}: AgentContext): string[] {
+}: AgentContext): BannerEntry[] {
   const { settings } = liveSettings;
-  const { discover } = settings;
+  const quoted = (key: string, label: string, value: BannerEntry["value"]): BannerEntry => ({
+    key,
+    value,
+    format: (text) => `${label}: '${text}'`,
+  });
+  const plain = (key: string, label: string, value: BannerEntry["value"]): BannerEntry => ({
+    key,
+    value,
+    format: (text) => `${label}: ${text}`,
+  });
   return [
-    `                  Node name: '${settings.nodeName}'`,
-    `                  Bind addr: '${formatAddress(addressMonitor.bound)}'`,
-    `Advertise addr: '${formatAddress(addressMonitor.advertised)}'`,
-    `                   RPC addr: '${settings.rpcAddr}'`,
-    ...listeners.http.map((addr) => `                  HTTP addr: '${addr}'`),
-    ...dns.addresses.map((addr) => `                   DNS addr: '${addr}'`),
-    `                  Encrypted: ${files.keyring !== undefined}`,
-    `                   Snapshot: ${settings.snapshotPath !== ""}`,
-    `                    Profile: ${settings.profile}`,
-    `Message Compression Enabled: ${settings.compression}`,
-    ...(discover === "" ? [] : [`               mDNS cluster: ${discover}`]),
+    quoted("node", "                  Node name", settings.nodeName),
+    quoted("bindAddr", "                  Bind addr", formatAddress(addressMonitor.bound)),
+    quoted("advertiseAddr", "Advertise addr", formatAddress(addressMonitor.advertised)),
+    quoted("rpcAddr", "                   RPC addr", settings.rpcAddr),
+    quoted("httpAddrs", "                  HTTP addr", listeners.http),
+    quoted("dnsAddrs", "                   DNS addr", dns.addresses),
+    plain("encrypted", "                  Encrypted", files.keyring !== undefined),
+    plain("snapshot", "                   Snapshot", settings.snapshotPath !== ""),
+    plain("profile", "                    Profile", settings.profile),
+    plain("compression", "Message Compression Enabled", settings.compression),
+    ...(settings.discover === ""
+      ? []
+      : [plain("mdnsCluster", "               mDNS cluster", settings.discover)]),
   ];
 }

@@ -28,14 +28,20 @@ const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)
  * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
  * reads an operator's file must report the ignored data with `warnOfTrailingData`.
  *
- * Throws {@link OperatorError}: `EOF` for blank input, `unexpected EOF` for an unterminated value,
- * and otherwise the position of the syntax error. The message never quotes the input.
+ * Throws {@link OperatorError} if the text is blank, is in another format, is truncated or has a
+ * syntax error, whose position the message then gives. The message never quotes the input.
  */
 export function parseFirstJson(text: string): unknown {
   const start = text.search(/[^ \t\r\n]/);
-  if (start < 0) throw new OperatorError("EOF");
+  if (start < 0) throw new OperatorError("file is empty (expected JSON)");
+  const format = detectOtherFormat(text);
+  if (format !== undefined) {
+    throw new OperatorError(`file appears to be ${format}, but only JSON is supported`);
+  }
   const end = findValueEnd(text, start);
-  if (end === undefined) throw new OperatorError("unexpected EOF");
+  if (end === undefined) {
+    throw new OperatorError("unexpected end of file; check for a missing closing bracket or quote");
+  }
   try {
     return JSON.parse(text.slice(start, end));
   } catch {
@@ -57,6 +63,16 @@ export function findTrailingData(text: string): TrailingData | undefined {
 export function describePosition(text: string, index: number): string {
   const lines = text.slice(0, index).split("\n");
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
+}
+
+/** Recognises other configuration formats by their first line that is not blank or a comment. */
+function detectOtherFormat(text: string): string | undefined {
+  const firstLine = text.split("\n").find((line) => !/^\s*(#|$)/.test(line));
+  const line = firstLine?.trim().slice(0, 200) ?? "";
+  if (/^(---|%YAML|- |[\w.-]+:(\s|$))/.test(line)) return "YAML";
+  if (/^([\w.-]+\s*(= |=$|\{$)|\[(?!true]|false]|null])[a-z][\w.-]*]$)/i.test(line))
+    return "TOML or HCL";
+  return undefined;
 }
 
 function describeSyntaxError(text: string, start: number): string {

@@ -1,3 +1,5 @@
+import type { Log } from "../base/log.js";
+
 import type { StringRecord } from "./members.js";
 
 /**
@@ -156,6 +158,12 @@ export interface AgentOptions {
    * Default: logs are discarded.
    */
   readonly log?: ((line: string) => void) | undefined;
+  /**
+   * A pino logger, or any object with the same level methods, that receives each log record as
+   * `logger.info({ component, ...fields }, message)`. The logger's own level applies, not
+   * `logLevel`. Default: none.
+   */
+  readonly logger?: Log | undefined;
   /** Minimum level of the lines passed to `log`. Default: `info`. */
   readonly logLevel?: "trace" | "debug" | "info" | "warn" | "err" | undefined;
 

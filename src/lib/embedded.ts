@@ -1,12 +1,14 @@
 import { Agent } from "../agent/agent.js";
 import { configFromValues } from "../agent/config/config.js";
 import {
+  findOptionByFlag,
   options,
   type PartialSettings,
   type SettingOption,
   type Settings,
 } from "../agent/config/settings.js";
 import { readAgentFiles } from "../agent/disk/agent-files.js";
+import { logLevels } from "../agent/log/log-levels.js";
 import { LogRouter } from "../agent/log/logs.js";
 import { planAgent } from "../agent/preflight/plan.js";
 import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
@@ -25,7 +27,7 @@ import type { Lifecycle } from "./lifecycle.js";
  */
 const standaloneOnlySettings: ReadonlySet<keyof Settings> = new Set([
   ...(["configPaths", "role", "msgpackTimeFormat", "enableSyslog", "syslogFacility"] as const),
-  ...(["leaveOnTerminate", "skipLeaveOnInterrupt"] as const),
+  ...(["logFormat", "leaveOnTerminate", "skipLeaveOnInterrupt"] as const),
 ]);
 
 const optionAliases: Partial<Record<keyof Settings, string>> = {
@@ -45,7 +47,7 @@ const isDuration = (value: unknown): boolean => Number.isFinite(value) && Number
 /** The expected type and its predicate for each kind of setting. */
 const typeChecks: Record<
   SettingOption["kind"],
-  [wanted: string, fits: (value: unknown) => boolean]
+  [expected: string, isValid: (value: unknown) => boolean]
 > = {
   text: ["a string", (value) => typeof value === "string"],
   integer: ["a non-negative integer", isNonNegativeInteger],
@@ -70,13 +72,15 @@ export async function startEmbedded(
 ): Promise<Agent> {
   const config = await loadingConfig(() => configFromValues(toConfigLayer(options)));
   const { settings } = config;
-  const { log } = options;
+  const { log, logger } = options;
   // Log lines arrive indented and newline-terminated.
   const logs = new LogRouter(settings.logLevel, (text) => log?.(text.trim()));
+  if (logger !== undefined) logs.forwardTo(logger);
   // Fall back to a process warning so that ignored keys or settings are noticed even without a
-  // `log` option.
+  // `log` or `logger` option.
   const warn: Warn = (warning) => {
-    if (log === undefined) process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
+    if (log === undefined && logger === undefined)
+      process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
     else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
@@ -125,14 +129,17 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
  * Converts library options to a configuration layer. Throws {@link OperatorError} for an unknown
  * option or a value of the wrong type.
  */
-function toConfigLayer({ log, ...rest }: AgentOptions): PartialSettings {
+function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings {
   if (log !== undefined && typeof log !== "function")
     throw invalidOptionError("log", "a function", log);
+  if (logger !== undefined && !logLevels.every((level) => typeof logger?.[level] === "function")) {
+    throw invalidOptionError("logger", `a logger with the methods ${logLevels.join(", ")}`, logger);
+  }
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const [name, value] of Object.entries(rest)) {
     const option = optionsByName.get(name);
     if (option === undefined) {
-      const suggestion = suggest(name, ["log", ...optionsByName.keys()]);
+      const suggestion = suggestOptionName(name);
       const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
       throw new OperatorError(`unknown option ${JSON.stringify(name)}${hint}`, {
         code: "GOSSIPD_ERR_INVALID_ARGUMENT",
@@ -144,6 +151,13 @@ function toConfigLayer({ log, ...rest }: AgentOptions): PartialSettings {
     values[option.field] = option.kind === "tags" ? new Map(Object.entries(value)) : value;
   }
   return values as PartialSettings;
+}
+
+/** Returns the option for a flag or setting that is named differently here, or else a similar name. */
+function suggestOptionName(name: string): string | undefined {
+  const field = findOptionByFlag(name)?.field ?? name;
+  const renamed = [...optionsByName].find(([, option]) => option.field === field)?.[0];
+  return renamed ?? suggest(name, ["log", "logger", ...optionsByName.keys()]);
 }
 
 /** The message includes only numeric values, because any other value may be a secret key. */

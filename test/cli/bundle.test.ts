@@ -67,6 +67,12 @@ describe("modules evaluated at startup", () => {
     expect(filterMatching(loaded, unwanted)).toEqual([]);
   });
 
+  test("agent does not load pino's Node.js build, which only -log-format json needs", () => {
+    const loaded = listStaticImports(findCommandSource("agent"));
+    expect(filterMatching(loaded, /^pino($|\/)|json-format/)).toEqual(["pino/browser.js"]);
+    expect(listStaticImports("src/agent/log/json-format.ts")).toContain("pino");
+  });
+
   test("the HTTP server does not load its routes before the first request", () => {
     const unwanted = /^(src\/http\/app\.ts|hono|@hono|prom-client)/;
     expect(filterMatching(listStaticImports("src/http/server.ts"), unwanted)).toEqual([]);

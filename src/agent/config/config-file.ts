@@ -11,7 +11,13 @@ import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
-import { options, type PartialSettings, type SettingOption, type Settings } from "./settings.js";
+import {
+  findOptionByFlag,
+  options,
+  type PartialSettings,
+  type SettingOption,
+  type Settings,
+} from "./settings.js";
 
 /**
  * Reads configuration files in the given order. A directory expands to its `*.json` files in byte
@@ -103,10 +109,23 @@ function formatInvalidKeys(path: string, keys: readonly string[]): string {
   const unknown = keys
     .slice(0, maxListedKeys)
     .filter((key) => findIgnoringCase(known, key) === undefined);
-  const suggestions = unknown.flatMap((key) => suggest(key, known) ?? []);
-  const hint = suggestions.map((key) => `"${key}"`).join(", ");
+  const suggestions = unknown.flatMap((key) => suggestKey(path, key, known) ?? []);
+  const hint = suggestions.join(", ");
   const message = `'${path}' has invalid keys: ${formatTruncatedList(keys, maxListedKeys)}`;
   return hint === "" ? message : `${message}, did you mean ${hint}?`;
+}
+
+/** Returns the quoted key that was probably meant: the key of a flag, or else a similar key. */
+function suggestKey(path: string, key: string, known: ReadonlySet<string>): string | undefined {
+  const option = findOptionByFlag(`${path}${key}`);
+  if (option === undefined) {
+    const similar = suggest(key, known);
+    return similar && `"${similar}"`;
+  }
+  if (option.key === undefined) return `the -${option.flag} flag`;
+  const [first, nested] = option.key.split(".");
+  if (nested === undefined) return `"${first}"`;
+  return path === "" ? `"${nested}" inside "${first}"` : `"${nested}"`;
 }
 
 /** Returns the keys allowed in the object at `path`, including those of nested objects. */

@@ -8,6 +8,7 @@ import type { Environment } from "../../system/process-group.js";
 import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
+  findOptionByFlag,
   isCommandOption,
   options,
   type PartialSettings,
@@ -60,7 +61,9 @@ export function unknownVariableWarnings(environment: Environment): string[] {
     value !== "" && isUnknownVariable(name, value) ? name : [],
   );
   return unknown.sort().map((name) => {
-    const suggestion = suggest(name.slice(prefix.length), known);
+    const suffix = name.slice(prefix.length);
+    const suggestion =
+      findOptionByFlag(suffix)?.variable.slice(prefix.length) ?? suggest(suffix, known);
     const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
     return `Warning: unknown environment variable ${name}${hint}`;
   });

@@ -1,6 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { ValueHint } from "../../base/value-hint.js";
+import { logFormats } from "../log/log-format.js";
 
 /**
  * The value type of each setting kind. The field comments describe how values from several sources
@@ -136,6 +137,7 @@ const settingSpecs = {
     value: ["trace", "debug", "info", "warn", "err"],
     reloadable: true,
   },
+  logFormat: { kind: "text", flag: "log-format text|json", default: "text", value: logFormats },
   leaveOnTerminate: { kind: "toggle", default: true, reloadable: true },
   skipLeaveOnInterrupt: { kind: "switch", reloadable: true },
   drainTimeout: { kind: "limit", flag: "drain-timeout DURATION", default: 6_000, reloadable: true },
@@ -252,6 +254,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
   dnsAllow:
     "IP addresses and CIDR ranges, such as 10.0.0.0/8, that may query the DNS server (default: this host and private networks).",
   logLevel: "Log level: trace, debug, info, warn or err (default info).",
+  logFormat:
+    "Log format: text for Serf's format, or json for one JSON object per line (default text). Syslog and the monitor command always use text. Not available in Serf.",
   leaveOnTerminate:
     "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
   skipLeaveOnInterrupt: "Stop immediately on SIGINT without leaving the cluster (default false).",
@@ -345,6 +349,20 @@ export const options = Object.entries(settingSpecs).map(([field, spec]) => {
   const names = { field, name: key ?? flag, key, variable, flag, placeholder, alias };
   return { default: zeroValues[spec.kind], ...spec, ...names, help: help[field as keyof Settings] };
 }) as unknown as readonly SettingOption[];
+
+/**
+ * Returns the option whose flag is `name`, ignoring case, leading dashes, and the difference
+ * between dashes, underscores and camel case. Users often write a flag's name where a config key,
+ * an environment variable or a library option is expected.
+ */
+export function findOptionByFlag(name: string): SettingOption | undefined {
+  const normalise = (text: string): string => text.toLowerCase().replace(/[-_]/g, "");
+  return options.find(({ alias, flag }) =>
+    [flag, alias?.flag].some(
+      (known) => known !== undefined && normalise(known) === normalise(name),
+    ),
+  );
+}
 
 /** Whether the option's values are shell commands, in which quotes are significant. */
 export function isCommandOption({ field }: SettingOption): boolean {

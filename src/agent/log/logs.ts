@@ -27,6 +27,12 @@ type LineSink = (line: string) => void;
 /** Receives each record that goes to stdout, without the timestamp, level label and newline. */
 type TextSink = (level: LogLevel, text: string) => void;
 
+/** Formats a record for stdout, including the trailing newline. */
+export type RecordFormatter = (record: LogRecord) => string;
+
+/** The keys that a JSON log line has in addition to the record's fields. */
+const reservedKeys: ReadonlySet<string> = new Set(["level", "time", "component", "msg"]);
+
 /** A log record before formatting. */
 interface LogRecord {
   /** Unix time in milliseconds. */
@@ -46,6 +52,7 @@ interface LogRecord {
  */
 export class LogRouter {
   readonly #write: (text: string) => void;
+  readonly #format: RecordFormatter;
   #severity: number;
   /**
    * Lines buffered during startup, at most {@link maxBufferedLines}. Undefined after {@link open}.
@@ -55,13 +62,19 @@ export class LogRouter {
   readonly #history: LogRecord[] = [];
   readonly #monitors = new Set<{ readonly severity: number; readonly sink: LineSink }>();
   #copySink: TextSink | undefined;
+  #logger: Log | undefined;
 
   /**
    * `write` receives the text for stdout, including newlines. Throws `OperatorError` if the level
    * is unknown.
    */
-  constructor(level: string, write: (text: string) => void) {
+  constructor(
+    level: string,
+    write: (text: string) => void,
+    format: RecordFormatter = formatIndentedLine,
+  ) {
     this.#write = write;
+    this.#format = format;
     this.#severity = getSeverity(parseLevel(level));
   }
 
@@ -90,12 +103,17 @@ export class LogRouter {
   open(): void {
     const buffered = this.#buffered ?? [];
     this.#buffered = undefined;
-    for (const line of buffered) this.#print(line);
+    for (const line of buffered) this.#write(line);
   }
 
   /** Also sends all future stdout records to `sink`, without waiting for {@link open}. */
   copyTo(sink: TextSink): void {
     this.#copySink = sink;
+  }
+
+  /** Also sends all future records to a pino-compatible `logger`, which applies its own level. */
+  forwardTo(logger: Log): void {
+    this.#logger = logger;
   }
 
   /**
@@ -118,23 +136,36 @@ export class LogRouter {
   #dispatch(record: LogRecord): void {
     if (this.#history.push(record) > historySize) this.#history.shift();
     const severity = getSeverity(record.level);
-    let line: string | undefined;
+    if (this.#logger !== undefined) writeRecord(this.#logger, record);
     if (severity >= this.#severity) {
       this.#copySink?.(record.level, formatText(record));
-      line = formatLine(record);
-      if (this.#buffered === undefined) this.#print(line);
-      else if (this.#buffered.push(line) > maxBufferedLines) this.#buffered.shift();
+      const text = this.#format(record);
+      if (this.#buffered === undefined) this.#write(text);
+      else if (this.#buffered.push(text) > maxBufferedLines) this.#buffered.shift();
     }
+    let line: string | undefined;
     for (const monitor of this.#monitors) {
       if (severity < monitor.severity) continue;
       line ??= formatLine(record);
       monitor.sink(line);
     }
   }
+}
 
-  #print(line: string): void {
-    this.#write(`    ${line}\n`);
+/**
+ * Writes a record to a pino-compatible logger. A field whose name is reserved gets a leading
+ * underscore, so that the JSON object has no duplicate keys.
+ */
+export function writeRecord(logger: Log, { component, fields, level, message }: LogRecord): void {
+  const entry: Record<string, unknown> = { component };
+  for (const [key, value] of Object.entries(fields)) {
+    entry[reservedKeys.has(key) ? `_${key}` : key] = value instanceof Error ? value.message : value;
   }
+  logger[level](entry, message);
+}
+
+function formatIndentedLine(record: LogRecord): string {
+  return `    ${formatLine(record)}\n`;
 }
 
 /**
@@ -186,7 +217,8 @@ function quoteIfNeeded(text: string): string {
  */
 const controlCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
-function escapeForLog(text: string): string {
+/** Escapes control characters with sequences that are also valid inside a JSON string. */
+export function escapeForLog(text: string): string {
   return text.replace(controlCharacters, (character) => {
     if (character === "\n") return "\\n";
     if (character === "\t") return "\\t";

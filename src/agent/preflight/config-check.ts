@@ -18,6 +18,7 @@ import { checkTagsFileConflict } from "../config/tag-sources.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
+import { parseLogFormat } from "../log/log-format.js";
 import { parseLevel, parseSyslogFacility } from "../log/log-levels.js";
 import { parseMetricServers } from "../metrics/metric-servers.js";
 import {
@@ -46,6 +47,7 @@ function fieldCheck<Field extends keyof Settings>(
 }
 
 const checks: readonly SettingCheck[] = [
+  fieldCheck("logFormat", parseLogFormat),
   fieldCheck("logLevel", parseLevel),
   { fields: ["bind", "interface"], run: resolveBind },
   fieldCheck("advertise", resolveAdvertise),

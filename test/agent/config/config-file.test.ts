@@ -3,8 +3,9 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { decodeValues, readConfigPaths } from "../../../src/agent/config/config-file.js";
+import { unknownVariableWarnings } from "../../../src/agent/config/environment-layer.js";
 import { mergeLayers } from "../../../src/agent/config/merge.js";
-import { options } from "../../../src/agent/config/settings.js";
+import { options, options } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
@@ -197,10 +198,43 @@ describe("readConfigPaths", () => {
   });
 
   test.for([
-    { text: "", fault: "EOF" },
-    { text: '{"node_name":"x"', fault: "unexpected EOF" },
+    { text: "", fault: "file is empty (expected JSON)" },
+    { text: " \n", fault: "file is empty (expected JSON)" },
+    { text: '{"node_name":"x"', fault: "unexpected end of file; check for a missing closing" },
+    { text: "node_name: a\n", fault: "file appears to be YAML, but only JSON is supported" },
+    { text: "# agent\n\ntags:\n  role: web\n", fault: "file appears to be YAML" },
+    { text: "---\nbind: a\n", fault: "file appears to be YAML" },
+    { text: "- a\n- b\n", fault: "file appears to be YAML" },
+    { text: 'node_name = "a"\n', fault: "file appears to be TOML or HCL" },
+    { text: "[tags]\n", fault: "file appears to be TOML or HCL" },
   ])("rejects a file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "a.json": text }), "a.json");
     expect(() => read(path)).toThrow(`Error decoding '${path}': ${fault}`);
+  });
+});
+
+describe("flag names used as keys", () => {
+  test.for([
+    [{ node: "a" }, '"node_name"'],
+    [{ join: [] }, '"start_join"'],
+    [{ "-log-level": "info" }, '"log_level"'],
+    [{ mdns_iface: "eth0" }, '"interface" inside "mdns"'],
+    [{ mdns: { iface: "eth0" } }, '"interface"'],
+    [{ config_file: "a.json" }, "the -config-file flag"],
+  ] as const)("%j suggests %s", ([config, suggestion]) => {
+    expect(decodeValues(config).errors).toEqual([expect.stringContaining(`, did you mean ${suggestion}?`)]);
+  });
+
+  test("every flag that differs from its key suggests that key", () => {
+    for (const { flag, key } of options) {
+      if (flag === undefined || key === undefined || flag === key) continue;
+      expect(decodeValues({ [flag]: "" }).errors[0]).toContain(`did you mean "${key.split(".").at(-1)}"`);
+    }
+  });
+
+  test("the variable GOSSIPD_NODE suggests GOSSIPD_NODE_NAME", () => {
+    expect(unknownVariableWarnings({ GOSSIPD_NODE: "a" })).toEqual([
+      "Warning: unknown environment variable GOSSIPD_NODE, did you mean GOSSIPD_NODE_NAME?",
+    ]);
   });
 });

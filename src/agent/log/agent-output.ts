@@ -1,0 +1,108 @@
+import { errorMessage } from "../../base/errors.js";
+import type { LogFields } from "../../base/log.js";
+import type { DropNoticeFormatter } from "../../base/non-blocking-writer.js";
+import { formatSystemError } from "../../base/system-errors.js";
+import type { LogLevel } from "./log-levels.js";
+import { LogRouter } from "./logs.js";
+
+/** The program name and output streams of the agent's process. */
+export interface AgentTerminal {
+  /** The name that the program was invoked with. */
+  readonly program: string;
+  /** Writes `text` to stdout verbatim. */
+  out(text: string): void;
+  /** Writes `text` to stderr verbatim. */
+  err(text: string): void;
+  /** Replaces the notice that reports lines dropped because of a slow reader or a full disk. */
+  enableLogMode?(formatDropNotice: DropNoticeFormatter): void;
+}
+
+/** One entry of the start-up banner. */
+export interface BannerEntry {
+  /** The field name in the JSON format. */
+  readonly key: string;
+  /** An array has one line per item in the text format. */
+  readonly value: string | boolean | readonly string[];
+  /** Formats a line of the text format. */
+  readonly format: (value: string) => string;
+}
+
+/**
+ * Everything that an agent process prints, in the format selected by `-log-format`. Unlike log
+ * records, these messages are printed at every log level and do not go to syslog or `monitor`.
+ */
+export interface AgentOutput {
+  /** Creates the router for the agent's log. Throws `OperatorError` if `level` is unknown. */
+  createLogRouter(level: string): LogRouter;
+  /** Prints a progress message, a warning or an error. */
+  status(level: LogLevel, message: string): void;
+  /** Prints a follow-up to the previous status message. */
+  detail(message: string): void;
+  banner(message: string, entries: readonly BannerEntry[]): void;
+  /** Prints the metrics dump that SIGUSR1 requests. */
+  metrics(dump: string): void;
+}
+
+/** Creates the default output, which matches Serf's. */
+export function createTextOutput(terminal: AgentTerminal): AgentOutput {
+  const status = (_level: LogLevel, message: string): void => terminal.out(`==> ${message}\n`);
+  const detail = (message: string): void =>
+    terminal.out(message === "" ? "\n" : `    ${message}\n`);
+  return {
+    createLogRouter: (level) => new LogRouter(level, (text) => terminal.out(text)),
+    status,
+    detail,
+    banner(message, entries) {
+      status("info", message);
+      for (const { format, value } of entries) {
+        for (const item of [value].flat()) detail(format(String(item)));
+      }
+    },
+    metrics: (dump) => terminal.err(dump),
+  };
+}
+
+/**
+ * Creates the output for `-log-format json`, in which every line is a JSON object. That includes
+ * the report of a crash, so this also installs a handler for uncaught exceptions.
+ */
+export async function createJsonOutput(terminal: AgentTerminal): Promise<AgentOutput> {
+  const { createJsonFormatter } = await import("./json-format.js");
+  const formatRecord = createJsonFormatter();
+  const format = (level: LogLevel, message: string, fields: LogFields = {}): string =>
+    formatRecord({ time: Date.now(), level, component: "agent", fields, message });
+  const status = (level: LogLevel, message: string): void =>
+    terminal.out(format(level, message.replace(/^Warning: /, "").trimEnd()));
+  terminal.enableLogMode?.((count, error) => {
+    const reason = error === undefined ? "the reader was too slow" : formatSystemError(error);
+    // A full disk may have left a partial line, so start a new one.
+    return (
+      (error === undefined ? "" : "\n") + format("warn", "dropped log lines", { count, reason })
+    );
+  });
+  process.on("uncaughtException", (error: unknown) => {
+    const stack = error instanceof Error ? error.stack : undefined;
+    terminal.out(format("error", "agent crashed", { reason: errorMessage(error), stack }));
+    process.exit(1);
+  });
+  return {
+    createLogRouter(level) {
+      const logs = new LogRouter(level, (text) => terminal.out(text), formatRecord);
+      // There is no multi-line banner to keep intact, so records need no buffering.
+      logs.open();
+      return logs;
+    },
+    status,
+    detail(message) {
+      if (message !== "") status("info", message);
+    },
+    banner(message, entries) {
+      const fields = Object.fromEntries(entries.map(({ key, value }) => [key, value]));
+      terminal.out(format("info", message, fields));
+    },
+    metrics(dump) {
+      const lines = dump.split("\n").filter((line) => line !== "");
+      terminal.err(format("info", "metrics dump", { lines }));
+    },
+  };
+}

@@ -1,0 +1,34 @@
+import { pino } from "pino";
+import { escapeForLog, type RecordFormatter, writeRecord } from "./logs.js";
+
+/**
+ * Creates the formatter for `-log-format json`. Import this module lazily: pino's Node.js build
+ * loads worker threads and adds to the agent's start-up time and memory.
+ *
+ * pino serialises each record, but the agent writes the line itself, because pino's own
+ * destinations either block on a stalled reader or buffer without a bound.
+ */
+export function createJsonFormatter(): RecordFormatter {
+  let time = 0;
+  let line = "";
+  const logger = pino(
+    {
+      // The caller has already filtered by level.
+      level: "trace",
+      base: null,
+      formatters: { level: (level) => ({ level }) },
+      timestamp: () => `,"time":"${new Date(time).toISOString()}"`,
+    },
+    {
+      write(text: string): void {
+        line = text;
+      },
+    },
+  );
+  return (record) => {
+    time = record.time;
+    writeRecord(logger, record);
+    // JSON leaves line separators and bidirectional overrides unescaped, and peers choose names.
+    return `${escapeForLog(line.trimEnd())}\n`;
+  };
+}
