@@ -69,7 +69,7 @@ export class LocalState {
 export interface SerfBaseContext {
   readonly config: SerfConfig;
   /** This node's mutable state, including the outputs that the driver has yet to drain. */
-  readonly own: LocalState;
+  readonly localState: LocalState;
   /** The Lamport clocks for join and leave intents, user events and queries. */
   readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
   /** The sink for Serf's telemetry. */
@@ -106,16 +106,16 @@ export function createSerfBaseContext(
 ): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
   const { meter = noopMeter, random } = host;
-  const own = new LocalState(config.tags);
+  const localState = new LocalState(config.tags);
   const clocks = {
     member: new LamportClock(),
     event: new LamportClock(),
     query: new LamportClock(),
   };
-  const record = (record: SnapshotRecord) => own.outbox.push({ kind: "record", record });
+  const record = (record: SnapshotRecord) => localState.outbox.push({ kind: "record", record });
   return {
     config,
-    own,
+    localState,
     clocks,
     meter,
     random,
@@ -127,12 +127,12 @@ export function createSerfBaseContext(
     stateCodec: config.stores?.codec ?? defaultStateCodec,
     saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
     gossipIntervals: (count: number): Millis => count * config.timing.gossipInterval,
-    isActive: () => own.state === "alive" && !own.stopped,
+    isActive: () => localState.state === "alive" && !localState.stopped,
     emit(event: SerfEvent): void {
-      own.outbox.push({ kind: "event", event });
+      localState.outbox.push({ kind: "event", event });
     },
     notifyMembersChanged(): void {
-      own.seeds?.onMembersChanged(own.now);
+      localState.seeds?.onMembersChanged(localState.now);
       host.onMembersChanged?.();
     },
   };

@@ -72,13 +72,16 @@ export function createSerfContext(
   return ctx;
 }
 
-function createSwimHost({ meter, own, random, timers }: SerfBaseContext, host: SerfHost): Host {
+function createSwimHost(
+  { meter, localState, random, timers }: SerfBaseContext,
+  host: SerfHost,
+): Host {
   return {
     timers,
     sendTimers: host.sendTimers?.(timers) ?? timers,
     random,
     log: host.logs.swim,
-    emit: (output) => own.outbox.push(output),
+    emit: (output) => localState.outbox.push(output),
     nonce: () => host.nonce(),
     onSuspicionChange: () => host.onMembersChanged?.(),
     meter,

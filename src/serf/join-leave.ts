@@ -22,16 +22,17 @@ export function joinCluster(
   replay: boolean,
   done: (result: JoinResult) => void,
 ): void {
-  const { own, swim } = ctx;
+  const { localState, swim } = ctx;
   // A seed source may call back from an input that did not go through `Serf`, so set the time here.
-  own.now = now;
-  if (own.state !== "alive") throw new OperatorError("Serf can't Join after Leave or Shutdown");
-  if (!replay) own.joinsIgnoringOld += 1;
+  localState.now = now;
+  if (localState.state !== "alive")
+    throw new OperatorError("Serf can't Join after Leave or Shutdown");
+  if (!replay) localState.joinsIgnoringOld += 1;
   swim.join(now, targets, (result) => {
-    if (!replay) own.joinsIgnoringOld -= 1;
+    if (!replay) localState.joinsIgnoringOld -= 1;
     // Serf broadcasts the join intent even while leaving. A member that receives it last then
     // mistakes the leave for a failure.
-    if (own.state === "alive" && result.contacted > 0) broadcastJoin(ctx, own.now);
+    if (localState.state === "alive" && result.contacted > 0) broadcastJoin(ctx, localState.now);
     done(result);
   });
 }
@@ -52,16 +53,16 @@ function broadcastJoin(
  * `leavePropagateDelay`. Like the latest Serf, it only logs a warning if a broadcast times out.
  */
 export function leaveCluster(ctx: SerfContext, now: Instant, done: () => void): void {
-  const { config, log, memberEvents, own, recorder, swim, timers, userEvents } = ctx;
-  if (own.state === "leaving") throw new OperatorError("Leave already in progress");
-  if (own.state === "left") {
+  const { config, log, memberEvents, localState, recorder, swim, timers, userEvents } = ctx;
+  if (localState.state === "leaving") throw new OperatorError("Leave already in progress");
+  if (localState.state === "left") {
     done();
     return;
   }
-  own.state = "leaving";
+  localState.state = "leaving";
   recorder?.recordLeave();
   const finish = (finishedAt: Instant): void => {
-    own.state = "left";
+    localState.state = "left";
     userEvents.coalescer.flush(finishedAt);
     memberEvents.flush(finishedAt);
     done();
@@ -70,7 +71,9 @@ export function leaveCluster(ctx: SerfContext, now: Instant, done: () => void): 
     if (!intentInTime) log.warn({}, "timeout while waiting for graceful leave");
     swim.leave(time, config.broadcastTimeout, (leaveInTime) => {
       if (!leaveInTime) log.warn({}, "timeout waiting for leave broadcast");
-      timers.at(own.now, (firedAt) => timers.at(firedAt + config.leavePropagateDelay, finish));
+      timers.at(localState.now, (firedAt) =>
+        timers.at(firedAt + config.leavePropagateDelay, finish),
+      );
     });
   });
 }
@@ -88,7 +91,7 @@ export function broadcastLeave(
   { node, prune }: Pick<LeaveIntent, "node" | "prune">,
   done: (now: Instant, inTime: boolean) => void,
 ): void {
-  const { broadcasts, clocks, config, membership, own, swim, timers } = ctx;
+  const { broadcasts, clocks, config, membership, localState, swim, timers } = ctx;
   const deadline = now + config.broadcastTimeout;
   let settled = false;
   const finish = (time: Instant, inTime: boolean): void => {
@@ -97,7 +100,7 @@ export function broadcastLeave(
     done(time, inTime);
   };
   // Defer to a timer, because the queue calls this while it is assembling a packet.
-  const onFinished = (): void => timers.at(own.now, (time) => finish(time, true));
+  const onFinished = (): void => timers.at(localState.now, (time) => finish(time, true));
   const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, node, prune };
   const hasPeers = membership.hasActivePeers();
   handleLeaveIntent(ctx, now, intent);

@@ -138,14 +138,14 @@ export class NameConflictResolver {
   }
 
   #lose({ claimants }: Resolution, count: string): void {
-    const { config, log, own: localAddress, isActive } = this.#ctx;
+    const { config, log, localState, isActive } = this.#ctx;
     this.#resolution = undefined;
     if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
     const theirs = formatAddress(claimants.theirs);
     const reason = `node name '${config.name}' is already in use at ${theirs}, and the cluster voted for that node ${count}; set a unique name with -node`;
-    localAddress.stopped = true;
-    localAddress.outbox.push({ kind: "stop", reason });
+    localState.stopped = true;
+    localState.outbox.push({ kind: "stop", reason });
   }
 
   /**

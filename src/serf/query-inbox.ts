@@ -114,7 +114,7 @@ export class QueryInbox {
  * expensive expression, never matches.
  */
 export function matchesFilters(
-  { config, log, own }: SerfBaseContext,
+  { config, log, localState }: SerfBaseContext,
   patterns: PatternCache,
   filters: readonly Bytes[] = [],
 ): boolean {
@@ -132,7 +132,7 @@ export function matchesFilters(
       return false;
     }
     const pattern = patterns.compile(filter.expr);
-    if (pattern !== undefined) return pattern.test(own.tags.get(filter.tag) ?? "");
+    if (pattern !== undefined) return pattern.test(localState.tags.get(filter.tag) ?? "");
     log.warn({}, `failed to compile filter regex (${filter.expr.slice(0, 256)})`);
     return false;
   });

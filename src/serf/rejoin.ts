@@ -14,7 +14,7 @@ type KnownNode = { readonly name: string; readonly address: Address };
  * side of a partition that began while we were down.
  */
 export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
-  const { config, log, membership, own, random, isActive, swim, timers } = ctx;
+  const { config, log, membership, localState, random, isActive, swim, timers } = ctx;
   const previous = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({
     name,
     address,
@@ -77,8 +77,8 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
     swim.join(now, [target.address], ({ contacted }) => {
       if (contacted > 0) {
         log.info({}, `Re-joined to previously known node: ${description}`);
-        scheduleRetry(own.now);
-      } else onFailure(own.now);
+        scheduleRetry(localState.now);
+      } else onFailure(localState.now);
     });
   }
 }

@@ -196,7 +196,7 @@ export class SeedJoiner {
   }
 
   #joinTarget(now: Instant, target: Address, reached: Set<string> | undefined, done: Done): void {
-    const { own: backoff, isActive } = this.#ctx;
+    const { localState, isActive } = this.#ctx;
     const { log, onContact, replay } = this.#options;
     const key = formatAddress(target);
     const recordContact = (): void => {
@@ -220,7 +220,7 @@ export class SeedJoiner {
           else this.#cost += pushPullCost;
           recordContact();
         }
-        done(backoff.now);
+        done(localState.now);
       });
       return;
     }

@@ -58,7 +58,7 @@ export class Serf {
   /** Of {@link #ctx}, for what is called with each packet: a simulation has thousands of members. */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
-  readonly #own: LocalState;
+  readonly #localState: LocalState;
 
   /**
    * Throws {@link OperatorError} if the tags are too large or the user event size limit is out of
@@ -73,7 +73,7 @@ export class Serf {
     this.#keyManager = new KeyManager(ctx);
     this.#timers = ctx.timers;
     this.#swim = ctx.swim;
-    this.#own = ctx.own;
+    this.#localState = ctx.localState;
   }
 
   /** Starts the node as a cluster of one. */
@@ -90,7 +90,7 @@ export class Serf {
   }
 
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
-    this.#own.now = now;
+    this.#localState.now = now;
     this.#swim.receivePacket(now, from, datagram);
   }
 
@@ -118,7 +118,7 @@ export class Serf {
 
   /** Runs the timers that are due. The driver calls this at {@link deadline}. */
   handleTimeout(now: Instant): void {
-    this.#own.now = now;
+    this.#localState.now = now;
     this.#timers.runDue(now);
   }
 
@@ -129,8 +129,8 @@ export class Serf {
 
   /** Removes and returns the pending outputs, in order. */
   drain(): SerfOutput[] {
-    const outputs = this.#own.outbox;
-    this.#own.outbox = [];
+    const outputs = this.#localState.outbox;
+    this.#localState.outbox = [];
     return outputs;
   }
 
@@ -150,7 +150,7 @@ export class Serf {
   /** Joins the seeds and keeps rejoining any that go missing. Call it at most once. */
   joinSeeds(now: Instant, options: SeedOptions): void {
     const seeds = new SeedJoiner(options, this.#enter(now));
-    this.#own.seeds = seeds;
+    this.#localState.seeds = seeds;
     seeds.start(now);
   }
 
@@ -182,12 +182,12 @@ export class Serf {
 
   /** Replaces the local tags. Throws {@link OperatorError} if they are too large. */
   setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandCallback): void {
-    const { config, own, swim, timers } = this.#enter(now);
+    const { config, localState, swim, timers } = this.#enter(now);
     encodeLocalTags(tags, config.delegateVersion);
-    own.tags = new Map(tags);
+    localState.tags = new Map(tags);
     swim.updateMeta(now, config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
-      timers.at(own.now, () => done(error));
+      timers.at(localState.now, () => done(error));
     });
   }
 
@@ -219,7 +219,7 @@ export class Serf {
     key: Bytes | undefined,
     done: (report: KeyReport) => void,
   ): void {
-    this.#own.now = now;
+    this.#localState.now = now;
     this.#keyManager.enqueue(now, { operation, key, done });
   }
 
@@ -232,7 +232,7 @@ export class Serf {
   }
 
   get state(): SerfState {
-    return this.#own.state;
+    return this.#localState.state;
   }
 
   /** The local member. Available once `start` has been called. */
@@ -328,7 +328,7 @@ export class Serf {
 
   /** Records the time of the current input and returns the context. */
   #enter(now: Instant): SerfContext {
-    this.#own.now = now;
+    this.#localState.now = now;
     return this.#ctx;
   }
 }

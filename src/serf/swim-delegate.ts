@@ -35,8 +35,8 @@ export class SwimDelegate implements Delegate {
   }
 
   meta(): Bytes {
-    const { config, own } = this.#ctx;
-    return encodeLocalTags(own.tags, config.delegateVersion);
+    const { config, localState } = this.#ctx;
+    return encodeLocalTags(localState.tags, config.delegateVersion);
   }
 
   ackPayload(): Bytes | undefined {
@@ -82,14 +82,19 @@ export class SwimDelegate implements Delegate {
   }
 
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void {
-    const { log, own, stateCodec } = this.#ctx;
+    const { log, localState, stateCodec } = this.#ctx;
     const remote = this.#decode(state, stateCodec.decode);
     if (remote === undefined) return;
     if (remote.kind !== "push-pull") {
       log.error({ kind: remote.kind }, "unexpected message type in remote state");
       return;
     }
-    mergeRemoteState(this.#ctx, now, remote, join && isLocalJoin && own.joinsIgnoringOld > 0);
+    mergeRemoteState(
+      this.#ctx,
+      now,
+      remote,
+      join && isLocalJoin && localState.joinsIgnoringOld > 0,
+    );
   }
 
   /**

@@ -123,7 +123,7 @@ export function countDecodeError(
   error: unknown,
 ): DecodeError {
   if (!(error instanceof DecodeError)) throw error;
-  counters.faults[error.reason] += 1;
+  counters.decodeErrors[error.reason] += 1;
   const fields = { from: formatAddress(peer), reason: error.reason, error: error.message };
   host.log.debug(fields, "failed to decode message");
   return error;

@@ -49,7 +49,7 @@ export class SwimCounters {
   pushPullsFailed = 0;
 
   /** Decode errors by reason. */
-  readonly faults = { ...zeroDecodeErrorCounts };
+  readonly decodeErrors = { ...zeroDecodeErrorCounts };
 }
 
 /** A number of packets or messages and their total size. */

@@ -22,8 +22,8 @@ export function reportProbe(
   outcome: ProbeReport["outcome"],
 ): void {
   const { diagnostics } = probe;
-  if (host.observe === undefined || diagnostics.observed) return;
-  diagnostics.observed = true;
+  if (host.observe === undefined || diagnostics.isReported) return;
+  diagnostics.isReported = true;
   host.observe({
     kind: "probe",
     node: probe.target.name,
@@ -33,8 +33,10 @@ export function reportProbe(
     nacks: probe.nacks,
     tcp: classifyTcpResult(probe, now >= probe.deadline),
     unheard: isolation.silentSince(probe.sentAt),
-    ...(diagnostics.heard && outcome !== "late" && { heard: true }),
-    ...(diagnostics.delay >= timerLagThreshold && { delay: Math.round(diagnostics.delay) }),
+    ...(diagnostics.receivedPacket && outcome !== "late" && { heard: true }),
+    ...(diagnostics.maxTimerLag >= timerLagThreshold && {
+      delay: Math.round(diagnostics.maxTimerLag),
+    }),
   });
 }
 
@@ -44,7 +46,7 @@ export function recordTimerLag(
   now: Instant,
   scheduledDelay: Millis,
 ): void {
-  diagnostics.delay = Math.max(diagnostics.delay, now - sentAt - scheduledDelay);
+  diagnostics.maxTimerLag = Math.max(diagnostics.maxTimerLag, now - sentAt - scheduledDelay);
 }
 
 /**

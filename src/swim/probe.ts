@@ -53,9 +53,9 @@ class ProbeDiagnostics {
   /** True if the most recent TCP fallback ping ended without a response. */
   dialFailed = false;
   /** Whether a report for this probe has been sent to the observer. */
-  observed = false;
+  isReported = false;
   /** Whether an unrelated packet from the target arrived during the probe. */
-  heard = false;
+  receivedPacket = false;
   /** The largest lag of any of this probe's timers. */
-  delay: Millis = 0;
+  maxTimerLag: Millis = 0;
 }

@@ -47,8 +47,8 @@ export class Prober {
   /** Called for each packet that decodes successfully. */
   notePacketFrom(from: Address): void {
     const probe = this.#current;
-    if (probe === undefined || probe.diagnostics.heard) return;
-    if (sameAddress(probe.target.address, from)) probe.diagnostics.heard = true;
+    if (probe === undefined || probe.diagnostics.receivedPacket) return;
+    if (sameAddress(probe.target.address, from)) probe.diagnostics.receivedPacket = true;
   }
 
   /**

@@ -78,7 +78,7 @@ describe("responding to a push/pull", () => {
     bench.delegate.errorToThrow = new DecodeError("malformed", "not a state");
     bench.request(pushPull([memberState("m2")], { userState: text("junk") }));
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
-    expect(bench.swim.counters.faults.malformed).toBe(1);
+    expect(bench.swim.counters.decodeErrors.malformed).toBe(1);
   });
 });
 

@@ -104,7 +104,7 @@ describe("stream error replies", () => {
       kind: "error",
       error: "Encryption is configured but remote state is not encrypted",
     });
-    expect(bench.swim.counters.faults.encryption).toBe(1);
+    expect(bench.swim.counters.decodeErrors.encryption).toBe(1);
   });
 
   test("sends a plaintext error if ciphertext arrives while encryption is disabled", () => {
@@ -141,7 +141,7 @@ describe("stream error replies", () => {
     const bench = SwimHarness.started();
     expect(readErrorReply(bench, Uint8Array.of(4, 0x80))).toBeUndefined();
     expect(readErrorReply(bench, Uint8Array.of(244, 1, 65, 0))).toBeUndefined();
-    expect(bench.swim.counters.faults).toMatchObject({ type: 1, label: 1 });
+    expect(bench.swim.counters.decodeErrors).toMatchObject({ type: 1, label: 1 });
   });
 });
 

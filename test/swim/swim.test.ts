@@ -147,7 +147,7 @@ describe("Swim.receivePacket", () => {
       makeAliveMessage("m3"),
     );
     expect(bench.view()).toMatchObject({ m2: "alive 1", m3: "alive 1" });
-    expect(bench.swim.counters.faults.type).toBe(1);
+    expect(bench.swim.counters.decodeErrors.type).toBe(1);
     expect(bench.host.lines).toContain("debug failed to decode message");
   });
 
@@ -156,9 +156,9 @@ describe("Swim.receivePacket", () => {
     for (const bytes of [[], [99], [4, 0x86], [12, 0, 0, 0, 0, 4], [244, 1, 65, 4]]) {
       bench.swim.receivePacket(0, address(from), Uint8Array.from(bytes));
     }
-    const { faults, packetsReceived } = bench.swim.counters;
+    const { decodeErrors, packetsReceived } = bench.swim.counters;
     expect(packetsReceived).toBe(4);
-    expect(faults).toMatchObject({ type: 1, truncated: 1, checksum: 1, label: 1 });
+    expect(decodeErrors).toMatchObject({ type: 1, truncated: 1, checksum: 1, label: 1 });
     expect(bench.view()).toEqual({ me: "alive 1" });
   });
 
@@ -166,7 +166,7 @@ describe("Swim.receivePacket", () => {
     const bench = SwimHarness.started({ keyring: new Keyring([text("0123456789abcdef")]) });
     bench.receive(from, makeAliveMessage("m2"));
     expect(bench.view()).toEqual({ me: "alive 1" });
-    expect(bench.swim.counters.faults.encryption).toBe(1);
+    expect(bench.swim.counters.decodeErrors.encryption).toBe(1);
   });
 
   test("propagates errors other than DecodeError", () => {

@@ -88,7 +88,7 @@ export const gossipFamilies: MetricFamilies = {
   "gossipd_decode_failures_total{reason}": {
     help: "Total number of packets and streams that could not be decoded, by reason.",
     read: ({ serf: { counters, swimCounters } }) => ({
-      ...swimCounters.faults,
+      ...swimCounters.decodeErrors,
       payload: counters.undecodable,
     }),
   },

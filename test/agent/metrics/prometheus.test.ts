@@ -134,11 +134,11 @@ test("exports packet and stream message counts and bytes by direction and kind",
 test("exports decode failures by reason", async () => {
   const member = createLoneMember();
   const before = await member.scrape();
-  const { faults } = member.node.serf.swimCounters;
-  for (const [index, reason] of Object.keys(faults).entries()) {
-    faults[reason as keyof typeof faults] += index + 1;
+  const { decodeErrors } = member.node.serf.swimCounters;
+  for (const [index, reason] of Object.keys(decodeErrors).entries()) {
+    decodeErrors[reason as keyof typeof faults] += index + 1;
   }
-  const expected = Object.keys(faults).map((reason, index) => [
+  const expected = Object.keys(decodeErrors).map((reason, index) => [
     `gossipd_decode_failures_total{reason="${reason}"}`,
     index + 1,
   ]);
