@@ -5,7 +5,7 @@ import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { decodeValues, readConfigPaths } from "../../../src/agent/config/config-file.js";
 import { unknownVariableWarnings } from "../../../src/agent/config/environment-layer.js";
 import { mergeLayers } from "../../../src/agent/config/merge.js";
-import { options, options } from "../../../src/agent/config/settings.js";
+import { options } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);

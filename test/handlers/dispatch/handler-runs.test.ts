@@ -215,7 +215,7 @@ describe("handler timeout", () => {
     { what: "SIGTERM ends the whole group", trap: "", failure: "signal: terminated" },
     { what: "SIGKILL ends what ignores it", trap: "trap '' TERM", failure: "signal: killed" },
     {
-      what: "also what ends in good order failed",
+      what: "counts as failed even if it exits with 0",
       trap: "trap 'exit 0' TERM",
       failure: "terminated by the agent",
     },
