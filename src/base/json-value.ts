@@ -65,14 +65,15 @@ export function describePosition(text: string, index: number): string {
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
 }
 
-/** Recognises other configuration formats by their first line that is not blank or a comment. */
+/**
+ * Recognises other configuration formats by their first line that is not blank, a comment or a
+ * section header.
+ */
 function detectOtherFormat(text: string): string | undefined {
-  const firstLine = text.split("\n").find((line) => !/^\s*(#|$)/.test(line));
+  const firstLine = text.split("\n").find((line) => !/^(#|\[[a-z][\w.-]*]$|$)/i.test(line.trim()));
   const line = firstLine?.trim().slice(0, 200) ?? "";
   if (/^(---|%YAML|- |[\w.-]+:(\s|$))/.test(line)) return "YAML";
-  if (/^([\w.-]+\s*(= |=$|\{$)|\[(?!true]|false]|null])[a-z][\w.-]*]$)/i.test(line))
-    return "TOML or HCL";
-  return undefined;
+  return /^[\w.-]+\s*(= |\{$)/.test(line) ? "TOML or HCL" : undefined;
 }
 
 function describeSyntaxError(text: string, start: number): string {

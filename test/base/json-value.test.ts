@@ -25,11 +25,17 @@ function syntaxErrorAt(line: number, column: number, expected: string): string {
 }
 
 test.for([
-  { text: "", fault: /^EOF$/ },
-  { text: " \n", fault: /^EOF$/ },
-  { text: '{"a":1', fault: /^unexpected EOF$/ },
-  { text: '{"a', fault: /^unexpected EOF$/ },
-  { text: '["a\\"]', fault: /^unexpected EOF$/ },
+  { text: "", fault: /^file is empty \(expected JSON\)$/ },
+  { text: " \n", fault: /^file is empty \(expected JSON\)$/ },
+  {
+    text: '{"a":1',
+    fault: /^unexpected end of file; check for a missing closing bracket or quote$/,
+  },
+  { text: '{"a', fault: /^unexpected end of file; check for a missing closing bracket or quote$/ },
+  {
+    text: '["a\\"]',
+    fault: /^unexpected end of file; check for a missing closing bracket or quote$/,
+  },
   { text: "{a:1}", fault: syntaxErrorAt(1, 2, "a key in double quotes") },
   { text: '{"a" 1}', fault: syntaxErrorAt(1, 6, "a colon") },
   { text: '{"a":1,}', fault: syntaxErrorAt(1, 8, "a key in double quotes") },

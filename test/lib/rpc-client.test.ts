@@ -82,7 +82,7 @@ test("subscribes to an event name that contains a comma", async () => {
   expect(received).toEqual(["a,b"]);
 });
 
-test.for<{ options: object; message: string }>([
+test.for<{ options: object; message: string; code?: OperatorError["code"] }>([
   {
     options: { address: "here" },
     message: '"address" must be HOST:PORT or [IPV6]:PORT, got "here"',
@@ -99,7 +99,7 @@ test.for<{ options: object; message: string }>([
   {
     options: { address: "127.0.0.1:1" },
     message: "dial tcp 127.0.0.1:1: connect: connection refused",
-    code: "GOSSIPD_ERR_CONNECTION_REFUSED" as const,
+    code: "GOSSIPD_ERR_CONNECTION_REFUSED",
   },
 ])("connect() rejects $options with a one-line error", async ({ options, message, code }) => {
   await expect(RpcClient.connect(options)).rejects.toThrow(

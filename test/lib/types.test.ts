@@ -22,6 +22,7 @@ type StandaloneOnlySettings =
   | "skipLeaveOnInterrupt"
   | "enableSyslog"
   | "syslogFacility"
+  | "logFormat"
   | "checkTcp"
   | "checkHttp"
   | "checkExec"
@@ -47,7 +48,7 @@ type OptionNames = {
 }[Exclude<keyof Settings, StandaloneOnlySettings>];
 
 test("AgentOptions covers every setting that applies to an embedded agent", () => {
-  expectTypeOf<Exclude<keyof AgentOptions, "log">>().toEqualTypeOf<OptionNames>();
+  expectTypeOf<Exclude<keyof AgentOptions, "log" | "logger">>().toEqualTypeOf<OptionNames>();
 });
 
 test("on() infers the event type from the event name", () => {

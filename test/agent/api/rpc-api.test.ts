@@ -364,7 +364,7 @@ describe("RPC query", () => {
         { kind: "response", from: "b", payload: Uint8Array.from(Buffer.from("1\n")) },
       ]),
     );
-    expect(doneAt - startedAt).toBeGreaterThanOrEqual(request.timeout);
+    expect(doneAt - startedAt).toBeGreaterThanOrEqual(Number(request.timeout));
   });
 
   test("sends done exactly once when a query is cancelled", async () => {

@@ -202,7 +202,7 @@ describe("environment layer", () => {
       GOSSIPD_Y: "",
     });
     expect(warnings).toEqual([
-      "Warning: unknown environment variable GOSSIPD_JOIN",
+      "Warning: unknown environment variable GOSSIPD_JOIN, did you mean GOSSIPD_START_JOIN?",
       "Warning: unknown environment variable GOSSIPD_RETRYJOIN, did you mean GOSSIPD_RETRY_JOIN?",
     ]);
   });

@@ -206,7 +206,7 @@ describe("readConfigPaths", () => {
     { text: "---\nbind: a\n", fault: "file appears to be YAML" },
     { text: "- a\n- b\n", fault: "file appears to be YAML" },
     { text: 'node_name = "a"\n', fault: "file appears to be TOML or HCL" },
-    { text: "[tags]\n", fault: "file appears to be TOML or HCL" },
+    { text: '[tags]\nrole = "web"\n', fault: "file appears to be TOML or HCL" },
   ])("rejects a file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "a.json": text }), "a.json");
     expect(() => read(path)).toThrow(`Error decoding '${path}': ${fault}`);
@@ -222,13 +222,17 @@ describe("flag names used as keys", () => {
     [{ mdns: { iface: "eth0" } }, '"interface"'],
     [{ config_file: "a.json" }, "the -config-file flag"],
   ] as const)("%j suggests %s", ([config, suggestion]) => {
-    expect(decodeValues(config).errors).toEqual([expect.stringContaining(`, did you mean ${suggestion}?`)]);
+    expect(decodeValues(config).errors).toEqual([
+      expect.stringContaining(`, did you mean ${suggestion}?`),
+    ]);
   });
 
   test("every flag that differs from its key suggests that key", () => {
     for (const { flag, key } of options) {
       if (flag === undefined || key === undefined || flag === key) continue;
-      expect(decodeValues({ [flag]: "" }).errors[0]).toContain(`did you mean "${key.split(".").at(-1)}"`);
+      expect(decodeValues({ [flag]: "" }).errors[0]).toContain(
+        `did you mean "${key.split(".").at(-1)}"`,
+      );
     }
   });
 

@@ -64,7 +64,7 @@ describe("tags file", () => {
   test.for([
     { text: '{"a":1}', fault: 'Failed to decode tags file: the value of tag "a" must be a string' },
     { text: "[]", fault: "Failed to decode tags file: expected a JSON object with string values" },
-    { text: "{", fault: "Failed to decode tags file: unexpected EOF" },
+    { text: "{", fault: "Failed to decode tags file: unexpected end of file" },
   ])("rejects a tags file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "tags.json": text }), "tags.json");
     expect(() => readTagsFile(path)).toThrow(fault);

@@ -136,7 +136,7 @@ test("exports decode failures by reason", async () => {
   const before = await member.scrape();
   const { decodeErrors } = member.node.serf.swimCounters;
   for (const [index, reason] of Object.keys(decodeErrors).entries()) {
-    decodeErrors[reason as keyof typeof faults] += index + 1;
+    decodeErrors[reason as keyof typeof decodeErrors] += index + 1;
   }
   const expected = Object.keys(decodeErrors).map((reason, index) => [
     `gossipd_decode_failures_total{reason="${reason}"}`,

@@ -79,7 +79,7 @@ test.for([
   },
   { dnsDomain: "home.local", fault: ".local is reserved for multicast DNS" },
   { dnsServices: { node: "*" }, fault: "dns_services node: invalid service name" },
-  { dnsServices: { a: "role=" }, fault: "dns_services a: selector" },
+  { dnsServices: { a: "role=" }, fault: "dns_services a: invalid selector" },
   { dnsServices: { a: 1 }, fault: 'dns_services a: expected a selector string such as "role=web"' },
   { dnsAllow: ["10.0.0.0/33"], fault: 'dns_allow: invalid IP address or CIDR range "10.0.0.0/33"' },
   {
