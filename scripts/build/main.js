@@ -1,6 +1,6 @@
 // Builds dist/bundle, the compiled part of the npm package. Run it from the repository root, after
-// `tsc -b src/lib` has emitted the library's declarations. docs/cost.md has the measurements behind
-// each optimization.
+// `tsc -b src/lib` has emitted the library's declarations. docs/benchmarks.md has the measurements
+// behind each optimization.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { bundleCli } from "./cli.js";
 import { writeDeclarations } from "./declarations.js";

@@ -70,6 +70,6 @@ export function bundleSimulator(outdir) {
 export async function writeManPage(outdir, version) {
   const outfile = "dist/man-page.js";
   await build({ ...nodeOptions, entryPoints: ["src/cli/man-page.ts"], outfile });
-  const { manPage } = await import(pathToFileURL(resolve(outfile)));
-  writeFileSync(`${outdir}/gossipd.1`, await manPage(version));
+  const { renderManPage } = await import(pathToFileURL(resolve(outfile)));
+  writeFileSync(`${outdir}/gossipd.1`, await renderManPage(version));
 }

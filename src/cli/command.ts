@@ -1,3 +1,4 @@
+import type { DropNoticeFormatter } from "../base/non-blocking-writer.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { ValueHint } from "../base/value-hint.js";
 import type { Environment } from "../system/process-group.js";
@@ -101,8 +102,9 @@ export interface Terminal {
   /**
    * Switches stdout and stderr to non-blocking log mode. The process then keeps running if a reader
    * exits or hangs or the disk fills up, and output that cannot be written is dropped.
+   * `formatDropNotice` replaces the default notice about dropped lines.
    */
-  enableLogMode(): void;
+  enableLogMode(formatDropNotice?: DropNoticeFormatter): void;
   /** Width of the terminal on stderr, or undefined if stderr is not a TTY. */
   readonly stderrColumns: number | undefined;
   /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */

@@ -36,10 +36,10 @@ export async function start(): Promise<void> {
     env: process.env,
     out: (text) => out.write(text),
     err: (text) => err.write(text),
-    enableLogMode: () => {
+    enableLogMode: (formatDropNotice) => {
       isLogMode = true;
-      out.enableLogMode();
-      err.enableLogMode();
+      out.enableLogMode(formatDropNotice);
+      err.enableLogMode(formatDropNotice);
     },
     stderrColumns: process.stderr.isTTY ? process.stderr.columns : undefined,
     useColours: supportsColours(process.stdout.isTTY, process.env),

@@ -4,7 +4,7 @@ import { getExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
-export async function manPage(version: string): Promise<string> {
+export async function renderManPage(version: string): Promise<string> {
   const sections = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
     renderCommandSection,
   );

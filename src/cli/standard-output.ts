@@ -53,8 +53,8 @@ export class StandardOutput {
    * Makes writes non-blocking, so that the process survives slow or closed readers by dropping
    * output.
    */
-  enableLogMode(): void {
-    this.#logWriter = new NonBlockingWriter(formatDroppedLinesWarning);
+  enableLogMode(formatDropNotice = formatDroppedLinesWarning): void {
+    this.#logWriter = new NonBlockingWriter(formatDropNotice);
     // Node.js writes to TTYs synchronously, so a terminal paused with Ctrl-S would block the whole
     // process.
     const { _handle: handle } = this.#stream as { _handle?: { setBlocking?(on: boolean): void } };

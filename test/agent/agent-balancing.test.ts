@@ -100,7 +100,7 @@ test("wait -lb-applied returns only after the balancer has applied the agent's v
   const web = await start(args, { name: "web1" });
   const flags = ["-tag=role=web", "-lb-applied", "-timeout=20s"];
   const first = await web.cli(["wait", "-members=1", ...flags]);
-  expect(first.stdout).toBe("1 member alive with tag role=web, 1 load balancer has applied it\n");
+  expect(first.stdout).toBe("1 member alive with tag role=web, 1 load balancer in sync\n");
   expect(proxy.servers()).toEqual([`server web1 ${web.ip}:80`]);
   const web2 = await start(args, { name: "web2" });
   expect((await web2.cli(["wait", "-members=2", ...flags])).code).toBe(0);

@@ -33,7 +33,7 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
     code: 0,
     lines: [
       "web.gossipd: found",
-      `${web2.ip}  web2  weight 100  no tag port, not in SRV`,
+      `${web2.ip}  web2  weight 100  no port tag, omitted from SRV records`,
       `-${" ".repeat(web2.ip.length - 1)}  web1  -           draining`,
       "",
     ],

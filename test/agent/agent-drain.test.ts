@@ -116,7 +116,7 @@ test("keeps the maint state while draining", async ({ cluster }) => {
   const agent = await cluster.join();
   expect(await agent.cli(["maint", "-no-wait"])).toMatchObject({
     code: 0,
-    stdout: "web is maint\n",
+    stdout: "web is in maintenance\n",
   });
   agent.signal("SIGTERM");
   await waitForOutput(agent, "waiting for load balancers");
@@ -132,7 +132,7 @@ test("drains and restores a member with commands run on another agent", async ({
   cluster.setReportedState("out");
   expect(await drained).toEqual({
     code: 0,
-    stdout: "web is draining\nedge on lb: out\nweb gets no requests any more\n",
+    stdout: "web is draining\nedge on lb: out\nweb is no longer receiving requests\n",
     stderr: "",
   });
   expect(agent.output).toMatch(/state changed by another member state=draining from=lb/);

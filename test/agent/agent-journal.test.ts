@@ -95,7 +95,7 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   await waitForOutput(agent, "handler failed; retrying");
   const before = await agent.cli(["handlers"]);
   expect(before.code).toBe(1);
-  expect(before.stdout).toMatch(/rests until try \d+ in/);
+  expect(before.stdout).toMatch(/retrying in \S+ \(attempt \d+\)/);
   handlers("user:go=true");
   agent.signal("SIGHUP");
   await waitForOutput(agent, "event handler added");
@@ -103,7 +103,7 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   await eventually("the new one ran", async () => {
     const { stdout } = await agent.cli(["handlers"]);
     return (
-      stdout.includes("last run     ") &&
+      stdout.includes("last run    ") &&
       stdout.startsWith("user:go=true") &&
       !stdout.includes("exit 1")
     );

@@ -34,7 +34,7 @@ describe("config check", () => {
     expect({ code, lines: stdout.split("\n") }).toEqual({
       code: 0,
       lines: [
-        "Warning: the environment variable GOSSIPD_NODENAME is unknown, did you mean GOSSIPD_NODE_NAME?",
+        "Warning: unknown environment variable GOSSIPD_NODENAME, did you mean GOSSIPD_NODE_NAME?",
         "Deprecation warning: 'Role' has been replaced with 'Tags'",
         "The configuration is valid.",
         "",
@@ -48,7 +48,7 @@ describe("config check", () => {
     expect({ code, stdout }).toEqual({
       code: 0,
       stdout:
-        "Warning: rpc_addr 0.0.0.0:7373 lets other machines command the agent without a token; set rpc_auth\n" +
+        "Warning: rpc_addr 0.0.0.0:7373 is reachable from other hosts without authentication; set rpc_auth\n" +
         "The configuration is valid.\n",
     });
     expect((await runConfig(args, { GOSSIPD_RPC_AUTH: "token" })).stdout).toBe(
@@ -69,10 +69,10 @@ describe("config check", () => {
       lines: [
         "",
         "The configuration is valid.",
-        "Warning: -tag (tags) has quotes that belong to its value (flag -tag)",
+        "Warning: the value of -tag (tags) includes literal quotes; remove them if they are unintended (flag -tag)",
         `Warning: handler member-join=${plain} x: is not executable`,
         `Warning: handler user:x=${missing}: there is no such file`,
-        "Warning: rpc_auth has quotes that belong to its value (environment GOSSIPD_RPC_AUTH)",
+        "Warning: the value of rpc_auth includes literal quotes; remove them if they are unintended (environment GOSSIPD_RPC_AUTH)",
       ],
     });
   });
@@ -110,10 +110,10 @@ describe("config check", () => {
     expect(stdout.trimEnd().split("\n").sort()).toEqual(
       [
         'Error: -retry-interval: time: missing unit in duration "5"',
-        'Invalid value "many" of GOSSIPD_RETRY_MAX_ATTEMPTS: expected a whole number',
+        'Invalid value "many" for GOSSIPD_RETRY_MAX_ATTEMPTS: expected an integer',
         "Error reading '/nonexistent': open /nonexistent: no such file or directory",
         `Error decoding '${a}': '' has invalid keys: nodename, did you mean "node_name"?`,
-        `Error decoding '${b}': unexpected EOF`,
+        `Error decoding '${b}': unexpected end of file; check for a missing closing bracket or quote`,
         "Warning: 'query_size_limit' is too low. Setting to 1024",
         "Invalid event script: Event 'foo' invoking 'x' (flag -event-handler)",
         "Invalid network interface: route ip+net: no such network interface: 'nonexistent0' (flag -iface)",
@@ -121,7 +121,7 @@ describe("config check", () => {
         "Failed to decode key from keyring: illegal base64 data at input byte 0 (flag -keyring-file)",
         "Unknown profile: moon (environment GOSSIPD_PROFILE)",
         `Protocol version '9' too high. Must be in range: [2, 5] (file ${a})`,
-        "Failed to decode tags file: expected an object of strings (flag -tags-file)",
+        "Failed to decode tags file: expected a JSON object with string values (flag -tags-file)",
         "address nowhere: missing port in address (flag -rpc-addr)",
         "user event size limit exceeds limit of 9216 bytes (environment GOSSIPD_USER_EVENT_SIZE_LIMIT)",
         `Failed to resolve /x: empty node name provided (file ${a})`,
@@ -136,11 +136,11 @@ describe("config check", () => {
     [`-tag=a=${"x".repeat(600)}`, "Encoded length of tags exceeds limit of 512 bytes (flag -tag)"],
     [
       "-restart=often",
-      '-restart (restart): "often" is none of no, on-failure, on-failure:N and always (flag -restart)',
+      '-restart (restart): invalid policy "often" (expected no, on-failure, on-failure:N or always) (flag -restart)',
     ],
     [
       "-check-tcp=x",
-      '-check-tcp (check_tcp): "x" is no port such as 8080 and no HOST:PORT (flag -check-tcp)',
+      '-check-tcp (check_tcp): invalid address "x" (expected PORT or HOST:PORT) (flag -check-tcp)',
     ],
     ["-bind=127.0.0.1:x", "Invalid bind address: address tcp/x: unknown port (flag -bind)"],
     ["-advertise=1:2:3", "Invalid advertise address: address 1:2:3: too many colons in address"],

@@ -383,7 +383,7 @@ Standard input:
   test("rejects an invalid members file, an unknown event and extra arguments", async () => {
     const path = join(createTempDir(), "nodes.json");
     for (const [text, message] of [
-      ["", "EOF"],
+      ["", "file is empty (expected JSON)"],
       ["{}", "expected a list of members"],
       ["[1]", "member 1: expected an object"],
       ['[{"name":""}]', 'member 1: missing "name"'],

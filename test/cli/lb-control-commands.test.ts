@@ -130,8 +130,8 @@ test.for([
     "Specify a member and a state: ready, drain, out or none.\n\nUsage: gossipd lb override ",
   ],
   ["override a gone", 'Invalid state "gone": expected ready, drain, out or none.\n\nUsage: '],
-  ["", "There is no lb \n\nUsage: gossipd lb COMMAND"],
-  ["statsu", "There is no lb statsu, did you mean status?\n\nUsage: gossipd lb COMMAND"],
+  ["", 'Unknown command "lb ".\n\nUsage: gossipd lb COMMAND'],
+  ["statsu", 'Unknown command "lb statsu". Did you mean "lb status"?\n\nUsage: gossipd lb COMMAND'],
   [
     "apply",
     "No load balancer config specified. Use -lb FILE or set GOSSIPD_LB.\n\nUsage: gossipd lb apply ",

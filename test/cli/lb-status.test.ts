@@ -292,7 +292,7 @@ describe("status of the agent's own balancers", () => {
     fakeAgent.api.memberList = [member("web1", { tags: { role: "web" } }), member("web2")];
     const { stdout } = await runCliCommand(fakeAgent, "members");
     expect(stdout).toBe(
-      "web1  127.0.0.1:7946  alive  role=web  held out of edge, api until 2026-01-01 12:00:05.000\n" +
+      "web1  127.0.0.1:7946  alive  role=web  flap-damped by edge, api until 2026-01-01 12:00:05.000\n" +
         "web2  127.0.0.1:7946  alive\n",
     );
     const { members } = JSON.parse(

@@ -267,7 +267,7 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   await eventually("it is drawn anew", () => getFrame()[1]?.startsWith("0 members"));
   await fakeAgent.server.close();
   await eventually("it says that the agent is away", () =>
-    getFrame().at(-1)?.startsWith("agent away: "),
+    getFrame().at(-1)?.startsWith("agent unreachable: "),
   );
   screen.listener?.onKey("q");
   expect(await exitCode).toBe(0);

@@ -247,8 +247,8 @@ test("warns about NAT with the observed address, and not after the advertise add
 
 describe("one-way UDP filtering", () => {
   test.for([
-    ["in", "INPUT", "datagrams of another member do not arrive here"],
-    ["out", "OUTPUT", "datagrams of this agent do not reach another member"],
+    ["in", "INPUT", "no UDP packets are arriving from a member"],
+    ["out", "OUTPUT", "outbound UDP to a member is blocked"],
   ] as const)("warns once when UDP cannot get %s", async ([, chain, warning]) => {
     const network = await hosts.network("udp");
     const lb = await hosts.start("lb", { networks: [network] });
@@ -287,7 +287,7 @@ test("picks the right network and detects blocked UDP with a Serf peer", async (
   expect(await lb.exec("serf", "members")).toMatch(new RegExp(`web +${webIp}:7946 +alive`));
   expect((await web.tryExec("gossipd", "health")).output).toBe("web is healthy: 2 members alive");
   await web.configureNetwork(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
-  const warning = "datagrams of another member do not arrive here";
+  const warning = "no UDP packets are arriving from a member";
   await timeUntil("the agent logs a warning", async () => (await web.logs()).includes(warning));
 });
 

@@ -146,7 +146,7 @@ test("the man page lists every command and flag and escapes roff markup", () => 
     ([, name]) => `.SS gossipd ${name} `,
   );
   const flags = Array.from(
-    help("run", "-h").matchAll(/^ {2}(-\S+)/gm),
+    (help("agent", "-h") + help("run", "-h")).matchAll(/^ {2}(-\S+)/gm),
     ([, flag]) => `\\fB${flag}\\fR`,
   );
   expect(commands.length).toBeGreaterThan(20);

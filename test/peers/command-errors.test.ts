@@ -89,7 +89,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
     "rejects the unknown command %s with Serf's exit code",
     async (name) => {
       const [gossipd, serf] = await runBoth([name]);
-      expect(gossipd).toEqual({ ...serf, stderr: `There is no command ${name}.` });
+      expect(gossipd).toEqual({ ...serf, stderr: `Unknown command "${name}".` });
     },
   );
 
@@ -140,7 +140,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
       const unusedAddress = `${ip(3)}:7373`;
       const [gossipd, serf] = await runBoth([command, `-rpc-addr=${unusedAddress}`, ...rest]);
       expect(serf).toMatchObject({ code: 1, stderr: "" });
-      expect(gossipd).toEqual({ ...serf, stderr: expect.stringMatching(/^No agent runs at /) });
+      expect(gossipd).toEqual({
+        ...serf,
+        stderr: expect.stringMatching(/^No agent is listening on /),
+      });
       const [byEnvironment, serfByEnvironment] = await runBoth(args, { SERF_RPC_ADDR: ip(3) });
       expect(byEnvironment).toEqual(serfByEnvironment);
     },

@@ -223,7 +223,7 @@ http {
     writeFileSync(nginx.layout.config, text(web.port)(nginx.layout).replace("listen", "lissten"));
     const refused = proxyFailures(await runDoctor(flags));
     expect(refused[0]).toMatch(
-      /^proxy-config: .*nginx refuses the file: .*unknown directive "lissten"/,
+      /^proxy-config: .*nginx rejected the config: .*unknown directive "lissten"/,
     );
   });
 });

@@ -233,7 +233,7 @@ backend cache
         /^backend cache of \S+: HAProxy answers 503, since none of its 2 servers accepts connections\n/,
       );
       expect(text).toMatch(/1\. server cache\/cache1 at \S+: connection refused: nothing listens/);
-      expect(text).toContain("remedy: start the service on cache1");
+      expect(text).toContain("Fix:   start the service on cache1");
       expect(text).toContain("gossipd doctor -service");
     });
 

@@ -169,7 +169,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     process.stdout.write(`left ${elapsed.toFixed(0)} ms after the signal\n`);
     await expectNoLoss(loads);
     const drainedPattern =
-      /load balancer sends no requests here balancer=(\w+) member=(\w+) state=out/g;
+      /load balancer finished draining this member balancer=(\w+) member=(\w+) state=out/g;
     expect(
       [...agent.output.matchAll(drainedPattern)].map(([, ...names]) => names.join()).sort(),
     ).toEqual(["edge,lb1", "haproxy,lb2"]);
@@ -183,7 +183,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     expect(drain).toEqual({
       code: 0,
       stdout:
-        "web4 is draining\nedge on lb1: out\nhaproxy on lb2: out\nweb4 gets no requests any more\n",
+        "web4 is draining\nedge on lb1: out\nhaproxy on lb2: out\nweb4 is no longer receiving requests\n",
       stderr: "",
     });
     await web.child.stop();
@@ -191,7 +191,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     const restarted = await WebProcess.start({ name: "web4", ip: web.ip, port: web.port });
     webs.push(restarted);
     const ready = await changeState("ready", "web4");
-    expect(ready.stdout).toContain("web4 gets requests\n");
+    expect(ready.stdout).toContain("web4 is receiving requests\n");
     expect(ready.code).toBe(0);
     for (const proxy of proxies) await waitForServed(proxy, restarted, true);
   });
@@ -202,7 +202,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     const refused = await builtIn.cli(["drain", "-no-wait", "web6"]);
     expect(refused).toMatchObject({
       code: 1,
-      stdout: `web6 did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags -set state=draining\n`,
+      stdout: `web6 did not respond. If it is a Serf agent, run this on its host: serf tags -set state=draining\n`,
     });
     const loads = await startLoad("web6");
     expect((await agent.cli(["tags", "-set", "state=draining"])).code).toBe(0);
@@ -239,7 +239,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     agent.signal("SIGTERM");
     expect(await agent.exited).toBe(0);
     expect(agent.output).toMatch(/balancer=edge member=lb1 state=out/);
-    expect(agent.output).not.toContain("did not take us out");
-    expect(agent.output.match(/sends no requests here/g)).toHaveLength(1);
+    expect(agent.output).not.toContain("did not finish draining");
+    expect(agent.output.match(/finished draining this member/g)).toHaveLength(1);
   });
 });

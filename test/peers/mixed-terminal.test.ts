@@ -28,8 +28,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     });
 
     test.for([
-      ["g1", "2 of 3 answered and agree\nsame here:  g1, g2\nno answer:  s1 ("],
-      ["s1", "3 of 3 answered and agree\nsame here:  g1, g2, s1\n"],
+      ["g1", "2 of 3 responded; views agree\nsame view:  g1, g2\nno reply:   s1 ("],
+      ["s1", "3 of 3 responded; views agree\nsame view:  g1, g2, s1\n"],
     ] as const)("members -agree compares member lists through %s", async ([name, expected]) => {
       const waited = await getAgent(name).cli(["wait", "-agree", "-members=3"], "gossipd");
       expect(waited.code).toBe(0);

@@ -137,7 +137,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   });
 
   test.each(kinds)(
-    "%s sends well-formed statsd lines in packets of at most 1,400 bytes",
+    "%s sends well-formed statsd lines in packets of at most 1,400 bytes long",
     (kind) => {
       const { lines, packets } = server(kind);
       const format = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;

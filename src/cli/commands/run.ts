@@ -70,7 +70,12 @@ Configuration:
     const err = (text: string): void => terminal.err(text);
     warnIfPidOne(err);
     terminal.enableLogMode();
-    const agentOutput = { program: terminal.program, out: err, err };
+    const agentOutput = {
+      program: terminal.program,
+      out: err,
+      err,
+      enableLogMode: terminal.enableLogMode.bind(terminal),
+    };
     return await runAgent(
       toConfigInputs(args, terminal),
       agentOutput,

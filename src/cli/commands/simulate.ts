@@ -28,12 +28,6 @@ export const simulateCommand: Command = {
     "agent's own code, time and network are not real, and the same seed gives the same figures. A " +
     "user event, a change of tags, leaves and then crashes follow each other.",
   options: simulateOptions,
-  epilogue: `Examples:
-
-  gossipd simulate -nodes 1000 -loss 2% -kill 5%
-  gossipd simulate -nodes 10,100,1000 -repeat 5 -html report.html
-  gossipd simulate -nodes 50 -profile wan -network regions -kill-hosts 3
-  gossipd simulate -nodes 100 -stall 16% -stall-for 20s -format json`,
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("simulate takes flags only.");
     const print = createPrinter(args, terminal);
