@@ -26,7 +26,7 @@ const totalBarWidth = 16;
 /**
  * Twelve clients send a few hundred requests per second: enough to reveal errors, but a light load.
  */
-const clients = { fresh: 6, kept: 6, pause: 30 } as const;
+const clients = { newConnectionClients: 6, keepAliveClients: 6, pause: 30 } as const;
 
 /**
  * How long the balancer is observed after each change, to verify that its backends stay correct.
@@ -105,16 +105,16 @@ function formatStatusLine(
   interactive: InteractiveSession | undefined,
 ): string[] {
   const recent = runner.takeRecent();
-  const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
+  const names = new Set([...cluster.running, ...[...recent.responsesByNode.keys()].sort()]);
   const parts = [...names].map((name) => {
-    const share = (recent.answeredBy.get(name) ?? 0) / Math.max(1, recent.answered);
+    const share = (recent.responsesByNode.get(name) ?? 0) / Math.max(1, recent.answered);
     const title = name === interactive?.selected ? paint(name, "inverse") : name;
     return `${title} ${paintName(name, "█".repeat(Math.round(share * totalBarWidth)))} `;
   });
   const lost = runner.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
   const losses = paint(`lost ${lost}`, lost > 0 ? "red" : "green");
   if (interactive === undefined) return [...parts, ` ${losses}`];
-  const keys = keyLabels.map((word) => paint(word[0] ?? "", "bold") + word.slice(1));
+  const keys = keyLabels.map((label) => paint(label[0] ?? "", "bold") + label.slice(1));
   return [...parts, ` ${losses}  `, keys.join(" ")];
 }
 
@@ -137,7 +137,7 @@ export function scriptedSteps(restartKilled: boolean): readonly DemoStep[] {
 async function runScript(runner: StepRunner, steps: readonly DemoStep[]): Promise<void> {
   await sleep(observeTime);
   for (const step of steps) {
-    if (runner.phases.at(-1)?.checker.settledAfter === undefined) return;
+    if (runner.phases.at(-1)?.checker.convergedAfter === undefined) return;
     printEvent("script", formatStepTitle(step));
     const { tally } = await runner.perform(step);
     await sleep(observeTime);

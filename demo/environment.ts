@@ -53,8 +53,8 @@ export class DemoEnvironment {
 
   /** Returns the path of `program`, or undefined if it is not installed. */
   find(program: string): string | undefined {
-    const found = findInPath(program, this.path);
-    return found && resolve(found);
+    const path = findInPath(program, this.path);
+    return path && resolve(path);
   }
 
   /** Returns the path of a file in the demo's directory. */

@@ -69,7 +69,7 @@ export class ConvergenceChecker {
   readonly expected: ExpectedServers;
   /** Distinct error messages, at most {@link maxErrors}. */
   readonly errors: string[] = [];
-  settledAt: Instant | undefined;
+  convergedAt: Instant | undefined;
   readonly startedAt: Instant;
   readonly timeout: Millis;
   readonly #unaffected: ExpectedServers;
@@ -91,8 +91,8 @@ export class ConvergenceChecker {
   }
 
   /** Time taken to converge, or undefined if the balancer has not converged yet. */
-  get settledAfter(): Millis | undefined {
-    return this.settledAt === undefined ? undefined : this.settledAt - this.startedAt;
+  get convergedAfter(): Millis | undefined {
+    return this.convergedAt === undefined ? undefined : this.convergedAt - this.startedAt;
   }
 
   /** Checks one observation. `served` is undefined if the balancer did not respond. */
@@ -104,10 +104,10 @@ export class ConvergenceChecker {
     }
     this.#lastResponseAt = now;
     const mismatches = diffServers(this.expected, served);
-    if (this.settledAt !== undefined) {
+    if (this.convergedAt !== undefined) {
       for (const difference of mismatches) this.#recordError(`after it had settled, ${difference}`);
     } else if (mismatches.length === 0) {
-      this.settledAt = now;
+      this.convergedAt = now;
     } else {
       this.#checkTransition(now, mismatches, served);
     }

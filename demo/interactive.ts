@@ -114,7 +114,7 @@ export class InteractiveSession {
     try {
       const phase = await this.#runner.perform(step);
       const { answered, lost } = phase.tally;
-      const settled = `settled after ${formatSeconds(phase.checker.settledAfter)}`;
+      const settled = `settled after ${formatSeconds(phase.checker.convergedAfter)}`;
       printEvent("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
     } catch (error) {
       printEvent(step.name, errorMessage(error));

@@ -10,16 +10,19 @@ interface LoadOptions {
   readonly ip: string;
   readonly port: number;
   /** Number of clients that open a new connection for each request. */
-  readonly fresh: number;
+  readonly newConnectionClients: number;
   /** Number of clients that use keep-alive connections. */
-  readonly kept: number;
+  readonly keepAliveClients: number;
   /** Average delay between a response and the client's next request. */
   readonly pause: Millis;
   readonly onOutcome: (outcome: RequestOutcome) => void;
 }
 
 /** The result and timing of one request. */
-export type RequestOutcome = { readonly began: Instant; readonly took: Millis } & RequestResult;
+export type RequestOutcome = {
+  readonly startedAt: Instant;
+  readonly duration: Millis;
+} & RequestResult;
 
 type RequestResult =
   | { readonly kind: "answered"; readonly by: string }
@@ -33,19 +36,22 @@ type RequestResult =
  * Returns a function that stops the load and resolves when all in-flight requests have finished.
  */
 export function startLoad(options: LoadOptions): () => Promise<void> {
-  const { fresh, ip: host, kept, onOutcome, pause, port } = options;
+  const { newConnectionClients, ip: host, keepAliveClients, onOutcome, pause, port } = options;
   let running = true;
-  const clients = Array.from({ length: fresh + kept }, async (_, index) => {
-    const agent = new Agent({ keepAlive: index >= fresh, maxSockets: 1 });
-    for (let requestNumber = 1; running; requestNumber += 1) {
-      const began = performance.now();
-      const method = requestNumber % 4 === 0 ? "POST" : "GET";
-      const result = await sendRequest({ host, port, agent, method });
-      onOutcome({ ...result, began, took: performance.now() - began });
-      await sleep(pause * (0.5 + Math.random()));
-    }
-    agent.destroy();
-  });
+  const clients = Array.from(
+    { length: newConnectionClients + keepAliveClients },
+    async (_, index) => {
+      const agent = new Agent({ keepAlive: index >= newConnectionClients, maxSockets: 1 });
+      for (let requestNumber = 1; running; requestNumber += 1) {
+        const startedAt = performance.now();
+        const method = requestNumber % 4 === 0 ? "POST" : "GET";
+        const result = await sendRequest({ host, port, agent, method });
+        onOutcome({ ...result, startedAt, duration: performance.now() - startedAt });
+        await sleep(pause * (0.5 + Math.random()));
+      }
+      agent.destroy();
+    },
+  );
   return async () => {
     running = false;
     await Promise.all(clients);
@@ -79,7 +85,7 @@ export function requestOnce(options: RequestOptions, timeout: Millis) {
 /** Counts responses by node and failures by reason. */
 export class RequestTally {
   /** Response count per web node. */
-  readonly answeredBy = new Map<string, number>();
+  readonly responsesByNode = new Map<string, number>();
   /** Failure count per distinct reason. */
   readonly lostByReason = new Map<string, number>();
   answered = 0;
@@ -87,11 +93,11 @@ export class RequestTally {
   slowest: Millis = 0;
 
   add(outcome: RequestOutcome): void {
-    this.slowest = Math.max(this.slowest, outcome.took);
+    this.slowest = Math.max(this.slowest, outcome.duration);
     this[outcome.kind] += 1;
     const [counts, key] =
       outcome.kind === "answered"
-        ? [this.answeredBy, outcome.by]
+        ? [this.responsesByNode, outcome.by]
         : [this.lostByReason, outcome.reason];
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }

@@ -6,36 +6,36 @@ import { type RequestOutcome, RequestTally } from "./load.js";
 export class Phase {
   readonly title: string;
   /** Whether the change is graceful, in which case no request may fail. */
-  readonly planned: boolean;
+  readonly graceful: boolean;
   readonly checker: ConvergenceChecker;
   readonly tally = new RequestTally();
   /** Number of failed requests that started after the balancer had converged. */
-  lostAfterSettling = 0;
+  lostAfterConvergence = 0;
 
-  constructor(title: string, planned: boolean, checker: ConvergenceChecker) {
+  constructor(title: string, graceful: boolean, checker: ConvergenceChecker) {
     this.title = title;
-    this.planned = planned;
+    this.graceful = graceful;
     this.checker = checker;
   }
 
   add(outcome: RequestOutcome): void {
     this.tally.add(outcome);
-    const { settledAt } = this.checker;
-    const late = settledAt !== undefined && outcome.began > settledAt;
-    if (outcome.kind === "lost" && late) this.lostAfterSettling += 1;
+    const { convergedAt } = this.checker;
+    const late = convergedAt !== undefined && outcome.startedAt > convergedAt;
+    if (outcome.kind === "lost" && late) this.lostAfterConvergence += 1;
   }
 
   /** Returns the error messages for this phase, or an empty list if it passed. */
   getErrors(): string[] {
     const { lost, lostByReason } = this.tally;
     const errors = [...this.checker.errors];
-    if (this.checker.settledAfter === undefined)
+    if (this.checker.convergedAfter === undefined)
       errors.push("the balancer never served what it should");
-    if (this.planned && lost > 0) {
+    if (this.graceful && lost > 0) {
       const reasons = [...lostByReason].map(([reason, count]) => `${count} x ${reason}`).join(", ");
       errors.push(`a planned change lost ${lost} requests: ${reasons}`);
-    } else if (this.lostAfterSettling > 0) {
-      errors.push(`${this.lostAfterSettling} requests were lost after the balancer had settled`);
+    } else if (this.lostAfterConvergence > 0) {
+      errors.push(`${this.lostAfterConvergence} requests were lost after the balancer had settled`);
     }
     return errors;
   }
@@ -46,10 +46,10 @@ export class Phase {
  * belongs to the crash. `phases` must be in order. Returns undefined if there are none.
  */
 export function findPhase(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
-  const ended = outcome.began + outcome.took;
-  const startIndex = phases.findLastIndex((phase) => phase.checker.startedAt <= outcome.began);
+  const ended = outcome.startedAt + outcome.duration;
+  const startIndex = phases.findLastIndex((phase) => phase.checker.startedAt <= outcome.startedAt);
   const first = Math.max(0, startIndex);
-  const overlapsCrash = (phase: Phase) => !phase.planned && phase.checker.startedAt <= ended;
+  const overlapsCrash = (phase: Phase) => !phase.graceful && phase.checker.startedAt <= ended;
   return phases.slice(first).find(overlapsCrash) ?? phases[first];
 }
 
@@ -60,13 +60,15 @@ export function formatSeconds(time: Millis | undefined): string {
 
 /** Formats the result table, with one row per phase and one column per web node. */
 export function formatSummary(phases: readonly Phase[]): string[] {
-  const names = [...new Set(phases.flatMap((phase) => [...phase.tally.answeredBy.keys()]))].sort();
+  const names = [
+    ...new Set(phases.flatMap((phase) => [...phase.tally.responsesByNode.keys()])),
+  ].sort();
   const head = ["", "settled", "answered", ...names, "slowest", "lost"];
   const rows = phases.map((phase) => [
     phase.title,
-    formatSeconds(phase.checker.settledAfter),
+    formatSeconds(phase.checker.convergedAfter),
     String(phase.tally.answered),
-    ...names.map((name) => String(phase.tally.answeredBy.get(name) ?? "-")),
+    ...names.map((name) => String(phase.tally.responsesByNode.get(name) ?? "-")),
     `${Math.round(phase.tally.slowest)} ms`,
     String(phase.tally.lost),
   ]);
@@ -83,7 +85,7 @@ export function evaluateRun(phases: readonly Phase[]): { passed: boolean; lines:
     phase.getErrors().map((text) => `${phase.title}: ${text}`),
   );
   if (errors.length > 0) return { passed: false, lines: errors };
-  const crashes = phases.filter((phase) => !phase.planned);
+  const crashes = phases.filter((phase) => !phase.graceful);
   const lost = crashes.reduce((sum, phase) => sum + phase.tally.lost, 0);
   const lines = [
     "The balancer was right whenever it had settled; no planned change lost a request.",

@@ -85,9 +85,9 @@ export class StepRunner {
     this.phases.push(phase);
     if (this.phases.length === 1) this.#observe();
     await Promise.all(changes.map((change) => this.#cluster.apply(change)));
-    if (await pollUntil(() => checker.settledAt !== undefined, timeout + 1_000)) {
-      const took = formatSeconds(checker.settledAfter);
-      printEvent("balancer", `serves what it should, ${took} after the change began`);
+    if (await pollUntil(() => checker.convergedAt !== undefined, timeout + 1_000)) {
+      const duration = formatSeconds(checker.convergedAfter);
+      printEvent("balancer", `serves what it should, ${duration} after the change began`);
     }
     return phase;
   }

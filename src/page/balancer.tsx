@@ -76,7 +76,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
           now={now}
         />
       ))}
-      <p class="nothing">
+      <p class="empty-note">
         {pools.length === 0 && "It has no pools yet. "}Written to {sanitizeText(file)}
       </p>
     </details>

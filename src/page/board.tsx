@@ -49,7 +49,7 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
       role="listbox"
       tabIndex={0}
       aria-label="Members; arrow keys choose one"
-      aria-activedescendant={selected === undefined ? undefined : "chosen-member"}
+      aria-activedescendant={selected === undefined ? undefined : "selected-member"}
       style={{ "--cell": `${cells.width}px` }}
       onKeyDown={onKeyDown}
     >
@@ -148,14 +148,14 @@ const Cell = memo(function Cell(props: CellProps): JSX.Element {
   const isDot = detail === "dot" && status !== "failed" && status !== "suspected";
   return (
     <div
-      id={selected ? "chosen-member" : undefined}
+      id={selected ? "selected-member" : undefined}
       role="option"
       aria-selected={selected}
       aria-label={`${sanitizeText(name)}, ${status}`}
       title={`${sanitizeText(name)} · ${note}`}
-      class={`cell ${status}${isDot ? " dot" : ""}${isSelf ? " own" : ""}`}
+      class={`cell ${status}${isDot ? " dot" : ""}${isSelf ? " self" : ""}`}
       data-member={name}
-      data-standing={status}
+      data-status={status}
       onClick={() => select(name)}
     >
       {!isDot && detail !== "small" && <StatusIcon status={status} />}

@@ -212,7 +212,7 @@ const memberEventLabels = {
   "member-leave": "left",
   "member-failed": "failed",
   "member-update": "changed",
-  "member-reap": "forgotten",
+  "member-reap": "reaped",
 } as const;
 
 const stallLabels = {

@@ -76,9 +76,9 @@ export function formatNumber(count: number): string {
 export function truncateMiddle(text: string, maxLength: number): string {
   const chars = [...text];
   if (chars.length <= maxLength) return text;
-  const kept = maxLength - 1;
-  const head = Math.ceil(kept * 0.6);
-  return `${chars.slice(0, head).join("")}…${chars.slice(chars.length - (kept - head)).join("")}`;
+  const remaining = maxLength - 1;
+  const head = Math.ceil(remaining * 0.6);
+  return `${chars.slice(0, head).join("")}…${chars.slice(chars.length - (remaining - head)).join("")}`;
 }
 
 /**

@@ -12,11 +12,11 @@ export function Sentence({ parts }: { parts: readonly SentencePart[] }): (JSX.El
   );
 }
 
-export function MemberName({ name, atMost }: { name: string; atMost?: number }): JSX.Element {
+export function MemberName({ name, maxLength }: { name: string; maxLength?: number }): JSX.Element {
   const { select } = useActions();
   return (
     <button type="button" class="name" onClick={() => select(name)}>
-      {truncateMiddle(sanitizeText(name), atMost ?? name.length)}
+      {truncateMiddle(sanitizeText(name), maxLength ?? name.length)}
     </button>
   );
 }

@@ -59,15 +59,15 @@ export interface CellLayout {
 }
 
 /**
- * Cell metrics in pixels, including gaps, for each detail level: `letter` is the width of a
- * character, `beside` the padding around the name and `least` the minimum width. `most` is the
+ * Cell metrics in pixels, including gaps, for each detail level: `charWidth` is the width of a
+ * character, `padding` the padding around the name and `minWidth` the minimum width. `maxHeight` is the
  * board height above which the next level is used. It is larger for the compact levels, because
  * keeping names visible is worth some scrolling.
  */
 const cellSizes = [
-  { detail: "full", letter: 8.9, beside: 46, least: 150, height: 54, most: 400 },
-  { detail: "name", letter: 8.9, beside: 42, least: 90, height: 34, most: 620 },
-  { detail: "small", letter: 7.1, beside: 18, least: 44, height: 23, most: 900 },
+  { detail: "full", charWidth: 8.9, padding: 46, minWidth: 150, height: 54, maxHeight: 400 },
+  { detail: "name", charWidth: 8.9, padding: 42, minWidth: 90, height: 34, maxHeight: 620 },
+  { detail: "small", charWidth: 7.1, padding: 18, minWidth: 44, height: 23, maxHeight: 900 },
 ] as const;
 
 /** Longer names are truncated in the middle. */
@@ -80,11 +80,14 @@ export const maxNameChars = 30;
 export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number): CellLayout {
   const nameLengths = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
   const longest = Math.min(maxNameChars, Math.max(...nameLengths, 1));
-  for (const { beside, detail, height, least, letter, most } of cellSizes) {
-    const width = Math.min(availableWidth, Math.max(least, Math.ceil(longest * letter + beside)));
+  for (const { padding, detail, height, minWidth, charWidth, maxHeight } of cellSizes) {
+    const width = Math.min(
+      availableWidth,
+      Math.max(minWidth, Math.ceil(longest * charWidth + padding)),
+    );
     const columns = Math.max(1, Math.floor(availableWidth / width));
     const rows = lanes.reduce((sum, { members }) => sum + Math.ceil(members.length / columns), 0);
-    if (rows * height + lanes.length * 12 <= most) return { detail, width };
+    if (rows * height + lanes.length * 12 <= maxHeight) return { detail, width };
   }
   return { detail: "dot", width: 16 };
 }

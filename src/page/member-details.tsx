@@ -50,7 +50,7 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
       </header>
       <dl>
         <Term title="Status">
-          <span class={`standing ${status}`}>{status}</span>
+          <span class={`status ${status}`}>{status}</span>
           {suspectedBy.length > 0 && (
             <>
               {" by "}

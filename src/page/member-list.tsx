@@ -34,11 +34,11 @@ const overscanRows = 4;
 
 const columns: readonly { readonly column: SortColumn; readonly title: string }[] = [
   { column: "name", title: "Member" },
-  { column: "standing", title: "Status" },
+  { column: "status", title: "Status" },
   { column: "role", title: "Role" },
   { column: "address", title: "Address" },
   { column: "rtt", title: "Round trip" },
-  { column: "heard", title: "Last answer" },
+  { column: "last-ack", title: "Last answer" },
 ];
 
 const arrows = { ascending: " ↑", descending: " ↓", none: "" };
@@ -50,7 +50,7 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
   const rowHeight = isPhone ? rowHeights.phone : rowHeights.wide;
   const [scrollRef, { height }] = useSize<HTMLDivElement>();
   const [top, setTop] = useState(0);
-  const [sorting, setSorting] = useState<SortOrder>({ column: "standing", descending: false });
+  const [sorting, setSorting] = useState<SortOrder>({ column: "status", descending: false });
   const sortedAs = sorting.descending ? "descending" : "ascending";
   const rows = useMemo(() => sortMembers(members, sorting), [members, sorting]);
   const now = useAgentNow();
@@ -157,12 +157,12 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
   const rtt = status === "failed" || status === "left" ? undefined : getRtt(member);
   return (
     <div
-      class={`row${selected ? " chosen" : ""}`}
+      class={`row${selected ? " selected" : ""}`}
       role="row"
       aria-rowindex={index + 2}
       aria-selected={selected}
       data-member={name}
-      data-standing={status}
+      data-status={status}
       style={{ transform: `translateY(${top}px)` }}
       onClick={() => select(name)}
     >
@@ -171,11 +171,11 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
         <span class="clip">{sanitizeText(name)}</span>
         {isSelf && <span class="badge">this agent</span>}
       </div>
-      <GridCell kind={`standing ${status}`}>{status}</GridCell>
+      <GridCell kind={`status ${status}`}>{status}</GridCell>
       <GridCell kind="role">{sanitizeText(role)}</GridCell>
       <GridCell kind="address">{address}</GridCell>
       <GridCell kind="rtt">{rtt !== undefined && <span>{formatElapsed(rtt)}</span>}</GridCell>
-      <GridCell kind="heard">{lastAck}</GridCell>
+      <GridCell kind="last-ack">{lastAck}</GridCell>
       <GridCell kind="tags">
         <TagButtons tags={otherTags} />
       </GridCell>

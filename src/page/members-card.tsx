@@ -103,7 +103,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
         </div>
       </header>
       {matches !== members && (
-        <p class="found">
+        <p class="match-count">
           {formatNumber(matches.length)} of {pluralize(members.length, "member")}
           <button type="button" class="quiet" onClick={() => onSearch(emptySearch)}>
             Show all
@@ -115,7 +115,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
       ) : (
         <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
       )}
-      {matches.length === 0 && <p class="nothing">No member fits.</p>}
+      {matches.length === 0 && <p class="empty-note">No member fits.</p>}
       {members.length - counts.left === 1 && (
         <div class="join">
           <h3>Let a second member join</h3>

@@ -86,11 +86,11 @@ const byUrgency: readonly DisplayStatus[] = ["failed", "suspected", "leaving", "
 /** The sort key of each column, or undefined if the value is unknown. */
 const sortKeys = {
   name: ({ name }) => name,
-  standing: (member) => byUrgency.indexOf(getDisplayStatus(member)),
+  status: (member) => byUrgency.indexOf(getDisplayStatus(member)),
   role: ({ tags }) => tags.role || undefined,
   address: ({ address }) => address,
   rtt: getRtt,
-  heard: ({ lastAckedAt }) => (lastAckedAt === null ? undefined : -Date.parse(lastAckedAt)),
+  "last-ack": ({ lastAckedAt }) => (lastAckedAt === null ? undefined : -Date.parse(lastAckedAt)),
 } satisfies Record<string, (member: MemberInfo) => string | number | undefined>;
 
 /** Sorts members by a column. Unknown values come last in both directions. */

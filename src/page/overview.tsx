@@ -48,7 +48,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
       {headlines.slice(0, maxHeadlines).map(({ parts, tone }, index) => {
         const Line = index === 0 ? "h2" : "p";
         return (
-          <Line class={`finding ${tone}`}>
+          <Line class={`headline ${tone}`}>
             <Sentence parts={parts} />
           </Line>
         );

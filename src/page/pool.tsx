@@ -7,7 +7,7 @@ import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
 
 /** Whether a server's live state matches its desired state. */
-export type SyncStatus = "same" | "differs" | "unknown";
+export type SyncStatus = "in-sync" | "drifted" | "unknown";
 
 /** The live proxy state that corresponds to each desired admin state. */
 const expectedProxyStates = { ready: "ready", drain: "drain", out: "maint" } as const;
@@ -21,10 +21,10 @@ export function getSyncStatus(
   isProxyReachable: boolean,
 ): SyncStatus {
   if (!isProxyReachable) return "unknown";
-  if (desired === null) return served === null || served.state === "maint" ? "same" : "differs";
-  if (served === null) return desired.admission === "out" ? "same" : "differs";
-  if (served.state !== expectedProxyStates[desired.admission]) return "differs";
-  return desired.admission === "ready" && served.weight !== weight ? "differs" : "same";
+  if (desired === null) return served === null || served.state === "maint" ? "in-sync" : "drifted";
+  if (served === null) return desired.admission === "out" ? "in-sync" : "drifted";
+  if (served.state !== expectedProxyStates[desired.admission]) return "drifted";
+  return desired.admission === "ready" && served.weight !== weight ? "drifted" : "in-sync";
 }
 
 /** Returns the servers whose live state differs from the desired state. */
@@ -34,7 +34,7 @@ export function findDriftedServers(
 ): ServerStatus[] {
   return pools
     .flatMap(({ servers }) => servers)
-    .filter((server) => getSyncStatus(server, isProxyReachable) === "differs");
+    .filter((server) => getSyncStatus(server, isProxyReachable) === "drifted");
 }
 
 interface PoolProps {
@@ -50,9 +50,9 @@ const initialRows = 6;
 export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
   const [rowLimit, setRowLimit] = useState(initialRows);
   const { name, servers, free } = pool;
-  const differs = (server: ServerStatus) =>
-    Number(getSyncStatus(server, isProxyReachable) === "differs");
-  const rows = servers.toSorted((a, b) => differs(b) - differs(a));
+  const driftRank = (server: ServerStatus) =>
+    Number(getSyncStatus(server, isProxyReachable) === "drifted");
+  const rows = servers.toSorted((a, b) => driftRank(b) - driftRank(a));
   const rest = rows.length - rowLimit;
   return (
     <div class="pool" data-pool={name}>
@@ -69,16 +69,16 @@ export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps
           <thead>
             <tr>
               <th scope="col">Server</th>
-              <th scope="col" class="where">
+              <th scope="col" class="wide-only">
                 Address
               </th>
               <th scope="col">Wanted</th>
               <th scope="col" aria-label="Compared" />
               <th scope="col">In the proxy</th>
-              <th scope="col" class="number where">
+              <th scope="col" class="number wide-only">
                 Requests
               </th>
-              <th scope="col" class="number where">
+              <th scope="col" class="number wide-only">
                 Since
               </th>
             </tr>
@@ -106,8 +106,8 @@ export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps
 }
 
 const matchSigns = {
-  same: { sign: "=", title: "as wanted" },
-  differs: { sign: "≠", title: "not as wanted" },
+  "in-sync": { sign: "=", title: "as wanted" },
+  drifted: { sign: "≠", title: "not as wanted" },
   unknown: { sign: "?", title: "not known" },
 } as const;
 
@@ -126,11 +126,11 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
   // Weights are shown only if they differ.
   const weightDiffers = served !== null && served.weight !== weight;
   return (
-    <tr class={`${match}${selected ? " chosen" : ""}`} data-server={node} data-match={match}>
+    <tr class={`${match}${selected ? " selected" : ""}`} data-server={node} data-match={match}>
       <th scope="row">
-        {node === "" ? <em>no member's</em> : <MemberName name={node} atMost={40} />}
+        {node === "" ? <em>no member's</em> : <MemberName name={node} maxLength={40} />}
       </th>
-      <td class="where">
+      <td class="wide-only">
         <code>{formatHostPort(ip, port)}</code>
       </td>
       <td>
@@ -156,8 +156,8 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
         />
         {served?.up === false && served.state !== "maint" && <span class="pill bad">down</span>}
       </td>
-      <td class="number where">{served?.inUse}</td>
-      <td class="number where quiet-text">{since}</td>
+      <td class="number wide-only">{served?.inUse}</td>
+      <td class="number wide-only quiet-text">{since}</td>
     </tr>
   );
 });

@@ -60,9 +60,9 @@ const maxRttSamples = 60;
 
 /**
  * Whether an update replaces the member list (`all`), upserts members (`some`) or removes reaped
- * ones (`forgotten`).
+ * ones (`reaped`).
  */
-type UpdateScope = "all" | "some" | "forgotten";
+type UpdateScope = "all" | "some" | "reaped";
 
 /**
  * Applies a member update. All member changes go through this function, whether they come from
@@ -75,7 +75,7 @@ export function applyMembers(
 ): PageState {
   const members = new Map(scope === "all" ? [] : state.members);
   for (const info of updates) {
-    if (scope === "forgotten") members.delete(info.name);
+    if (scope === "reaped") members.delete(info.name);
     else members.set(info.name, updateWatchedMember(info, state.members.get(info.name)));
   }
   return { ...state, members };
@@ -102,7 +102,7 @@ export function applyStreamEvent(
 ): PageState {
   if ("deed" in event) return applyEntry(state, parseEntry(event));
   if (!("members" in event)) return state;
-  return applyMembers(state, event.event === "member-reap" ? "forgotten" : "some", event.members);
+  return applyMembers(state, event.event === "member-reap" ? "reaped" : "some", event.members);
 }
 
 function parseEntry(entry: HistoryEntryJson): HistoryEntry {

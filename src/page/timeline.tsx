@@ -45,11 +45,9 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
   const related = useMemo(() => filterByMember(history, memberName), [history, memberName]);
   const rows = useMemo(() => {
     return related
-      .map((entry) => ({ happening: entry, words: describeAgentEvent(entry.deed, self) }))
-      .filter(({ words: description }) => topic === undefined || description.topic === topic)
-      .filter(
-        ({ words: description }) => showAll || topic !== undefined || description.tone !== "quiet",
-      )
+      .map((entry) => ({ entry, description: describeAgentEvent(entry.deed, self) }))
+      .filter(({ description }) => topic === undefined || description.topic === topic)
+      .filter(({ description }) => showAll || topic !== undefined || description.tone !== "quiet")
       .reverse();
   }, [related, topic, showAll, self]);
   return (
@@ -81,16 +79,16 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       </fieldset>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard */}
       <ol tabIndex={0} aria-label="What happened, the newest first">
-        {rows.slice(0, rowLimit).map(({ happening: entry, words: description }, index) => (
+        {rows.slice(0, rowLimit).map(({ entry, description }, index) => (
           <TimelineItem
             key={entry.seq}
             entry={entry}
             description={description}
             note={describeMemberUpdate(entry, members, clockAhead)}
-            day={getDaySeparator(rows[index - 1]?.happening, entry)}
+            day={getDaySeparator(rows[index - 1]?.entry, entry)}
           />
         ))}
-        {rows.length === 0 && <li class="nothing">Nothing on record.</li>}
+        {rows.length === 0 && <li class="empty-note">Nothing on record.</li>}
         {rows.length > rowLimit && (
           <li class="more">
             <button type="button" onClick={() => setRowLimit(rowLimit + 4 * pageSize)}>

@@ -28,39 +28,39 @@ test("applies the defaults documented in the README", () => {
 });
 
 test.for([
-  { given: {}, error: "services must name one or more" },
-  { given: { services: { Web: web } }, error: "services.Web must be named by" },
-  { given: { services: { web }, check_intervall: "2s" }, error: "check_intervall is not known" },
-  { given: { services: { web }, check_interval: 30 }, error: "check_interval must be a duration" },
-  { given: { services: { web }, check_interval: "10ms" }, error: 'check_interval must be "1s"' },
-  { given: { services: { web: { ...web, minimum: 4 } } }, error: "minimum is more than the max" },
+  { config: {}, error: "services must name one or more" },
+  { config: { services: { Web: web } }, error: "services.Web must be named by" },
+  { config: { services: { web }, check_intervall: "2s" }, error: "check_intervall is not known" },
+  { config: { services: { web }, check_interval: 30 }, error: "check_interval must be a duration" },
+  { config: { services: { web }, check_interval: "10ms" }, error: 'check_interval must be "1s"' },
+  { config: { services: { web: { ...web, minimum: 4 } } }, error: "minimum is more than the max" },
   {
-    given: { services: { web: { ...web, minimum: 0 } } },
+    config: { services: { web: { ...web, minimum: 0 } } },
     error: "minimum must be a number from 1",
   },
   {
-    given: { services: { web: { ...web, image: 1 } } },
+    config: { services: { web: { ...web, image: 1 } } },
     error: "services.web.image must be a text",
   },
-  { given: { services: { web: { ...web, thresholds: {} } } }, error: "thresholds must have" },
+  { config: { services: { web: { ...web, thresholds: {} } } }, error: "thresholds must have" },
   {
-    given: { services: { web: { ...web, thresholds: { cpu_percent: { grow: 1, shrink: 2 } } } } },
+    config: { services: { web: { ...web, thresholds: { cpu_percent: { grow: 1, shrink: 2 } } } } },
     error: "services.web.thresholds.cpu_percent.shrink must be less than grow",
   },
   {
-    given: { services: { web: { ...web, business_hours: { ...hours, time_zone: "Mars" } } } },
+    config: { services: { web: { ...web, business_hours: { ...hours, time_zone: "Mars" } } } },
     error: "time_zone must be one such as Europe/Berlin",
   },
   {
-    given: { services: { web: { ...web, business_hours: { ...hours, from: "8" } } } },
+    config: { services: { web: { ...web, business_hours: { ...hours, from: "8" } } } },
     error: 'services.web.business_hours.from must be a time such as "08:30"',
   },
   {
-    given: { services: { web: { ...web, business_hours: { ...hours, days: ["day"] } } } },
+    config: { services: { web: { ...web, business_hours: { ...hours, days: ["day"] } } } },
     error: "days must be some of mon, tue",
   },
-])("rejects an invalid config: $error", ({ given, error }) => {
-  expect(() => parseConfig(JSON.stringify(given), "f")).toThrow(error);
+])("rejects an invalid config: $error", ({ config, error }) => {
+  expect(() => parseConfig(JSON.stringify(config), "f")).toThrow(error);
 });
 
 test("reports all config problems in one error", () => {

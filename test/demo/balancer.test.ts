@@ -37,8 +37,8 @@ async function startTraffic(balancer: BuiltinBalancer) {
   const stop = startLoad({
     ip,
     port,
-    fresh: 3,
-    kept: 3,
+    newConnectionClients: 3,
+    keepAliveClients: 3,
     pause: 1,
     onOutcome: (outcome) => {
       tally.add(outcome);
@@ -54,7 +54,7 @@ async function startTraffic(balancer: BuiltinBalancer) {
       };
       waiters.add(check);
     });
-  const responsesFrom = (name: string) => tally.answeredBy.get(name) ?? 0;
+  const responsesFrom = (name: string) => tally.responsesByNode.get(name) ?? 0;
   const waitForResponses = (name: string, count = 30) => {
     const target = responsesFrom(name) + count;
     return until(() => responsesFrom(name) >= target);

@@ -33,19 +33,19 @@ test.for([
 );
 
 test.for([
-  { served: allAddresses, found: [] },
-  { served: [...allAddresses].reverse(), found: [] },
+  { served: allAddresses, differences: [] },
+  { served: [...allAddresses].reverse(), differences: [] },
   {
     served: ["127.0.0.11:1001", "127.0.0.13:1003"],
-    found: ["web2 (127.0.0.12:1002) is missing"],
+    differences: ["web2 (127.0.0.12:1002) is missing"],
   },
-  { served: [...allAddresses, "127.0.0.9:1"], found: ["127.0.0.9:1 should not be there"] },
+  { served: [...allAddresses, "127.0.0.9:1"], differences: ["127.0.0.9:1 should not be there"] },
   {
     served: ["127.0.0.11:1001", "127.0.0.12:1002", "127.0.0.13:9"],
-    found: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should not be there"],
+    differences: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should not be there"],
   },
-])("diffServers reports $found for $served", ({ served, found }) => {
-  expect(diffServers(threeServers, served)).toEqual(found);
+])("diffServers reports $differences for $served", ({ served, differences }) => {
+  expect(diffServers(threeServers, served)).toEqual(differences);
 });
 
 test("the convergence timeout is longer for a crash and grows with the cluster size", () => {
@@ -62,7 +62,7 @@ describe("ConvergenceChecker after stopping web2", () => {
   ) => {
     const checker = new ConvergenceChecker(threeServers, expected, 1_000, 5_000);
     for (const [now, served] of observations) checker.observe(now, served);
-    return { after: checker.settledAfter, faults: checker.errors };
+    return { after: checker.convergedAfter, errors: checker.errors };
   };
 
   test("records the convergence time and no errors while the backends stay correct", () => {
@@ -71,7 +71,7 @@ describe("ConvergenceChecker after stopping web2", () => {
       [3_000, converged],
       [9_000, converged],
     ] as const;
-    expect(runChecker(observations)).toEqual({ after: 2_000, faults: [] });
+    expect(runChecker(observations)).toEqual({ after: 2_000, errors: [] });
   });
 
   test("reports once when the backends become wrong after converging", () => {
@@ -80,30 +80,30 @@ describe("ConvergenceChecker after stopping web2", () => {
       [1_400, allAddresses],
       [1_600, allAddresses],
     ] as const;
-    const faults = ["after it had settled, 127.0.0.12:1002 should not be there"];
-    expect(runChecker(observations)).toEqual({ after: 200, faults });
+    const errors = ["after it had settled, 127.0.0.12:1002 should not be there"];
+    expect(runChecker(observations)).toEqual({ after: 200, errors });
   });
 
   test("reports an unaffected backend that is missing during the transition", () => {
-    const faults = ["on the way, web3 (127.0.0.13:1003) was missing"];
+    const errors = ["on the way, web3 (127.0.0.13:1003) was missing"];
     const observations = [
       [1_200, ["127.0.0.11:1001"]],
       [1_400, converged],
     ] as const;
-    expect(runChecker(observations)).toEqual({ after: 400, faults });
+    expect(runChecker(observations)).toEqual({ after: 400, errors });
   });
 
   test("reports a balancer that does not converge in time", () => {
-    const faults = ["not settled in 5000 ms: 127.0.0.12:1002 should not be there"];
+    const errors = ["not settled in 5000 ms: 127.0.0.12:1002 should not be there"];
     const observations = [
       [5_900, allAddresses],
       [6_100, allAddresses],
     ] as const;
-    expect(runChecker(observations)).toEqual({ after: undefined, faults });
+    expect(runChecker(observations)).toEqual({ after: undefined, errors });
   });
 
   test("tolerates an unresponsive balancer for up to two seconds", () => {
-    expect(runChecker([[2_900, undefined]]).faults).toEqual([]);
-    expect(runChecker([[3_100, undefined]]).faults).toEqual(["the balancer does not answer"]);
+    expect(runChecker([[2_900, undefined]]).errors).toEqual([]);
+    expect(runChecker([[3_100, undefined]]).errors).toEqual(["the balancer does not answer"]);
   });
 });

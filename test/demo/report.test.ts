@@ -5,24 +5,24 @@ import { evaluateRun, findPhase, formatSummary, Phase } from "#demo/report.js";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 
-const answered = (began: number, by: string): RequestOutcome => ({
+const answered = (startedAt: number, by: string): RequestOutcome => ({
   kind: "answered",
-  began,
-  took: 7,
+  startedAt,
+  duration: 7,
   by,
 });
-const lost = (began: number, took = 7): RequestOutcome => ({
+const lost = (startedAt: number, duration = 7): RequestOutcome => ({
   kind: "lost",
-  began,
-  took,
+  startedAt,
+  duration,
   reason: "GET reset",
 });
 
 /** Creates a phase that starts at `began` and converges half a second later. */
-function createPhase(title: string, planned: boolean, began: number): Phase {
-  const checker = new ConvergenceChecker(nodes, nodes, began, 5_000);
-  checker.observe(began + 500, [...nodes.values()]);
-  return new Phase(title, planned, checker);
+function createPhase(title: string, graceful: boolean, startedAt: number): Phase {
+  const checker = new ConvergenceChecker(nodes, nodes, startedAt, 5_000);
+  checker.observe(startedAt + 500, [...nodes.values()]);
+  return new Phase(title, graceful, checker);
 }
 
 test("summarises a passing run as a table and a success message", () => {
@@ -73,21 +73,21 @@ test("fails a run in which the balancer never converged", () => {
 });
 
 test.for([
-  { began: 500, took: 10, title: "start" },
-  { began: 1_500, took: 10, title: "kill" },
-  { began: 2_500, took: 10, title: "return" },
+  { startedAt: 500, duration: 10, title: "start" },
+  { startedAt: 1_500, duration: 10, title: "kill" },
+  { startedAt: 2_500, duration: 10, title: "return" },
   // The request was in flight when the node died, so it belongs to the crash.
-  { began: 995, took: 10, title: "kill" },
+  { startedAt: 995, duration: 10, title: "kill" },
   // The request started during the crash phase and failed in a later one.
-  { began: 1_500, took: 5_000, title: "kill" },
+  { startedAt: 1_500, duration: 5_000, title: "kill" },
 ])(
-  "assigns a request that started at $began and took $took to the phase $title",
-  ({ began, took, title }) => {
+  "assigns a request that started at $startedAt and took $duration to the phase $title",
+  ({ startedAt, duration, title }) => {
     const phases = [
       createPhase("start", true, 0),
       createPhase("kill", false, 1_000),
       createPhase("return", true, 2_000),
     ];
-    expect(findPhase(lost(began, took), phases)?.title).toBe(title);
+    expect(findPhase(lost(startedAt, duration), phases)?.title).toBe(title);
   },
 );

@@ -4,17 +4,21 @@ import { applyChange, type ClusterChange, type ExpectedServers } from "#demo/exp
 
 const variants = [
   {
-    killedReturn: true,
+    restartKilled: true,
     kinds: ["add", "kill", "return", "return", "stop"],
     last: ["web1", "web2", "web3", "web4"],
   },
-  { killedReturn: false, kinds: ["add", "kill", "return", "stop"], last: ["web1", "web2", "web4"] },
+  {
+    restartKilled: false,
+    kinds: ["add", "kill", "return", "stop"],
+    last: ["web1", "web2", "web4"],
+  },
 ];
 
 test.for(variants)(
-  "every scripted step is valid when it runs (restart killed nodes: $killedReturn)",
-  ({ killedReturn, kinds, last }) => {
-    const steps = scriptedSteps(killedReturn);
+  "every scripted step is valid when it runs (restart killed nodes: $restartKilled)",
+  ({ restartKilled, kinds, last }) => {
+    const steps = scriptedSteps(restartKilled);
     let expected: ExpectedServers = new Map(
       initialNodes.map((name, host) => [name, `127.0.0.${host}:1`]),
     );
@@ -25,7 +29,7 @@ test.for(variants)(
       if (kind === "stop" || kind === "kill") expect(running, `${kind} ${name}`).toBe(true);
       else expect(running, `${kind} ${name}`).toBe(false);
       if (kind === "return") expect(gone).toContain(name);
-      if (kind === "stop" || (kind === "kill" && killedReturn)) gone.add(name);
+      if (kind === "stop" || (kind === "kill" && restartKilled)) gone.add(name);
       const change: ClusterChange =
         kind === "add" || kind === "return"
           ? { kind, name, address: `127.0.0.9:${index}` }

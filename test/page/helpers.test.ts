@@ -25,17 +25,17 @@ const out = { admission: "out", cause: "failed" } as const;
 const drain = { admission: "drain", cause: "suspected" } as const;
 
 test.for<[Partial<ServerStatus>, SyncStatus]>([
-  [{}, "same"],
-  [{ served: { ...ready, weight: 5 } }, "differs"],
-  [{ served: { ...ready, state: "drain" } }, "differs"],
-  [{ served: null }, "differs"],
-  [{ desired: out }, "differs"],
-  [{ desired: out, served: { ...ready, state: "maint" } }, "same"],
-  [{ desired: out, served: null }, "same"],
-  [{ desired: drain, served: { ...ready, state: "drain", weight: 3 } }, "same"],
-  [{ desired: drain }, "differs"],
-  [{ desired: null }, "differs"],
-  [{ desired: null, served: { ...ready, state: "maint" } }, "same"],
+  [{}, "in-sync"],
+  [{ served: { ...ready, weight: 5 } }, "drifted"],
+  [{ served: { ...ready, state: "drain" } }, "drifted"],
+  [{ served: null }, "drifted"],
+  [{ desired: out }, "drifted"],
+  [{ desired: out, served: { ...ready, state: "maint" } }, "in-sync"],
+  [{ desired: out, served: null }, "in-sync"],
+  [{ desired: drain, served: { ...ready, state: "drain", weight: 3 } }, "in-sync"],
+  [{ desired: drain }, "drifted"],
+  [{ desired: null }, "drifted"],
+  [{ desired: null, served: { ...ready, state: "maint" } }, "in-sync"],
 ])("a server with %o has sync status %s", ([overrides, match]) => {
   expect(getSyncStatus({ ...server, ...overrides }, true)).toBe(match);
 });

@@ -41,8 +41,8 @@ describe("member search", () => {
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
   ])("text %j with statuses %j matches %j", ([text, statuses, names]) => {
-    const found = members.filter(createSearchFilter({ text, statuses }));
-    expect(found.map(({ name }) => name)).toEqual(names);
+    const matches = members.filter(createSearchFilter({ text, statuses }));
+    expect(matches.map(({ name }) => name)).toEqual(names);
   });
 
   test("treats a blank search as inactive", () => {
@@ -54,7 +54,7 @@ describe("member search", () => {
 test.for<[SortColumn, boolean, readonly string[]]>([
   ["name", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
   ["name", true, ["web-10", "web-9", "old", "db-2", "db-1"]],
-  ["standing", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
+  ["status", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
   ["role", false, ["web-9", "web-10", "db-1", "db-2", "old"]],
   ["rtt", false, ["web-9", "db-2", "web-10", "old", "db-1"]],
   ["rtt", true, ["old", "web-10", "db-2", "web-9", "db-1"]],

@@ -47,7 +47,7 @@ test("a full update replaces members, a partial one upserts and a reap removes",
   expect([...state.members.keys()]).toEqual(["b"]);
   const more = applyMembers(state, "some", [memberInfo("c")]);
   expect([...more.members.keys()]).toEqual(["b", "c"]);
-  expect([...applyMembers(more, "forgotten", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
+  expect([...applyMembers(more, "reaped", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
 });
 
 test("keeps the object identity of an unchanged member", () => {

@@ -45,20 +45,20 @@ test("the page shows HAProxy's live state next to the desired state during and a
       card
         .locator(`[data-server="${server}"][data-match="${match}"]`)
         .waitFor({ state: "attached" });
-    await waitForMatch("same", "web-1");
-    await waitForMatch("same", "web-2");
+    await waitForMatch("in-sync", "web-1");
+    await waitForMatch("in-sync", "web-2");
 
     // A paused balancer leaves its proxy unchanged, regardless of membership changes.
     await runLbCommand("pause");
     agents.find(({ name }) => name === "web-2")?.signal("SIGKILL");
-    await waitForMatch("differs", "web-2");
+    await waitForMatch("drifted", "web-2");
     expect(await card.locator('[data-server="web-2"]').innerText()).toMatch(
       /out failed[\s\S]*≠[\s\S]*ready/,
     );
     await page.getByText("Balancer front still sends requests to web-2 (failed)").waitFor();
 
     await runLbCommand("resume");
-    await waitForMatch("same", "web-2");
+    await waitForMatch("in-sync", "web-2");
     await page
       .locator(".timeline li", { hasText: /Balancer front (changed|reloaded)/ })
       .first()

@@ -47,7 +47,7 @@ function startHttpAgent(): Promise<Agent> {
 }
 
 const waitForStatus = (page: Page, name: string, status: string) =>
-  page.waitForSelector(`.board [data-member="${name}"][data-standing="${status}"]`);
+  page.waitForSelector(`.board [data-member="${name}"][data-status="${status}"]`);
 
 async function waitForTimeline(page: Page, text: RegExp): Promise<void> {
   let lines: readonly string[] = [];
@@ -61,12 +61,12 @@ async function waitForTimeline(page: Page, text: RegExp): Promise<void> {
 test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {
   await startHttpAgent();
   const page = await openPage(browser, url);
-  await page.locator("h2.finding", { hasText: "This agent is alone" }).waitFor();
+  await page.locator("h2.headline", { hasText: "This agent is alone" }).waitFor();
 
   const [web, db] = await Promise.all([start("web", 2, "-tag=role=web"), start("db", 3)]);
   await waitForStatus(page, "web", "alive");
   await waitForStatus(page, "db", "alive");
-  await page.locator("h2.finding", { hasText: "All 3 members are alive" }).waitFor();
+  await page.locator("h2.headline", { hasText: "All 3 members are alive" }).waitFor();
   await waitForTimeline(page, /web joined/);
 
   // Member events are coalesced, so wait for the join to be dispatched. An earlier tag change would
@@ -85,7 +85,7 @@ test("the page shows joins, tag changes, failures with their cause and leaves in
 
   db.signal("SIGKILL");
   await waitForStatus(page, "db", "failed");
-  await page.locator("h2.finding", { hasText: /^db failed/ }).waitFor();
+  await page.locator("h2.headline", { hasText: /^db failed/ }).waitFor();
   await waitForTimeline(page, /(n1|web) suspects db/);
   await waitForTimeline(page, /db failed.*(refuses connections|nobody refuted|told by web)/);
 

@@ -30,12 +30,12 @@ async function open(
 
 const memberSelector = (name: string) => `.board [data-member="${name}"]`;
 
-test("lists findings by member at the top and removes them when they are resolved", async () => {
+test("lists headlines by member at the top and removes them when they are resolved", async () => {
   const page = await open(createDegradedAgent());
-  await page.waitForSelector(`${memberSelector("web-3")}[data-standing="suspected"]`);
-  const findings = () => page.locator(".finding").allTextContents();
+  await page.waitForSelector(`${memberSelector("web-3")}[data-status="suspected"]`);
+  const headlines = () => page.locator(".headline").allTextContents();
   await expect
-    .poll(findings, { timeout: defaultWaitTimeout })
+    .poll(headlines, { timeout: defaultWaitTimeout })
     .toEqual([
       expect.stringMatching(/^web-2 failed \d+ (s|min) ago: its host refuses connections$/),
       "Balancer edge still sends requests to web-3 (suspected)",
@@ -53,8 +53,8 @@ test("lists findings by member at the top and removes them when they are resolve
     incarnation: 2,
     after: 4_000,
   });
-  await page.waitForSelector(`${memberSelector("web-3")}[data-standing="alive"]`);
-  expect((await findings()).join()).not.toContain("does not answer");
+  await page.waitForSelector(`${memberSelector("web-3")}[data-status="alive"]`);
+  expect((await headlines()).join()).not.toContain("does not answer");
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
@@ -140,7 +140,7 @@ async function measureRendering(count: number): Promise<RenderingCosts> {
   const start = await readCpuTime();
   for (const member of members.slice(0, rounds)) {
     agent?.set("member-leave", { ...member, status: "left" });
-    await page.waitForSelector(`${memberSelector(member.name)}[data-standing="left"]`);
+    await page.waitForSelector(`${memberSelector(member.name)}[data-status="left"]`);
   }
   const changed = await readCpuTime();
   const redrawn = await page.evaluate<number>("new Set([...mutated, ...added]).size");
@@ -344,7 +344,7 @@ test("reloads its state after an agent restart and corrects for clock skew", asy
   scripted.recordEvent({ kind: "started", node: "edge-1", address: "10.0.0.1:7946" });
   await scripted.start();
   await page.waitForSelector(memberSelector("new-1"));
-  await page.waitForSelector(`${memberSelector("web-1")}[data-standing="left"]`);
+  await page.waitForSelector(`${memberSelector("web-1")}[data-status="left"]`);
   expect(await page.locator(".timeline li[data-kind]").count()).toBe(1);
   expect(await page.locator(".timeline time").getAttribute("title")).toMatch(
     /^\d+ \w+ \d{4}, (now|\d+ s ago)$/,
