@@ -20,9 +20,9 @@ interface BalancerProps {
 const conditionLabels: Readonly<Record<BalancerStatus["condition"], string>> = {
   "warming up": "starting",
   paused: "paused",
-  working: "changing",
+  working: "syncing",
   waiting: "waiting",
-  "in step": "as wanted",
+  "in step": "in sync",
   failed: "failed",
 };
 
@@ -58,12 +58,12 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
       <summary>
         <h2>Balancer {sanitizeText(name)}</h2>
         <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
-          {driftCount > 0 ? `${driftCount} not as wanted` : conditionLabels[condition]}
+          {driftCount > 0 ? `${driftCount} out of sync` : conditionLabels[condition]}
         </span>
         <small>
           {sanitizeText(kind)}, {pluralize(servers, "server")}
-          {dryRun && ", dry run: nothing is written"}
-          {appliedAt !== null && `, confirmed ${formatAgo(now - Date.parse(appliedAt))}`}
+          {dryRun && ", dry run (no changes are applied)"}
+          {appliedAt !== null && `, last synced ${formatAgo(now - Date.parse(appliedAt))}`}
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
@@ -77,7 +77,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         />
       ))}
       <p class="empty-note">
-        {pools.length === 0 && "It has no pools yet. "}Written to {sanitizeText(file)}
+        {pools.length === 0 && "No pools are configured. "}Config file: {sanitizeText(file)}
       </p>
     </details>
   );
@@ -95,32 +95,31 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
     );
   const formatRemaining = (until: string) => formatCoarseDuration(Date.parse(until) - now);
 
-  if (reason !== null) add("bad", "Problem", reason);
+  if (reason !== null) add("bad", "Error", reason);
   if (next !== null && condition !== "in step") {
     const wait = next.at === null ? 0 : Date.parse(next.at) - now;
-    const when = wait < 1_000 ? "" : `, in ${formatCoarseDuration(wait)}`;
-    add("info", "Next", `${next.what}${when}; waits for ${next.waitsFor}`);
+    const when = wait < 1_000 ? "" : ` in ${formatCoarseDuration(wait)}`;
+    add("info", "Next", `${next.what}${when} (waiting for ${next.waitsFor})`);
   }
-  for (const wait of waits.slice(0, maxNotices)) add("info", "Waits", wait);
-  for (const { pool, kind, nodes, reason: detail, until } of holds.slice(0, maxNotices)) {
+  for (const wait of waits.slice(0, maxNotices)) add("info", "Pending", wait);
+  for (const { pool, nodes, reason: detail, until } of holds.slice(0, maxNotices)) {
     const nodeList = nodes.length > 0 ? ` (${formatMemberNames(nodes)})` : "";
-    const duration = until === null ? "" : `, for ${formatRemaining(until)}`;
-    add("warn", "Held", `${pool}, ${kind}: ${detail}${nodeList}${duration}`);
+    const duration = until === null ? "" : `; expires in ${formatRemaining(until)}`;
+    add("warn", "On hold", `Pool ${pool}: ${detail}${nodeList}${duration}`);
   }
   for (const { node, until } of damped.slice(0, maxNotices)) {
     if (until === null) continue;
-    add("warn", "Damped", `${node} comes and goes: held out for ${formatRemaining(until)}`);
+    add(
+      "warn",
+      "Flapping",
+      `${node} is kept out of rotation for another ${formatRemaining(until)}`,
+    );
   }
   for (const { pool, node, reason: detail } of refused.slice(0, maxNotices)) {
-    add("warn", "Refused", `${truncateMiddle(node, 60)} in ${pool}: ${detail}`);
+    add("warn", "Rejected", `${truncateMiddle(node, 60)} in pool ${pool}: ${detail}`);
   }
   if (lingering > 0) {
-    const oldWorkers = pluralize(lingering, "process", "processes");
-    add(
-      "info",
-      "Old ones",
-      `${oldWorkers} of earlier configurations still serve their last connections`,
-    );
+    add("info", "Reload", `${pluralize(lingering, "old worker")} still finishing open connections`);
   }
   return notices.length === 0 ? null : <ul class="notices">{notices}</ul>;
 }

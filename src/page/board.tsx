@@ -48,7 +48,7 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
       class={`board ${cells.detail}`}
       role="listbox"
       tabIndex={0}
-      aria-label="Members; arrow keys choose one"
+      aria-label="Members (use the arrow keys to select one)"
       aria-activedescendant={selected === undefined ? undefined : "selected-member"}
       style={{ "--cell": `${cells.width}px` }}
       onKeyDown={onKeyDown}

@@ -21,9 +21,11 @@ export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCo
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
   return {
-    where: isOnLoopback(rpc) ? `On the machine of ${name}:` : `Where ${rpc} can be reached:`,
+    where: isOnLoopback(rpc)
+      ? `Run on the host of ${name}:`
+      : `Run on a host that can reach ${rpc}:`,
     command: `gossipd why${address} ${shellQuoteIfNeeded(member)}`,
-    hints: rpcAuth ? ["The agent asks for its rpc_auth: export SERF_RPC_AUTH before."] : [],
+    hints: rpcAuth ? ["This agent requires an RPC token. Set SERF_RPC_AUTH first."] : [],
   };
 }
 
@@ -36,22 +38,22 @@ export function suggestJoinCommand({
 }: AgentInfo): SuggestedCommand {
   const profileFlag = profile === "lan" ? "" : ` -profile=${shellQuoteIfNeeded(profile)}`;
   const keyHints = encrypted
-    ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
+    ? ["Gossip is encrypted. Set GOSSIPD_ENCRYPT_KEY to the cluster's key first."]
     : [];
   if (!isOnLoopback(address)) {
     return {
-      where: "On another machine:",
+      where: "Run on another host:",
       command: `gossipd agent${profileFlag} -join=${shellQuoteIfNeeded(address)}`,
-      hints: [...keyHints, `It has to reach ${address} over UDP and TCP.`],
+      hints: [...keyHints, `That host must be able to reach ${address} over both UDP and TCP.`],
     };
   }
   const rpcAddress = incrementPort(rpc === "" ? "127.0.0.1:7373" : rpc);
   return {
-    where: "On this machine, in another terminal:",
+    where: "Run in another terminal on the same host:",
     command: `gossipd agent -node=second${profileFlag} -bind=${shellQuoteIfNeeded(incrementPort(address))} -rpc-addr=${shellQuoteIfNeeded(rpcAddress)} -join=${shellQuoteIfNeeded(address)}`,
     hints: [
       ...keyHints,
-      `Other machines cannot reach ${address}: for them start this agent with -bind=ITS-ADDRESS.`,
+      `${address} is a loopback address. To let other hosts join, restart this agent with -bind set to a routable address.`,
     ],
   };
 }

@@ -5,7 +5,7 @@ import { formatElapsed, pluralize } from "./format.js";
 export const timelineTopics = [
   "Members",
   "Suspicions",
-  "Pings",
+  "Probes",
   "Handlers",
   "Balancer",
   "Agent",
@@ -33,15 +33,15 @@ export interface EventDescription {
 /** A describer for each event kind. `self` is the name of the agent that serves the page. */
 const describers: {
   readonly [Kind in AgentEvent["kind"]]: (
-    deed: AgentEventOfKind<Kind>,
+    event: AgentEventOfKind<Kind>,
     self: string,
   ) => EventDescription;
 } = {
   probe: describeProbe,
   suspected({ by, node, unheard }, self) {
-    let cause = "told by gossip";
-    if (by === self) cause = "our own verdict: it must refute in time, or it counts as failed";
-    if (unheard) cause = "kept to ourselves, because we hear nobody";
+    let cause = "Received through gossip";
+    if (by === self) cause = "Probe failed; it will be marked as failed unless it refutes in time";
+    if (unheard) cause = "Not broadcast, because this agent cannot reach any member";
     return describe("Suspicions", "warn", [memberLink(by), " suspects ", memberLink(node)], cause);
   },
   confirmed({ by, confirmations, node }) {
@@ -49,78 +49,89 @@ const describers: {
     return describe(
       "Suspicions",
       "warn",
-      [memberLink(by), " suspects ", memberLink(node), " too"],
+      [memberLink(by), " also suspects ", memberLink(node)],
       cause,
     );
   },
   cleared({ after, node, why }) {
-    const how = why === "refuted" ? "it refuted" : "we were cut off and hear again";
-    const cause = `${how} after ${formatElapsed(after)}`;
+    const outcome = why === "refuted" ? "Refuted" : "This agent regained connectivity";
+    const cause = `${outcome} after ${formatElapsed(after)}`;
     return describe("Suspicions", "good", [memberLink(node), " is no longer suspected"], cause);
   },
   accused: ({ by, of }) =>
     describe(
       "Suspicions",
       "warn",
-      [memberLink(by), ` called us ${of}`],
-      "we are here, and refuted that",
+      [memberLink(by), ` reported this agent as ${of}`],
+      "This agent refuted the report",
     ),
   gone({ by, confirmations, node, state, why }, self) {
     if (state === "left")
-      return describe("Members", "info", [memberLink(node), " left"], "on purpose");
+      return describe("Members", "info", [memberLink(node), " left"], "Graceful leave");
     const failed = (...cause: SentencePart[]) =>
       describe("Members", "bad", [memberLink(node), " failed"], ...cause);
-    if (why === "refused") return failed("its host refuses connections: the process is gone");
-    if (why === "told") return failed("told by ", by === self ? "ourselves" : memberLink(by));
-    const agreed = confirmations > 0 ? `, with ${pluralize(confirmations, "confirmation")}` : "";
-    return failed(`nobody refuted the suspicion in time${agreed}`);
+    if (why === "refused") return failed("Connection refused; the agent is not running");
+    if (why === "told") return failed("Reported by ", by === self ? "this agent" : memberLink(by));
+    const suffix = confirmations > 0 ? ` (${pluralize(confirmations, "confirmation")})` : "";
+    return failed(`Suspicion timed out${suffix}`);
   },
   appeared({ address, before, from, node }) {
-    const where = from === undefined ? address : `${address}, before at ${from}`;
+    const location = `Address ${address}${from === undefined ? "" : ` (was ${from})`}`;
     if (before === undefined)
-      return describe("Members", "good", [memberLink(node), " joined"], where);
+      return describe("Members", "good", [memberLink(node), " joined"], location);
     return describe(
       "Members",
       "good",
-      [memberLink(node), " is back"],
-      `had ${before}; at ${where}`,
+      [memberLink(node), " rejoined"],
+      `${location}; previous status: ${before}`,
     );
   },
   moved({ from, node, to }) {
-    const cause = `from ${from} to ${to}: its host has another address, or it was restarted elsewhere`;
-    return describe("Members", "info", [memberLink(node), " moved"], cause);
+    const cause = `From ${from} to ${to}`;
+    return describe("Members", "info", [memberLink(node), " changed address"], cause);
   },
   strayed({ held, node, seen }) {
-    const cause = `it is at ${seen}, and the others look for it at ${held}`;
-    return describe("Members", "bad", [memberLink(node), " is not where it says"], cause);
+    const cause = `It advertises ${held}, but its packets come from ${seen}`;
+    return describe("Members", "bad", [memberLink(node), " advertises the wrong address"], cause);
   },
   contested({ claimed, held, node }) {
-    const cause = `${held} and ${claimed} both answer by it; each needs a name of its own`;
-    return describe("Members", "bad", ["Two agents have the name ", memberLink(node)], cause);
+    const cause = `Used by both ${held} and ${claimed}; give each agent a unique name with -node`;
+    return describe("Members", "bad", ["Duplicate node name ", memberLink(node)], cause);
   },
   told({ count, event, nodes }) {
     const summary = [...formatMemberList(nodes, count), ` ${memberEventLabels[event]}`];
-    if (event === "member-update") return describe("Members", "info", summary, "its tags");
+    if (event === "member-update") return describe("Members", "info", summary, "Tags changed");
     if (event === "member-reap") {
-      return describe("Members", "info", summary, "gone for so long that it is not awaited");
+      return describe(
+        "Members",
+        "info",
+        summary,
+        "Removed from the member list after the retention period",
+      );
     }
-    return describe("Handlers", "quiet", ["Told handlers: ", ...summary], event);
+    return describe(
+      "Handlers",
+      "quiet",
+      [`Dispatched ${event} to handlers`],
+      ...formatMemberList(nodes, count),
+    );
   },
   handler({ count, event, failure, nodes, script, took }) {
-    const subjects = count > 0 ? [" of ", ...formatMemberList(nodes, count)] : [];
-    const cause = [`for ${event}`, ...subjects, `, took ${formatElapsed(took)}`];
+    const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
+    const cause = [`Event ${event}`, ...subjects, `, took ${formatElapsed(took)}`];
     if (failure === undefined)
-      return describe("Handlers", "info", [`Handler ${script} ran`], ...cause);
-    return describe("Handlers", "bad", [`Handler ${script} failed`], `${failure}; `, ...cause);
+      return describe("Handlers", "info", [`Handler ${script} succeeded`], ...cause);
+    return describe("Handlers", "bad", [`Handler ${script} failed`], ...cause, `: ${failure}`);
   },
   applied({ balancer, cause, count, failure, nodes, took, way }) {
-    const trigger = count > 0 ? [cause, " (", ...formatMemberList(nodes, count), ")"] : [cause];
+    const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
+    const trigger = [`Trigger: ${cause}`, ...subjects];
     if (failure !== undefined) {
       return describe(
         "Balancer",
         "bad",
-        [`Balancer ${balancer}: not applied`],
-        `${failure}; `,
+        [`Balancer ${balancer} failed to sync`],
+        `${failure}. `,
         ...trigger,
       );
     }
@@ -129,19 +140,14 @@ const describers: {
     return describe("Balancer", tone, summary, ...trigger, `, took ${formatElapsed(took)}`);
   },
   health({ score }) {
-    if (score === 0) return describe("Agent", "good", ["This agent is in good health again"]);
-    const cause = "it is late itself, and so gives others more time";
-    return describe("Agent", "warn", [`This agent's health score is ${score}`], cause);
+    if (score === 0) return describe("Agent", "good", ["Local health recovered"]);
+    const cause = "Probe timeouts are extended to avoid false suspicions";
+    return describe("Agent", "warn", [`Local health degraded (score ${score})`], cause);
   },
   stalled: ({ how, took }) =>
-    describe(
-      "Agent",
-      "warn",
-      [`This agent stood still for ${formatElapsed(took)}`],
-      stallLabels[how],
-    ),
-  started: ({ address }) => describe("Agent", "info", ["This agent started"], `as ${address}`),
-  leaving: () => describe("Agent", "info", ["This agent began to leave"], "on purpose"),
+    describe("Agent", "warn", [`This agent stalled for ${formatElapsed(took)}`], stallLabels[how]),
+  started: ({ address }) => describe("Agent", "info", ["This agent started"], `Address ${address}`),
+  leaving: () => describe("Agent", "info", ["This agent is leaving the cluster"], "Graceful leave"),
 };
 
 /** Describes an agent event for the timeline, from the point of view of the agent `self`. */
@@ -152,41 +158,47 @@ export function describeAgentEvent<Kind extends AgentEvent["kind"]>(
   const kind: Kind = event.kind;
   if (Object.hasOwn(describers, kind)) return describers[kind](event, self);
   // A newer agent may send event kinds that this page does not know.
-  return describe("Agent", "quiet", [String(kind ?? "something")]);
+  return describe("Agent", "quiet", [String(kind ?? "Unknown event")]);
 }
 
 function describeProbe(event: AgentEventOfKind<"probe">): EventDescription {
   const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = event;
   const relayParts = formatMemberList(helpers);
-  const describePartialAck = (how: string, ...cause: SentencePart[]) =>
-    describe("Pings", "warn", [memberLink(node), ` answered only ${how}`], ...cause);
+  const describePartialAck = (route: string, ...cause: SentencePart[]) =>
+    describe("Probes", "warn", [memberLink(node), ` is only reachable ${route}`], ...cause);
   if (outcome === "late") {
     return describe(
-      "Pings",
+      "Probes",
       "quiet",
-      ["Late answer from ", memberLink(node)],
-      `after ${formatElapsed(took)}`,
+      ["Late ack from ", memberLink(node)],
+      `Received after ${formatElapsed(took)}`,
     );
   }
   if (outcome === "helped") {
-    return describePartialAck("through others", "the direct ping was lost; asked ", ...relayParts);
+    return describePartialAck(
+      "indirectly",
+      "Direct ping timed out; indirect ping sent via ",
+      ...relayParts,
+    );
   }
   if (outcome === "tcp")
-    return describePartialAck("over TCP", "UDP is blocked or lost on the way to it");
-  const cause: SentencePart[] = [unheard ? "we heard nobody at all meanwhile" : "direct ping lost"];
-  if (helpers.length > 0) cause.push("; asked ", ...relayParts);
-  if (nacks > 0) cause.push(`, ${nacks === 1 ? "one" : nacks} got no answer either`);
+    return describePartialAck("over TCP", "UDP packets are being blocked or dropped");
+  const cause: SentencePart[] = [
+    unheard ? "No packets received from any member" : "Direct ping timed out",
+  ];
+  if (helpers.length > 0) cause.push("; indirect ping sent via ", ...relayParts);
+  if (nacks > 0) cause.push(` (${pluralize(nacks, "nack")})`);
   if (tcp !== "untried") cause.push(`; ${tcpOutcomeLabels[tcp]}`);
-  if (delay !== undefined) cause.push(`; our own timers came ${formatElapsed(delay)} late`);
-  return describe("Pings", "warn", ["No answer from ", memberLink(node)], ...cause);
+  if (delay !== undefined) cause.push(`; local timers fired ${formatElapsed(delay)} late`);
+  return describe("Probes", "warn", ["Probe of ", memberLink(node), " failed"], ...cause);
 }
 
 const tcpOutcomeLabels = {
-  acked: "TCP answered",
-  silent: "TCP connects and stays silent, as with a stopped process",
-  closed: "TCP connects and is ended without an answer, as by another program that listens there",
-  refused: "TCP is refused: nobody listens there",
-  unreachable: "TCP cannot reach it",
+  acked: "TCP ping succeeded",
+  silent: "TCP connected but got no response (the process may be frozen)",
+  closed: "TCP connection closed without a response (another program may be using the port)",
+  refused: "TCP connection refused",
+  unreachable: "host unreachable over TCP",
 } as const;
 
 /**
@@ -199,32 +211,32 @@ export function getFailureCause(event: AgentEvent): string | undefined {
 
 /** The failure cause for each outcome of the TCP fallback ping. */
 const failureCauses = {
-  refused: "its host refuses connections",
-  unreachable: "its host cannot be reached",
-  silent: "its process takes connections and does not answer",
-  closed: "something else answers at its address",
-  acked: "it answers over TCP, and UDP is blocked or lost",
-  untried: "it stopped answering",
+  refused: "connection refused",
+  unreachable: "host unreachable",
+  silent: "accepts connections but does not respond",
+  closed: "another program may be using its port",
+  acked: "reachable over TCP but not UDP",
+  untried: "no response to probes",
 } as const;
 
 const memberEventLabels = {
   "member-join": "joined",
   "member-leave": "left",
   "member-failed": "failed",
-  "member-update": "changed",
+  "member-update": "updated",
   "member-reap": "reaped",
 } as const;
 
 const stallLabels = {
-  paused: "it got no processor: the process or its machine was stopped",
-  busy: "it was at work on something else",
-  clock: "the wall clock jumped, as after a suspend",
+  paused: "No CPU time; the process or its host was paused or overloaded",
+  busy: "The event loop was blocked",
+  clock: "The system clock jumped, for example after a suspend",
 } as const;
 
 const applyMethodLabels = {
-  none: "left alone",
-  runtime: "changed at run time",
-  reload: "reloaded",
+  none: "needed no proxy changes",
+  runtime: "updated the proxy without a reload",
+  reload: "reloaded the proxy",
 };
 
 function describe(

@@ -115,7 +115,10 @@ export class PageFeed {
   async #runStream(): Promise<string> {
     const stream = new AbortController();
     this.#stream = stream;
-    let idleTimer = setTimeout(() => stream.abort(new Error("it does not answer")), requestTimeout);
+    let idleTimer = setTimeout(
+      () => stream.abort(new Error("the request timed out")),
+      requestTimeout,
+    );
     try {
       const response = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
       if (!response.ok || response.body === null) throw await toResponseError(response);
@@ -129,11 +132,14 @@ export class PageFeed {
       this.#poll(stream).catch((error: unknown) => stream.abort(error));
       for (;;) {
         clearTimeout(idleTimer);
-        idleTimer = setTimeout(() => stream.abort(new Error("it fell silent")), streamIdleTimeout);
+        idleTimer = setTimeout(
+          () => stream.abort(new Error("the event stream timed out")),
+          streamIdleTimeout,
+        );
         const { done, value } = await chunks.read();
-        if (done) return "it ended the connection";
+        if (done) return "the agent closed the connection";
         for (const { name, data } of reader.read(decoder.decode(value, { stream: true }))) {
-          if (name === "reset") return "it has forgotten what happened meanwhile";
+          if (name === "reset") return "events were missed and the page must resynchronise";
           this.#update(applyStreamEvent(this.#state, JSON.parse(data)));
           this.#scheduleRefresh(stream);
         }
@@ -209,7 +215,7 @@ export class PageFeed {
     clearTimeout(this.#hiddenTimer);
     if (document.hidden) {
       this.#hiddenTimer = setTimeout(
-        () => this.#stream?.abort(new Error("nobody looks")),
+        () => this.#stream?.abort(new Error("updates are paused while the tab is hidden")),
         hiddenTabTimeout,
       );
     } else {
@@ -229,13 +235,13 @@ function ignoreNotFound(error: unknown): undefined {
 
 async function toResponseError(response: Response): Promise<Error> {
   const body: { error?: { message?: string } } | null = await response.json().catch(() => null);
-  const message = body?.error?.message ?? `it answered ${response.status}`;
+  const message = body?.error?.message ?? `HTTP status ${response.status}`;
   return response.status === 404 ? new NotFoundError(message) : new Error(message);
 }
 
 /** `fetch` throws a `TypeError` if it cannot connect. */
 function describeDisconnect(error: unknown): string {
-  return error instanceof TypeError ? "it cannot be reached" : errorMessage(error);
+  return error instanceof TypeError ? "the connection failed" : errorMessage(error);
 }
 
 /**

@@ -31,9 +31,9 @@ function oneDecimal(value: number): string {
   return String(Number(value.toFixed(1)));
 }
 
-/** Formats an age as `now`, `12 s ago` or `3 min ago`. */
+/** Formats an age as `just now`, `12 s ago` or `3 min ago`. */
 export function formatAgo(millis: number): string {
-  if (millis < 2_000) return "now";
+  if (millis < 2_000) return "just now";
   return `${formatCoarseDuration(millis)} ago`;
 }
 

@@ -4,20 +4,20 @@ import { StatusIcon } from "./inline.js";
 import { type DisplayStatus, displayStatuses } from "./members.js";
 
 const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
-  alive: "answers this agent, or others say that it answers them",
-  suspected: "does not answer; unless it does within seconds, it counts as failed",
-  leaving: "said that it leaves, and tells the others",
-  left: "left on purpose",
-  failed: "did not answer; the agents try to reach it for a day",
+  alive: "Responds to direct or indirect probes.",
+  suspected: "Failed a probe. It is marked as failed unless it refutes the suspicion in time.",
+  failed: "Stopped responding. Agents keep trying to reconnect, by default for 24 hours.",
+  leaving: "Is leaving the cluster gracefully.",
+  left: "Left the cluster gracefully.",
 };
 
 const shortcuts: readonly (readonly [string, string])[] = [
-  ["/", "search: name, address or tag, as role=web"],
-  ["← → ↑ ↓", "choose a member"],
-  ["Home End", "the first and the last one"],
-  ["Tab", "from part to part"],
-  ["Esc", "close, or end the search"],
-  ["?", "this legend"],
+  ["/", "Search by name, address or tag, such as role=web"],
+  ["← → ↑ ↓", "Select a member"],
+  ["Home End", "Select the first or last member"],
+  ["Tab", "Move to the next control"],
+  ["Esc", "Close the details or clear the search"],
+  ["?", "Show this legend"],
 ];
 
 /** A dialog that explains the status icons and keyboard shortcuts. */

@@ -70,8 +70,8 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         <main class="waiting">
           <p>
             {connection.kind === "lost"
-              ? `The agent does not answer: ${connection.reason}.`
-              : "Asking the agent…"}
+              ? `Cannot connect to the agent: ${connection.reason}.`
+              : "Connecting to the agent…"}
           </p>
         </main>
       ) : (

@@ -64,20 +64,22 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
           <code>{address}</code>
         </Term>
         {isSelf ? (
-          <Term title="Health">{self.health === 0 ? "good" : "slow itself"}</Term>
+          <Term title="Local health">
+            {self.health === 0 ? "good" : `degraded (score ${self.health})`}
+          </Term>
         ) : (
           <>
-            <Term title="Round trip">
-              {lastRttMillis === null ? "not measured lately" : formatElapsed(lastRttMillis)}
+            <Term title="RTT">
+              {lastRttMillis === null ? "no recent measurement" : formatElapsed(lastRttMillis)}
               {rttMillis !== null && <small> estimated {formatElapsed(rttMillis)}</small>}
               <RttSparkline rttSamples={rttSamples} />
             </Term>
-            <Term title="Last answer">
+            <Term title="Last ack">
               {lastAckedAt === null
-                ? "no ping of this agent lately"
+                ? "none recently"
                 : formatAgo(agentNow - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
-                <span class="warn"> {pluralize(lostProbes, "ping")} without an answer</span>
+                <span class="warn"> ({pluralize(lostProbes, "failed probe")})</span>
               )}
             </Term>
           </>
@@ -86,7 +88,7 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
           {Object.keys(tags).length === 0 ? "none" : <TagButtons tags={tags} />}
         </Term>
         {change !== undefined && (
-          <Term title="Changed">
+          <Term title="Last change">
             {sanitizeText(change.description)} <small>{formatAgo(now - change.at)}</small>
           </Term>
         )}
@@ -125,7 +127,7 @@ function RttSparkline({ rttSamples }: { rttSamples: readonly number[] }): JSX.El
       height={height}
       viewBox={`-3 0 ${width + 6} ${height}`}
       role="img"
-      aria-label={`The last ${rttSamples.length} round trips, at most ${formatElapsed(maxRtt)}`}
+      aria-label={`Last ${rttSamples.length} round-trip times, maximum ${formatElapsed(maxRtt)}`}
     >
       <polygon points={`0,${height} ${line} ${width},${height}`} />
       <polyline points={line} />

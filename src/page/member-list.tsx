@@ -37,8 +37,8 @@ const columns: readonly { readonly column: SortColumn; readonly title: string }[
   { column: "status", title: "Status" },
   { column: "role", title: "Role" },
   { column: "address", title: "Address" },
-  { column: "rtt", title: "Round trip" },
-  { column: "last-ack", title: "Last answer" },
+  { column: "rtt", title: "RTT" },
+  { column: "last-ack", title: "Last ack" },
 ];
 
 const arrows = { ascending: " ↑", descending: " ↓", none: "" };
@@ -112,7 +112,7 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
         class="rows"
         role="rowgroup"
         tabIndex={0}
-        aria-label="Members; arrow keys choose one"
+        aria-label="Members (use the arrow keys to select one)"
         onKeyDown={onKeyDown}
         onScroll={(event) => setTop(event.currentTarget.scrollTop)}
       >

@@ -53,7 +53,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
     <section class="card members" aria-label="Members">
       <header>
         <h2>{pluralize(members.length, "member")}</h2>
-        <fieldset class="counts" aria-label="Show members by status">
+        <fieldset class="counts" aria-label="Filter members by status">
           {displayStatuses
             .filter((status) => status !== "alive" && counts[status] > 0)
             .map((status) => (
@@ -73,7 +73,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
           <input
             ref={searchInputRef}
             type="search"
-            placeholder="Search, or role=web"
+            placeholder="Name, IP or role=web"
             aria-label="Search members by name, address or tag"
             aria-keyshortcuts="/"
             value={search.text}
@@ -85,7 +85,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
               value={tag ?? ""}
               onChange={(event) => setTag(event.currentTarget.value)}
             >
-              <option value="">by name</option>
+              <option value="">ungrouped</option>
               {tags.map((option) => (
                 <option key={option} value={option}>
                   by {sanitizeText(option)}
@@ -115,10 +115,10 @@ export function MembersCard(props: MembersProps): JSX.Element {
       ) : (
         <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
       )}
-      {matches.length === 0 && <p class="empty-note">No member fits.</p>}
+      {matches.length === 0 && <p class="empty-note">No members match the search.</p>}
       {members.length - counts.left === 1 && (
         <div class="join">
-          <h3>Let a second member join</h3>
+          <h3>Add a second member</h3>
           <CopyableCommand suggestion={suggestJoinCommand(self)} />
         </div>
       )}

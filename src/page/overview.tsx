@@ -39,8 +39,8 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
     address,
     `up ${formatCoarseDuration(now - Date.parse(startedAt))}`,
     encrypted ? "encrypted" : "not encrypted",
-    ...dns.map((at) => `DNS at ${at}`),
-    ...(health === 0 ? [] : ["slow itself, so it gives others more time"]),
+    ...dns.map((at) => `DNS on ${at}`),
+    ...(health === 0 ? [] : ["local health degraded, probe timeouts extended"]),
     `gossipd ${version}`,
   ];
   return (
@@ -55,7 +55,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
       })}
       <p class="vitals">
         <span>
-          As <b>{sanitizeText(name)}</b> sees it
+          Reported by <b>{sanitizeText(name)}</b>
         </span>
         {facts.map((fact) => (
           <span key={fact}>{fact}</span>
@@ -93,36 +93,42 @@ export function buildHeadlines(
   const add = (tone: Headline["tone"], ...parts: readonly SentencePart[]) =>
     headlines.push({ tone, parts });
 
-  if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
-  else if (self?.joined === false) add("warn", "This agent has not found the others yet");
+  if (self?.isolated === true)
+    add("bad", "This agent cannot reach any other member and may be isolated");
+  else if (self?.joined === false) add("warn", "This agent has not joined the cluster yet");
   const failures = collectFailures(withStatus("failed"), history);
   const [last] = failures;
   if (last !== undefined) {
     const names = failures.map(({ name }) => name);
     const isSingle = failures.length === 1;
     const cause = isSingle && last.cause !== "" ? `: ${last.cause}` : "";
-    const verbPhrase = isSingle || formatWhen(last.at) === "" ? " failed" : " failed, the last one";
+    const verbPhrase =
+      isSingle || formatWhen(last.at) === "" ? " failed" : " failed, most recently";
     add("bad", ...formatMemberList(names), `${verbPhrase}${formatWhen(last.at)}${cause}`);
   }
   const { address, trouble } = lb?.virtualIp ?? {};
-  if (trouble) add("bad", `Shared address ${address}: ${truncateMiddle(trouble, 160)}`);
+  if (trouble) add("bad", `Virtual IP ${address}: ${truncateMiddle(trouble, 160)}`);
   for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
     const drifted = findDriftedServers(pools, process !== null);
     const [firstDrifted] = drifted;
-    if (!ok) add("bad", `Balancer ${name}: ${truncateMiddle(reason ?? "it failed", 160)}`);
+    if (!ok) add("bad", `Balancer ${name}: ${truncateMiddle(reason ?? "sync failed", 160)}`);
     else if (drifted.length === 1 && firstDrifted)
       add("warn", `Balancer ${name} `, ...describeDrift(firstDrifted));
     else if (firstDrifted) {
       const nodes = [...new Set(drifted.map(({ node }) => node))].filter(Boolean);
       const servers = pluralize(drifted.length, "server");
-      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...formatMemberList(nodes));
+      add(
+        "warn",
+        `Balancer ${name} has ${servers} out of sync`,
+        ...(nodes.length > 0 ? [": ", ...formatMemberList(nodes)] : []),
+      );
     }
   }
   const suspects = withStatus("suspected");
   const [suspect] = suspects;
   if (suspect !== undefined) {
-    const by = suspects.length === 1 ? `, say ${formatMemberNames(suspect.suspectedBy)}` : "";
-    const verb = suspects.length === 1 ? " does not answer" : " do not answer";
+    const by = suspects.length === 1 ? ` by ${formatMemberNames(suspect.suspectedBy)}` : "";
+    const verb = suspects.length === 1 ? " is suspected" : " are suspected";
     add("warn", ...formatMemberList(suspects.map(({ name }) => name)), `${verb}${by}`);
   }
   for (const { at, failure, script } of findFailedHandlers(history, now)) {
@@ -138,7 +144,12 @@ export function buildHeadlines(
   }
   if (headlines.length > 0) return headlines;
   const alive = withStatus("alive").length;
-  add("good", alive <= 1 ? "This agent is alone" : `All ${formatNumber(alive)} members are alive`);
+  add(
+    "good",
+    alive <= 1
+      ? "This agent is the only live member"
+      : `All ${formatNumber(alive)} members are alive`,
+  );
   return headlines;
 }
 
@@ -164,13 +175,13 @@ function collectFailures(
 }
 
 function describeDrift({ desired, node, served }: ServerStatus): readonly SentencePart[] {
-  const subject: SentencePart = node === "" ? "a server of no member" : { member: node };
+  const subject: SentencePart = node === "" ? "an unknown server" : { member: node };
   if (served === null || (desired?.admission === "ready" && served.state !== "ready")) {
-    return ["sends no requests to ", subject, " yet"];
+    return ["is not sending traffic to ", subject, " yet"];
   }
-  if (desired?.admission === "ready") return ["gives ", subject, " another share than wanted"];
-  const verb = served.state === "ready" ? "still sends requests to " : "still has ";
-  return [verb, subject, ` (${desired?.cause ?? "gone"})`];
+  if (desired?.admission === "ready") return ["has an outdated weight for ", subject];
+  const verb = served.state === "ready" ? "is still sending traffic to " : "has not yet disabled ";
+  return [verb, subject, ` (${desired?.cause ?? "removed"})`];
 }
 
 /** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */

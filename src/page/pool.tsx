@@ -61,8 +61,8 @@ export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps
           {sanitizeText(name)}{" "}
           <small>
             {pluralize(servers.length, "server")}
-            {free > 0 && `, room for ${free} more without a reload`}
-            {!isProxyReachable && <b class="warn"> · the proxy does not say what it serves</b>}
+            {free > 0 && `, ${pluralize(free, "free slot")}`}
+            {!isProxyReachable && <b class="warn"> · proxy unreachable, live state unknown</b>}
           </small>
         </caption>
         {rows.length > 0 && (
@@ -72,14 +72,14 @@ export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps
               <th scope="col" class="wide-only">
                 Address
               </th>
-              <th scope="col">Wanted</th>
-              <th scope="col" aria-label="Compared" />
-              <th scope="col">In the proxy</th>
+              <th scope="col">Desired</th>
+              <th scope="col" aria-label="Sync status" />
+              <th scope="col">Live</th>
               <th scope="col" class="number wide-only">
-                Requests
+                In flight
               </th>
               <th scope="col" class="number wide-only">
-                Since
+                Last change
               </th>
             </tr>
           </thead>
@@ -106,9 +106,9 @@ export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps
 }
 
 const matchSigns = {
-  "in-sync": { sign: "=", title: "as wanted" },
-  drifted: { sign: "≠", title: "not as wanted" },
-  unknown: { sign: "?", title: "not known" },
+  "in-sync": { sign: "=", title: "in sync" },
+  drifted: { sign: "≠", title: "out of sync" },
+  unknown: { sign: "?", title: "unknown" },
 } as const;
 
 interface ServerRowProps {
@@ -128,14 +128,14 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
   return (
     <tr class={`${match}${selected ? " selected" : ""}`} data-server={node} data-match={match}>
       <th scope="row">
-        {node === "" ? <em>no member's</em> : <MemberName name={node} maxLength={40} />}
+        {node === "" ? <em>unknown</em> : <MemberName name={node} maxLength={40} />}
       </th>
       <td class="wide-only">
         <code>{formatHostPort(ip, port)}</code>
       </td>
       <td>
         <StateNote
-          state={desired?.admission ?? "gone"}
+          state={desired?.admission ?? "removed"}
           notes={[
             desired === null || desired.cause === "alive" ? "" : desired.cause,
             weightDiffers && desired?.admission === "ready" ? `weight ${weight}` : "",

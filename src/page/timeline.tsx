@@ -51,11 +51,16 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       .reverse();
   }, [related, topic, showAll, self]);
   return (
-    <section class="card timeline" aria-label="What happened">
+    <section class="card timeline" aria-label="Events">
       <header>
-        <h2>What happened</h2>
+        <h2>Events</h2>
         {memberName !== undefined && (
-          <button type="button" class="about" title="Show all" onClick={() => select(undefined)}>
+          <button
+            type="button"
+            class="about"
+            title="Show events for all members"
+            onClick={() => select(undefined)}
+          >
             {truncateMiddle(sanitizeText(memberName), 24)} <span aria-hidden="true">✕</span>
           </button>
         )}
@@ -65,12 +70,12 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             checked={showAll}
             onChange={(event) => setShowAll(event.currentTarget.checked)}
           />
-          every step
+          Verbose
         </label>
       </header>
       {related.length > 0 && <ActivityStrip history={related} now={now} />}
       <fieldset class="topics">
-        <legend class="hidden">What is shown</legend>
+        <legend class="hidden">Filter events by topic</legend>
         {timelineTopics.map((option) => (
           <Toggle key={option} isOn={topic === option} onClick={() => toggleTopic(option)}>
             {option}
@@ -78,7 +83,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
         ))}
       </fieldset>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard */}
-      <ol tabIndex={0} aria-label="What happened, the newest first">
+      <ol tabIndex={0} aria-label="Events, newest first">
         {rows.slice(0, rowLimit).map(({ entry, description }, index) => (
           <TimelineItem
             key={entry.seq}
@@ -88,7 +93,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             day={getDaySeparator(rows[index - 1]?.entry, entry)}
           />
         ))}
-        {rows.length === 0 && <li class="empty-note">Nothing on record.</li>}
+        {rows.length === 0 && <li class="empty-note">No events.</li>}
         {rows.length > rowLimit && (
           <li class="more">
             <button type="button" onClick={() => setRowLimit(rowLimit + 4 * pageSize)}>
@@ -222,7 +227,7 @@ const ActivityStrip = memo((props: { history: readonly HistoryEntry[]; now: numb
         viewBox={`0 0 ${slotCount} ${height}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${pluralize(history.length, "entry", "entries")} in the last ${formatCoarseDuration(range)}`}
+        aria-label={`${pluralize(history.length, "event")} in the last ${formatCoarseDuration(range)}`}
       >
         {slots.map(({ from, counts, total }, index) => {
           const x = index + 0.1;
@@ -230,7 +235,7 @@ const ActivityStrip = memo((props: { history: readonly HistoryEntry[]; now: numb
           return (
             <g key={from}>
               {total > 0 && (
-                <title>{`${formatClockTime(from)}: ${pluralize(total, "entry", "entries")}`}</title>
+                <title>{`${formatClockTime(from)}: ${pluralize(total, "event")}`}</title>
               )}
               <rect class="empty" x={x} y={height - 1} width={0.8} height={1} />
               {tones.map((tone) => {

@@ -30,8 +30,8 @@ export function TopBar({ name, connection, onRetry, onLegend }: TopBarProps): JS
       <button
         type="button"
         class="round"
-        aria-label="Legend and keys"
-        title="Legend and keys (?)"
+        aria-label="Legend and keyboard shortcuts"
+        title="Legend and keyboard shortcuts (?)"
         onClick={onLegend}
       >
         ?
@@ -53,8 +53,6 @@ function Logo(): JSX.Element {
   );
 }
 
-const themeTitles = { system: "as the system", light: "light", dark: "dark" } as const;
-
 /** Cycles through the themes and saves the choice in `localStorage`, if available. */
 function ThemeButton(): JSX.Element {
   const [theme, setTheme] = useState<Theme>(readTheme);
@@ -67,7 +65,7 @@ function ThemeButton(): JSX.Element {
       // Storage is unavailable, so the choice lasts only for this visit.
     }
   }, [theme]);
-  const title = `Light or dark: ${themeTitles[theme]}`;
+  const title = `Switch theme (current: ${theme})`;
   const change = () => setTheme(getNextTheme(theme));
   return (
     <button type="button" class="round" aria-label={title} title={title} onClick={change}>
@@ -97,10 +95,10 @@ function ConnectionStatus({
   return (
     <div class="connection" data-connection="lost" title={connection.reason}>
       <i aria-hidden="true" />
-      Lost for {formatCoarseDuration(now - connection.since)}
-      {wait === 0 ? ", connecting" : `, again in ${wait} s`}
+      Disconnected for {formatCoarseDuration(now - connection.since)}
+      {wait === 0 ? ", reconnecting" : `, retrying in ${wait} s`}
       <button type="button" class="quiet" onClick={onRetry}>
-        Now
+        Retry
       </button>
     </div>
   );

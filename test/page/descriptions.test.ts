@@ -46,52 +46,52 @@ const applied = {
 const cases: readonly (readonly [AgentEvent, string])[] = [
   [
     { kind: "contested", node: "web", held: "10.0.0.1:7946", claimed: "10.0.0.2:7946" },
-    "Two agents have the name web: 10.0.0.1:7946 and 10.0.0.2:7946 both answer by it; each needs a name of its own",
+    "Duplicate node name web: Used by both 10.0.0.1:7946 and 10.0.0.2:7946; give each agent a unique name with -node",
   ],
   [
     lost,
-    "No answer from web: direct ping lost; asked a and b, 2 got no answer either; TCP connects and stays silent, as with a stopped process",
+    "Probe of web failed: Direct ping timed out; indirect ping sent via a and b (2 nacks); TCP connected but got no response (the process may be frozen)",
   ],
   [
     { ...lost, helpers: [], nacks: 0, tcp: "untried", unheard: true },
-    "No answer from web: we heard nobody at all meanwhile",
+    "Probe of web failed: No packets received from any member",
   ],
   [
     { ...lost, outcome: "tcp" },
-    "web answered only over TCP: UDP is blocked or lost on the way to it",
+    "web is only reachable over TCP: UDP packets are being blocked or dropped",
   ],
   [
     { ...lost, outcome: "helped" },
-    "web answered only through others: the direct ping was lost; asked a and b",
+    "web is only reachable indirectly: Direct ping timed out; indirect ping sent via a and b",
   ],
-  [{ ...lost, outcome: "late", took: 620 }, "Late answer from web: after 620 ms"],
+  [{ ...lost, outcome: "late", took: 620 }, "Late ack from web: Received after 620 ms"],
   [
     { kind: "suspected", node: "web", by: "edge", incarnation: 1, unheard: false },
-    "edge suspects web: our own verdict: it must refute in time, or it counts as failed",
+    "edge suspects web: Probe failed; it will be marked as failed unless it refutes in time",
   ],
   [
     { kind: "suspected", node: "web", by: "db", incarnation: 1, unheard: false },
-    "db suspects web: told by gossip",
+    "db suspects web: Received through gossip",
   ],
   [
     { kind: "confirmed", node: "web", by: "db", confirmations: 1 },
-    "db suspects web too: 1 confirmation",
+    "db also suspects web: 1 confirmation",
   ],
   [
     { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 1_400 },
-    "web is no longer suspected: it refuted after 1.4 s",
+    "web is no longer suspected: Refuted after 1.4 s",
   ],
   [
     { kind: "accused", node: "edge", by: "db", of: "dead", incarnation: 3 },
-    "db called us dead: we are here, and refuted that",
+    "db reported this agent as dead: This agent refuted the report",
   ],
-  [gone, "web failed: nobody refuted the suspicion in time, with 2 confirmations"],
-  [{ ...gone, why: "refused" }, "web failed: its host refuses connections: the process is gone"],
-  [{ ...gone, why: "told", by: "db" }, "web failed: told by db"],
-  [{ ...gone, state: "left" }, "web left: on purpose"],
+  [gone, "web failed: Suspicion timed out (2 confirmations)"],
+  [{ ...gone, why: "refused" }, "web failed: Connection refused; the agent is not running"],
+  [{ ...gone, why: "told", by: "db" }, "web failed: Reported by db"],
+  [{ ...gone, state: "left" }, "web left: Graceful leave"],
   [
     { kind: "appeared", node: "web", address: "10.0.0.2:7946", incarnation: 1 },
-    "web joined: 10.0.0.2:7946",
+    "web joined: Address 10.0.0.2:7946",
   ],
   [
     {
@@ -102,31 +102,34 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
       from: "10.0.0.2:7946",
       incarnation: 4,
     },
-    "web is back: had failed; at 10.0.0.3:7946, before at 10.0.0.2:7946",
+    "web rejoined: Address 10.0.0.3:7946 (was 10.0.0.2:7946); previous status: failed",
   ],
-  [{ kind: "told", event: "member-update", nodes: ["web"], count: 1 }, "web changed: its tags"],
+  [{ kind: "told", event: "member-update", nodes: ["web"], count: 1 }, "web updated: Tags changed"],
   [
     { kind: "told", event: "member-join", nodes: ["a", "b", "c"], count: 3 },
-    "Told handlers: a, b and c joined: member-join",
+    "Dispatched member-join to handlers: a, b and c",
   ],
-  [handler, "Handler notify.sh ran: for member-failed of web, took 84 ms"],
+  [handler, "Handler notify.sh succeeded: Event member-failed (web), took 84 ms"],
   [
     { ...handler, failure: "exit status 2" },
-    "Handler notify.sh failed: exit status 2; for member-failed of web, took 84 ms",
+    "Handler notify.sh failed: Event member-failed (web), took 84 ms: exit status 2",
   ],
-  [applied, "Balancer edge reloaded: members changed (a, b and 38 more), took 212 ms"],
+  [
+    applied,
+    "Balancer edge reloaded the proxy: Trigger: members changed (a, b and 38 more), took 212 ms",
+  ],
   [
     { ...applied, failure: "unknown keyword 'sever'", nodes: [], count: 0 },
-    "Balancer edge: not applied: unknown keyword 'sever'; members changed",
+    "Balancer edge failed to sync: unknown keyword 'sever'. Trigger: members changed",
   ],
   [
     { kind: "stalled", node: "edge", how: "paused", took: 2_300 },
-    "This agent stood still for 2.3 s: it got no processor: the process or its machine was stopped",
+    "This agent stalled for 2.3 s: No CPU time; the process or its host was paused or overloaded",
   ],
-  [{ kind: "health", node: "edge", score: 0 }, "This agent is in good health again"],
+  [{ kind: "health", node: "edge", score: 0 }, "Local health recovered"],
   [
     { kind: "health", node: "edge", score: 3 },
-    "This agent's health score is 3: it is late itself, and so gives others more time",
+    "Local health degraded (score 3): Probe timeouts are extended to avoid false suspicions",
   ],
 ];
 

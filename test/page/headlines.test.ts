@@ -43,7 +43,7 @@ function withBalancer(overrides: Partial<BalancerStatus>): Partial<PageState> {
 test("reports a failure with its member, age and cause", () => {
   const refused: AgentEvent = { ...gone, node: "b", why: "refused" };
   expect(headlines([a, failed(b)], [[40, refused]])).toEqual([
-    "bad: b failed 40 s ago: its host refuses connections",
+    "bad: b failed 40 s ago: connection refused",
   ]);
   const silent: AgentEvent = { ...lost, node: "b", tcp: "silent" };
   const timeout: AgentEvent = { ...gone, node: "b", why: "timeout" };
@@ -52,7 +52,7 @@ test("reports a failure with its member, age and cause", () => {
     [5, timeout],
   ] as const;
   expect(headlines([a, failed(b)], past)).toEqual([
-    "bad: b failed 5 s ago: its process takes connections and does not answer",
+    "bad: b failed 5 s ago: accepts connections but does not respond",
   ]);
   expect(headlines([a, failed(b)])).toEqual(["bad: b failed"]);
 });
@@ -63,7 +63,7 @@ test("lists the most recent of several failures first", () => {
     [70, { ...gone, node: "b", why: "refused" }],
   ] as const;
   expect(headlines([a, failed(c), failed(b)], past)).toEqual([
-    "bad: b and c failed, the last one 1 min ago",
+    "bad: b and c failed, most recently 1 min ago",
   ]);
 });
 
@@ -72,13 +72,13 @@ test("orders failures before suspicions and shows the all-clear only without pro
   const leaving: MemberInfo = { ...a, status: "leaving" };
   expect(headlines([leaving, failed(b), suspected])).toEqual([
     "bad: b failed",
-    "warn: c does not answer, say a and b",
+    "warn: c is suspected by a and b",
     "good: a is leaving",
   ]);
   expect(headlines([a, b, { ...c, status: "left" }])).toEqual(["good: All 2 members are alive"]);
-  expect(headlines([a])).toEqual(["good: This agent is alone"]);
+  expect(headlines([a])).toEqual(["good: This agent is the only live member"]);
   expect(headlines([a, b], [], { self: { ...self, isolated: true } })[0]).toBe(
-    "bad: This agent hears no other member: it may be cut off",
+    "bad: This agent cannot reach any other member and may be isolated",
   );
 });
 
@@ -86,10 +86,10 @@ test.for<[Partial<BalancerStatus>, string]>([
   [{ ok: false, reason: "unknown keyword 'sever'" }, "bad: Balancer edge: unknown keyword 'sever'"],
   [
     pool({ desired: { admission: "drain", cause: "suspected" } }),
-    "warn: Balancer edge still sends requests to b (suspected)",
+    "warn: Balancer edge is still sending traffic to b (suspected)",
   ],
-  [pool({ served: null }), "warn: Balancer edge sends no requests to b yet"],
-  [pool({ weight: 9 }), "warn: Balancer edge gives b another share than wanted"],
+  [pool({ served: null }), "warn: Balancer edge is not sending traffic to b yet"],
+  [pool({ weight: 9 }), "warn: Balancer edge has an outdated weight for b"],
   [pool({}), "good: All 2 members are alive"],
 ])("reports the balancer state (case %#, %s)", ([overrides, expected]) => {
   expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
@@ -117,5 +117,5 @@ test("reports a failed handler until it succeeds or an hour has passed", () => {
 test("omits relative times when now is not given", () => {
   const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
   const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
-  expect(toPlainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
+  expect(toPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
 });

@@ -85,7 +85,7 @@ test.for<[number, string]>([
 });
 
 test("formats ages and name lists, truncates long names and replaces control characters", () => {
-  expect(formatAgo(1_500)).toBe("now");
+  expect(formatAgo(1_500)).toBe("just now");
   expect(formatAgo(3 * 60_000)).toBe("3 min ago");
   expect(formatMemberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
   expect(formatMemberNames(["a", "b"])).toBe("a and b");

@@ -55,12 +55,12 @@ test("the page shows HAProxy's live state next to the desired state during and a
     expect(await card.locator('[data-server="web-2"]').innerText()).toMatch(
       /out failed[\s\S]*≠[\s\S]*ready/,
     );
-    await page.getByText("Balancer front still sends requests to web-2 (failed)").waitFor();
+    await page.getByText("Balancer front is still sending traffic to web-2 (failed)").waitFor();
 
     await runLbCommand("resume");
     await waitForMatch("in-sync", "web-2");
     await page
-      .locator(".timeline li", { hasText: /Balancer front (changed|reloaded)/ })
+      .locator(".timeline li", { hasText: /Balancer front (updated|reloaded) the proxy/ })
       .first()
       .waitFor();
     expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });

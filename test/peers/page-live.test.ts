@@ -55,13 +55,13 @@ async function waitForTimeline(page: Page, text: RegExp): Promise<void> {
     lines = await page.locator(".timeline li").allTextContents();
     return lines.some((line) => text.test(line));
   };
-  await eventually(`the time line says ${text}`, read, { last: () => lines });
+  await eventually(`the timeline shows ${text}`, read, { last: () => lines });
 }
 
 test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {
   await startHttpAgent();
   const page = await openPage(browser, url);
-  await page.locator("h2.headline", { hasText: "This agent is alone" }).waitFor();
+  await page.locator("h2.headline", { hasText: "This agent is the only live member" }).waitFor();
 
   const [web, db] = await Promise.all([start("web", 2, "-tag=role=web"), start("db", 3)]);
   await waitForStatus(page, "web", "alive");
@@ -71,8 +71,8 @@ test("the page shows joins, tag changes, failures with their cause and leaves in
 
   // Member events are coalesced, so wait for the join to be dispatched. An earlier tag change would
   // be merged into it.
-  await page.getByLabel("every step").check();
-  await waitForTimeline(page, /Told handlers: .*web.* joined/);
+  await page.getByLabel("Verbose").check();
+  await waitForTimeline(page, /Dispatched member-join to handlers.*web/);
 
   await page.click('.board [data-member="web"]');
   const details = page.locator('[data-details="web"]');
@@ -80,18 +80,21 @@ test("the page shows joins, tag changes, failures with their cause and leaves in
   await web.cli(["tags", "-set", "role=api", "-set", "zone=b"]);
   await details.locator(".tag", { hasText: "role" }).filter({ hasText: "api" }).waitFor();
   await details.getByText("role: web → api, zone=b added").waitFor();
-  await waitForTimeline(page, /web changed/);
+  await waitForTimeline(page, /web updated/);
   await page.keyboard.press("Escape");
 
   db.signal("SIGKILL");
   await waitForStatus(page, "db", "failed");
   await page.locator("h2.headline", { hasText: /^db failed/ }).waitFor();
   await waitForTimeline(page, /(n1|web) suspects db/);
-  await waitForTimeline(page, /db failed.*(refuses connections|nobody refuted|told by web)/);
+  await waitForTimeline(
+    page,
+    /db failed.*(Connection refused|Suspicion timed out|Reported by web)/,
+  );
 
   await web.cli(["leave"]);
   await waitForStatus(page, "web", "left");
-  await waitForTimeline(page, /web left.*on purpose/);
+  await waitForTimeline(page, /web left.*Graceful leave/);
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
@@ -103,7 +106,7 @@ test("the page reports a lost connection and recovers when the agent restarts", 
 
   await first.end();
   await page.waitForSelector('[data-connection="lost"]');
-  expect(await page.textContent(".connection")).toMatch(/^Lost for \d+ s/);
+  expect(await page.textContent(".connection")).toMatch(/^Disconnected for \d+ s/);
   // The last known state stays visible.
   expect(await page.locator(".board [data-member]").count()).toBe(2);
 

@@ -14,7 +14,7 @@ import {
 import type { ScriptedAgent } from "../support/scripted-agent.js";
 
 /**
- * With `GOSSIPD_PICTURES=1`, regenerates the screenshots in docs/operating.md. Otherwise, only
+ * With `GOSSIPD_PICTURES=1`, regenerates the screenshots used in the docs. Otherwise, only
  * checks that they can be taken.
  */
 const shouldSave = process.env.GOSSIPD_PICTURES === "1";

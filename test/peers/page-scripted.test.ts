@@ -37,13 +37,13 @@ test("lists headlines by member at the top and removes them when they are resolv
   await expect
     .poll(headlines, { timeout: defaultWaitTimeout })
     .toEqual([
-      expect.stringMatching(/^web-2 failed \d+ (s|min) ago: its host refuses connections$/),
-      "Balancer edge still sends requests to web-3 (suspected)",
-      "web-3 does not answer, say edge-1 and db-1",
+      expect.stringMatching(/^web-2 failed \d+ (s|min) ago: connection refused$/),
+      "Balancer edge is still sending traffic to web-3 (suspected)",
+      "web-3 is suspected by edge-1 and db-1",
       expect.stringMatching(/^Handler .*notify.sh failed/),
     ]);
-  const title = "web-2 failed: its host refuses connections · edge-1 · gossipd";
-  await eventually("the title says so", async () => (await page.title()) === title);
+  const title = "web-2 failed: connection refused · edge-1 · gossipd";
+  await eventually("the title shows the failure", async () => (await page.title()) === title);
 
   agent?.setSilently(memberInfo("web-3"));
   agent?.recordEvent({
@@ -54,7 +54,7 @@ test("lists headlines by member at the top and removes them when they are resolv
     after: 4_000,
   });
   await page.waitForSelector(`${memberSelector("web-3")}[data-status="alive"]`);
-  expect((await headlines()).join()).not.toContain("does not answer");
+  expect((await headlines()).join()).not.toContain("is suspected");
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
@@ -72,7 +72,7 @@ test("lists servers that differ from the desired state first, above the fold", a
 
 test("shows a copyable join command when the agent has no peers", async () => {
   const page = await open(new ScriptedAgent([memberInfo("edge-1")]));
-  await page.getByText("This agent is alone").first().waitFor();
+  await page.getByText("This agent is the only live member").first().waitFor();
   await page.getByRole("button", { name: "Copy" }).click();
   await page.getByRole("button", { name: "Copied" }).waitFor();
   await page.locator("input[type=search]").focus();
@@ -105,7 +105,7 @@ test("with 1,000 members, a change or a scroll step redraws only the members tha
   const few = await measureRendering(50);
   const many = await measureRendering(1_000);
   const text = (cost: RenderingCosts) => `change ${cost.change} ms, step ${cost.step} ms`;
-  await annotate(`processor time of the page: 50 members: ${text(few)}; 1,000: ${text(many)}`);
+  await annotate(`CPU time of the page: 50 members: ${text(few)}; 1,000: ${text(many)}`);
   for (const { redrawn, rowsAdded } of [few, many]) {
     expect(redrawn).toBe(rounds);
     // Each step scrolls by about one row. Redrawing the list would add a screenful for each step.
@@ -244,17 +244,17 @@ test("supports keyboard navigation for all controls", async () => {
     await page.keyboard.press("Tab");
     reached.add(await page.evaluate<string>(describeFocusScript));
   }
-  for (const label of ["Groups", "List", "every step", "Members", "failed", "Balancer edge"]) {
+  for (const label of ["Groups", "List", "Verbose", "Members", "failed", "Balancer edge"]) {
     expect(
       [...reached].some((entry) => entry.includes(label)),
       label,
     ).toBe(true);
   }
-  expect([...reached].filter((entry) => entry.endsWith("unseen"))).toEqual([]);
+  expect([...reached].filter((entry) => entry.endsWith("unmarked"))).toEqual([]);
 });
 
 /**
- * A script that returns the focused element's name, followed by "unseen" if it has no focus
+ * A script that returns the focused element's name, followed by "unmarked" if it has no focus
  * indicator.
  */
 const describeFocusScript = `(() => {
@@ -262,14 +262,14 @@ const describeFocusScript = `(() => {
   const name = element.getAttribute("aria-label") ?? element.labels?.[0]?.textContent ?? element.textContent;
   const seen = element === document.body || element.matches(".board") ||
     getComputedStyle(element).outlineStyle !== "none";
-  return name.slice(0, 60) + (seen ? "" : " unseen");
+  return name.slice(0, 60) + (seen ? "" : " unmarked");
 })()`;
 
 test("follows the system colour scheme until the user overrides it", async () => {
   const page = await open(new ScriptedAgent(fiveMembers()), { colorScheme: "dark" });
   const readTextColor = () => page.evaluate<string>("getComputedStyle(document.body).color");
   const dark = await readTextColor();
-  await page.getByRole("button", { name: /Light or dark/ }).click();
+  await page.getByRole("button", { name: /Switch theme/ }).click();
   await expect.poll(readTextColor).not.toBe(dark);
   const light = await readTextColor();
   await page.reload();
@@ -307,7 +307,7 @@ test("renders hostile names, tags and reasons as plain text", async () => {
     took: 1,
     failure: script,
   });
-  scripted.recordEvent({ kind: "of the future" } as never);
+  scripted.recordEvent({ kind: "future-kind" } as never);
   const page = await open(scripted);
   await page.waitForSelector(".board [data-member]");
   expect(await page.locator(".board [data-member]").count()).toBe(4);
@@ -318,7 +318,7 @@ test("renders hostile names, tags and reasons as plain text", async () => {
         ?.dispatchEvent(new MouseEvent("click", { bubbles: true }));
     `);
     await eventually(
-      "it is shown",
+      "the member's details are shown",
       async () => (await page.getAttribute(".details", "data-details")) === name,
     );
   }
@@ -347,10 +347,10 @@ test("reloads its state after an agent restart and corrects for clock skew", asy
   await page.waitForSelector(`${memberSelector("web-1")}[data-status="left"]`);
   expect(await page.locator(".timeline li[data-kind]").count()).toBe(1);
   expect(await page.locator(".timeline time").getAttribute("title")).toMatch(
-    /^\d+ \w+ \d{4}, (now|\d+ s ago)$/,
+    /^\d+ \w+ \d{4}, (just now|\d+ s ago)$/,
   );
   scripted.recordEvent({ kind: "leaving", node: "edge-1" });
-  await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();
+  await page.locator(".timeline li", { hasText: "is leaving the cluster" }).waitFor();
 });
 
 test("fetches only new history entries after a reconnect", async () => {
@@ -365,7 +365,7 @@ test("fetches only new history entries after a reconnect", async () => {
   await page.waitForSelector('[data-connection="lost"]');
   scripted.recordEvent({ kind: "leaving", node: "edge-1" });
   await scripted.start();
-  await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();
+  await page.locator(".timeline li", { hasText: "is leaving the cluster" }).waitFor();
   expect(await items.count()).toBe(before + 1);
   const historyRequests = requestedUrls.filter((url) => url.includes("/v1/chronicle"));
   expect(historyRequests.map((url) => Number(new URL(url).searchParams.get("after")) > 0)).toEqual([
@@ -390,7 +390,7 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await page.clock.fastForward(30_000);
   expect(scripted.streams).toBe(1);
   await page.clock.fastForward(40_000);
-  await eventually("the stream is given back", () => scripted.streams === 0);
+  await eventually("the stream is closed", () => scripted.streams === 0);
   await page.clock.fastForward(600_000);
   expect(await page.getAttribute("[data-connection]", "data-connection")).toBe("lost");
   expect(scripted.streams).toBe(0);
@@ -401,14 +401,12 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
 
 test("shows the agent's error when the event stream is rejected", async () => {
   const scripted = new ScriptedAgent(fiveMembers());
-  scripted.streamError = "there are 1000 event streams already";
+  scripted.streamError = "too many event streams";
   agent = scripted;
   await scripted.start();
   const page = await (await browser.newContext()).newPage();
   await page.goto(scripted.url);
-  await page
-    .getByText("The agent does not answer: there are 1000 event streams already.")
-    .waitFor();
+  await page.getByText("Cannot connect to the agent: too many event streams.").waitFor();
 });
 
 test.for(["light", "dark"] as const)(

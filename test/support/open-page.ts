@@ -38,6 +38,6 @@ export async function openPage(
 
 export function getPageViolations(page: Page): PageViolations {
   const violations = violationsByPage.get(page);
-  if (violations === undefined) throw new Error("this page was opened by another helper");
+  if (violations === undefined) throw new Error("the page was not opened with openPage");
   return violations;
 }

@@ -190,7 +190,7 @@ const degradedHistory: readonly (readonly [number, AgentEvent])[] = [
       run: 7,
       event: "member-failed",
       nodes: ["web-2"],
-      failure: "exit status 2: smtp.internal refuses the connection",
+      failure: "exit status 2: smtp.internal: connection refused",
       ...handler,
     },
   ],

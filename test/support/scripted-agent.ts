@@ -60,7 +60,7 @@ export class ScriptedAgent {
 
   member(name: string): MemberInfo {
     const member = this.#members.get(name);
-    if (member === undefined) throw new Error(`there is no ${name}`);
+    if (member === undefined) throw new Error(`unknown member ${name}`);
     return member;
   }
 
