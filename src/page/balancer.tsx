@@ -10,7 +10,8 @@ import {
   truncateMiddle,
 } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { findDriftedServers, PoolServers } from "./pool.js";
+import { PoolServers } from "./pool.js";
+import { findDriftedServers } from "./server-state.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;
@@ -26,9 +27,12 @@ const conditionLabels: Readonly<Record<BalancerStatus["condition"], string>> = {
   failed: "failed",
 };
 
+/** A balancer with at most this many servers is expanded even when it is in sync. */
+const maxServersExpanded = 16;
+
 /**
- * Shows a proxy's desired state next to its live state. The card is collapsed while they match. It
- * expands on a problem and stays open until the user closes it.
+ * Shows a proxy's desired state next to its live state. The card expands if it is small or has a
+ * problem, and stays open until the user closes it.
  */
 export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
   const { balancer, selected } = props;
@@ -38,11 +42,15 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
   const driftCount = findDriftedServers(pools, isProxyReachable).length;
   const hasProblem = !ok || !isProxyReachable || driftCount > 0;
   const card = useRef<HTMLDetailsElement>(null);
+  const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
+  const isSmall = servers > 0 && servers <= maxServersExpanded;
+  useEffect(() => {
+    if (isSmall && card.current !== null) card.current.open = true;
+  }, [isSmall]);
   useEffect(() => {
     if (hasProblem && card.current !== null) card.current.open = true;
   }, [hasProblem]);
-  const tone = hasProblem || condition !== "in step" ? "warn" : "good";
-  const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
+  const tone = hasProblem ? "warn" : getConditionTone(balancer);
   const poolsByDrift = pools.toSorted(
     (a, b) =>
       findDriftedServers([b], isProxyReachable).length -
@@ -82,6 +90,20 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
     </details>
   );
 });
+
+/** Waiting for a drain or a reload is routine, unless a member that should get traffic does not. */
+function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
+  const { condition, holds, pools, refused } = balancer;
+  if (condition === "in step") return "good";
+  const hasUnhealthyServer = pools
+    .flatMap(({ servers }) => servers)
+    .some(
+      ({ desired, served }) =>
+        desired?.cause === "pending" || (served?.state === "ready" && !served.up),
+    );
+  const isBlocked = condition === "paused" || holds.length > 0 || refused.length > 0;
+  return isBlocked || hasUnhealthyServer ? "warn" : "info";
+}
 
 /** Lists the reasons why the live state differs from the desired state. */
 function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): JSX.Element | null {

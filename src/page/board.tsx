@@ -5,11 +5,19 @@
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { formatElapsed, sanitizeText, truncateMiddle } from "./format.js";
+import { formatElapsed, formatNumber, pluralize, sanitizeText, truncateMiddle } from "./format.js";
 import { memo, useActions, useSize } from "./hooks.js";
 import { StatusIcon } from "./inline.js";
-import { chooseCellLayout, type DetailLevel, groupIntoLanes, maxNameChars } from "./lanes.js";
-import { countByStatus, type DisplayStatus, getDisplayStatus, getRtt } from "./members.js";
+import {
+  chooseCellLayout,
+  type DetailLevel,
+  groupIntoLanes,
+  labelledStatuses,
+  maxNameChars,
+  sortLabelledFirst,
+  summariseLane,
+} from "./lanes.js";
+import { type DisplayStatus, getDisplayStatus, getRtt, getTag } from "./members.js";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];
@@ -61,21 +69,30 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
                 <b class="clip" title={sanitizeText(value)}>
                   {formatLaneName(tag, value)}
                 </b>
-                <small>{summarizeLane(laneMembers)}</small>
+                <small>{pluralize(laneMembers.length, "member")}</small>
+                {summariseLane(laneMembers).map(({ status, count }) => (
+                  <small key={status} class={status}>
+                    {formatNumber(count)} {status}
+                  </small>
+                ))}
               </div>
             )}
             <div class="cells">
-              {laneMembers.map((member) => (
-                <Cell
-                  key={member.name}
-                  name={member.name}
-                  status={getDisplayStatus(member)}
-                  detail={cells.detail}
-                  isSelf={member.name === self}
-                  selected={member.name === selected}
-                  note={formatCellNote(member, member.name === self)}
-                />
-              ))}
+              {(cells.detail === "dot" ? sortLabelledFirst(laneMembers) : laneMembers).map(
+                (member) => (
+                  <Cell
+                    key={member.name}
+                    name={member.name}
+                    address={member.address}
+                    roleTag={getTag(member, "role") ?? ""}
+                    status={getDisplayStatus(member)}
+                    detail={cells.detail}
+                    isSelf={member.name === self}
+                    selected={member.name === selected}
+                    note={formatCellNote(member, member.name === self)}
+                  />
+                ),
+              )}
             </div>
           </div>
         ))}
@@ -86,12 +103,6 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
 function formatLaneName(tag: string | undefined, value: string): string {
   if (value !== "") return sanitizeText(value);
   return tag === undefined ? "All" : `no ${sanitizeText(tag)}`;
-}
-
-function summarizeLane(members: readonly MemberInfo[]): string {
-  const { failed, suspected } = countByStatus(members);
-  if (failed > 0) return `${failed} failed of ${members.length}`;
-  return suspected > 0 ? `${suspected} suspected of ${members.length}` : String(members.length);
 }
 
 function formatCellNote(member: MemberInfo, isSelf: boolean): string {
@@ -134,6 +145,8 @@ function findNeighbour(
 
 interface CellProps {
   readonly name: string;
+  readonly address: string;
+  readonly roleTag: string;
   readonly status: DisplayStatus;
   readonly detail: DetailLevel;
   readonly isSelf: boolean;
@@ -142,25 +155,28 @@ interface CellProps {
 }
 
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
-  const { name, status, detail, isSelf, selected, note } = props;
+  const { name, address, roleTag, status, detail, isSelf, selected, note } = props;
   const { select } = useActions();
-  // Failed and suspected members keep their name even when the others are drawn as dots.
-  const isDot = detail === "dot" && status !== "failed" && status !== "suspected";
+  const caption = [truncateMiddle(sanitizeText(roleTag), maxNameChars), note]
+    .filter(Boolean)
+    .join(" · ");
+  const isDot = detail === "dot" && !labelledStatuses.includes(status);
   return (
     <div
       id={selected ? "selected-member" : undefined}
       role="option"
       aria-selected={selected}
       aria-label={`${sanitizeText(name)}, ${status}`}
-      title={`${sanitizeText(name)} · ${note}`}
+      title={`${sanitizeText(name)} · ${caption} · ${address}`}
       class={`cell ${status}${isDot ? " dot" : ""}${isSelf ? " self" : ""}`}
       data-member={name}
       data-status={status}
       onClick={() => select(name)}
     >
-      {!isDot && detail !== "small" && <StatusIcon status={status} />}
+      {!isDot && (detail !== "small" || status !== "alive") && <StatusIcon status={status} />}
       {!isDot && <span class="clip">{truncateMiddle(sanitizeText(name), maxNameChars)}</span>}
-      {detail === "full" && <small class="clip">{note}</small>}
+      {detail === "full" && <small class="clip">{caption}</small>}
+      {detail === "full" && <small class="clip address">{address}</small>}
     </div>
   );
 });

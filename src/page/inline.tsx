@@ -43,22 +43,28 @@ export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boo
   return <button type="button" aria-pressed={isOn} {...rest} />;
 }
 
-const radius = 6.5;
-const markRadius = radius * 0.42;
+/** The outline of the statuses that are not drawn as a circle. */
+const outlines: Partial<Record<DisplayStatus, string>> = {
+  failed: "-7,-7 7,-7 7,7 -7,7",
+  suspected: "0,-8.5 9,7.5 -9,7.5",
+};
 
-/** A distinct shape for each status, so that colour is not the only cue. */
+/** The symbol inside each outline. Together they identify a status without relying on colour. */
 const marks: Partial<Record<DisplayStatus, string>> = {
-  failed: `M${-markRadius},${-markRadius}L${markRadius},${markRadius}M${markRadius},${-markRadius}L${-markRadius},${markRadius}`,
-  suspected: `M0,${-markRadius * 1.1}V${markRadius * 0.25}M0,${markRadius * 1.05}V${markRadius * 1.06}`,
-  leaving: `M0,${-radius}A${radius},${radius} 0 0 1 0,${radius}Z`,
+  failed: "M-3,-3L3,3M3,-3L-3,3",
+  suspected: "M0,-2.5V1.5M0,4.8V4.81",
+  starting: "M0,3V-3M-2.6,-0.6L0,-3.2L2.6,-0.6",
+  draining: "M0,-3V3M-2.6,0.6L0,3.2L2.6,0.6",
+  drained: "M-2.6,0H2.6",
+  maintenance: "M-2,-2.6V2.6M2,-2.6V2.6",
+  leaving: "M0,-6.5A6.5,6.5 0 0 1 0,6.5Z",
 };
 
 export function StatusIcon({ status }: { status: DisplayStatus }): JSX.Element {
   return (
     <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
       <g class={`glyph ${status}`}>
-        {status === "suspected" && <circle class="halo" r={radius * 1.45} />}
-        <circle r={status === "left" ? radius - 0.75 : radius} />
+        {status in outlines ? <polygon points={outlines[status]} /> : <circle r={6.5} />}
         {status in marks && <path d={marks[status]} />}
       </g>
     </svg>

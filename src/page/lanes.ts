@@ -1,6 +1,14 @@
 import { groupBy } from "../base/collections.js";
 import type { MemberInfo } from "../observe/member-info.js";
-import { compareNames, compareNaturally, getTag } from "./members.js";
+import {
+  compareNames,
+  compareNaturally,
+  countByStatus,
+  type DisplayStatus,
+  displayStatuses,
+  getDisplayStatus,
+  getTag,
+} from "./members.js";
 
 /** The members that share one value of the grouping tag. */
 interface Lane {
@@ -49,7 +57,7 @@ export function groupIntoLanes(
     );
 }
 
-/** Level of detail of a member cell: two lines, the name, the name in small type, or a dot. */
+/** Level of detail of a member cell: name, role and address; the name; the name in small type; or a dot. */
 export type DetailLevel = "full" | "name" | "small" | "dot";
 
 export interface CellLayout {
@@ -65,10 +73,13 @@ export interface CellLayout {
  * keeping names visible is worth some scrolling.
  */
 const cellSizes = [
-  { detail: "full", charWidth: 8.9, padding: 46, minWidth: 150, height: 54, maxHeight: 400 },
+  { detail: "full", charWidth: 8.9, padding: 46, minWidth: 200, height: 72, maxHeight: 560 },
   { detail: "name", charWidth: 8.9, padding: 42, minWidth: 90, height: 34, maxHeight: 620 },
-  { detail: "small", charWidth: 7.1, padding: 18, minWidth: 44, height: 23, maxHeight: 900 },
+  { detail: "small", charWidth: 7.1, padding: 25, minWidth: 44, height: 23, maxHeight: 900 },
 ] as const;
+
+/** Width in pixels of a character in the lines below the name. */
+const captionCharWidth = 7.2;
 
 /** Longer names are truncated in the middle. */
 export const maxNameChars = 30;
@@ -80,14 +91,48 @@ export const maxNameChars = 30;
 export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number): CellLayout {
   const nameLengths = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
   const longest = Math.min(maxNameChars, Math.max(...nameLengths, 1));
+  const captionLengths = lanes.flatMap(({ members }) => members.map(getCaptionLength));
+  const captionWidth = Math.max(...captionLengths, 1) * captionCharWidth;
   for (const { padding, detail, height, minWidth, charWidth, maxHeight } of cellSizes) {
-    const width = Math.min(
-      availableWidth,
-      Math.max(minWidth, Math.ceil(longest * charWidth + padding)),
-    );
+    const textWidth = Math.max(longest * charWidth, detail === "full" ? captionWidth : 0);
+    const width = Math.min(availableWidth, Math.max(minWidth, Math.ceil(textWidth + padding)));
     const columns = Math.max(1, Math.floor(availableWidth / width));
     const rows = lanes.reduce((sum, { members }) => sum + Math.ceil(members.length / columns), 0);
     if (rows * height + lanes.length * 12 <= maxHeight) return { detail, width };
   }
   return { detail: "dot", width: 16 };
+}
+
+/** Returns the length of the longest line below a member's name: its address, or its role and status. */
+function getCaptionLength(member: MemberInfo): number {
+  const roleLength = Math.min(maxNameChars, getTag(member, "role")?.length ?? 0);
+  return Math.max(member.address.length, roleLength + " · maintenance".length);
+}
+
+/** The statuses whose members keep their name when the others are drawn as dots, most urgent first. */
+export const labelledStatuses: readonly DisplayStatus[] = [
+  "failed",
+  "suspected",
+  "draining",
+  "drained",
+  "maintenance",
+];
+
+/** Moves the labelled members to the front, so that their labels do not break up the rows of dots. */
+export function sortLabelledFirst(members: readonly MemberInfo[]): readonly MemberInfo[] {
+  const getRank = (member: MemberInfo) => {
+    const index = labelledStatuses.indexOf(getDisplayStatus(member));
+    return index < 0 ? labelledStatuses.length : index;
+  };
+  return members.toSorted((a, b) => getRank(a) - getRank(b));
+}
+
+/** Counts a lane's members for every status other than alive, most urgent first. */
+export function summariseLane(
+  members: readonly MemberInfo[],
+): readonly { status: DisplayStatus; count: number }[] {
+  const counts = countByStatus(members);
+  return displayStatuses
+    .filter((status) => status !== "alive" && counts[status] > 0)
+    .map((status) => ({ status, count: counts[status] }));
 }

@@ -7,6 +7,10 @@ const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   alive: "Responds to direct or indirect probes.",
   suspected: "Failed a probe. It is marked as failed unless it refutes the suspicion in time.",
   failed: "Stopped responding. Agents keep trying to reconnect, by default for 24 hours.",
+  starting: "Alive, but its application is not ready for traffic yet.",
+  draining: "Alive, but receives no new requests. In-flight requests may finish.",
+  drained: "Has no in-flight requests left on this agent's load balancers.",
+  maintenance: "Alive, but out of rotation until you run gossipd ready.",
   leaving: "Is leaving the cluster gracefully.",
   left: "Left the cluster gracefully.",
 };

@@ -10,6 +10,7 @@ import { MemberDetails } from "./member-details.js";
 import { emptySearch, getDisplayStatus, type MemberSearch } from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, Overview } from "./overview.js";
+import { markDrainedMembers } from "./server-state.js";
 import type { PageState } from "./state.js";
 import { Timeline } from "./timeline.js";
 import { TopBar } from "./top-bar.js";
@@ -22,10 +23,19 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   const isPhone = useIsNarrowViewport();
 
   const { self, lb, connection, history, members: watched } = state;
-  const members = useMemo(() => Array.from(watched.values(), ({ info }) => info), [watched]);
+  const members = useMemo(
+    () =>
+      markDrainedMembers(
+        Array.from(watched.values(), ({ info }) => info),
+        lb,
+      ),
+    [watched, lb],
+  );
   const [first] = buildHeadlines(state, members);
   const headline = sanitizeText(toPlainText(first?.parts ?? []));
   const member = selected === undefined ? undefined : watched.get(selected);
+  const displayed = members.find(({ name }) => name === selected);
+  const status = displayed === undefined ? undefined : getDisplayStatus(displayed);
   const searchFor = (text: string) => setSearch({ text, statuses: [] });
   const actions = useMemo(() => ({ select, searchFor }), []);
 
@@ -90,7 +100,9 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
             {isPhone && balancers}
           </div>
           <div class="past">
-            {member !== undefined && <MemberDetails member={member} self={self} />}
+            {member !== undefined && status !== undefined && (
+              <MemberDetails member={member} status={status} self={self} />
+            )}
             <Timeline history={history} members={watched} self={self.name} memberName={selected} />
           </div>
         </main>
@@ -99,8 +111,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         {headline}
       </p>
       <p class="hidden" role="status">
-        {member !== undefined &&
-          `${sanitizeText(member.info.name)}, ${getDisplayStatus(member.info)}`}
+        {member !== undefined && `${sanitizeText(member.info.name)}, ${status}`}
       </p>
       {isLegendOpen && <Legend onClose={() => setLegendOpen(false)} />}
     </ActionsContext>

@@ -12,21 +12,24 @@ import {
 } from "./format.js";
 import { ClockSkewContext, useActions, useNow } from "./hooks.js";
 import { Sentence, StatusIcon, TagButtons } from "./inline.js";
-import { getDisplayStatus } from "./members.js";
+import type { DisplayStatus } from "./members.js";
 import type { WatchedMember } from "./state.js";
 
 const [width, height] = [120, 28];
 
 /** Shows everything that the agent knows about one member. */
-export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }): JSX.Element {
-  const { self } = props;
+export function MemberDetails(props: {
+  member: WatchedMember;
+  status: DisplayStatus;
+  self: SelfInfo;
+}): JSX.Element {
+  const { self, status } = props;
   const { change, info: member, rttSamples } = props.member;
   const { select } = useActions();
   const now = useNow();
   const agentNow = now + useContext(ClockSkewContext);
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
   const { suspectedBy, suspectedSince } = member;
-  const status = getDisplayStatus(member);
   const isSelf = name === self.name;
   const suggestion = isSelf ? undefined : suggestWhyCommand(self, name);
   return (

@@ -73,7 +73,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
           <input
             ref={searchInputRef}
             type="search"
-            placeholder="Name, IP or role=web"
+            placeholder="Search members"
             aria-label="Search members by name, address or tag"
             aria-keyshortcuts="/"
             value={search.text}

@@ -1,15 +1,35 @@
+import { getMemberState, stateTag } from "../base/member.js";
 import type { MemberInfo } from "../observe/member-info.js";
 
 /** The displayed statuses, in display order. */
-export const displayStatuses = ["alive", "suspected", "failed", "leaving", "left"] as const;
+export const displayStatuses = [
+  "alive",
+  "failed",
+  "suspected",
+  "starting",
+  "draining",
+  "drained",
+  "maintenance",
+  "leaving",
+  "left",
+] as const;
 
-/** A member's displayed status, which treats "suspected" as a status of its own. */
+/** A member's displayed status, which combines its membership status, suspicion and `state` tag. */
 export type DisplayStatus = (typeof displayStatuses)[number];
 
-export function getDisplayStatus({ status, suspectedBy }: MemberInfo): DisplayStatus {
+/** A member, plus whether this agent's balancers have finished draining it. */
+export type DisplayMember = MemberInfo & { readonly isDrained?: boolean };
+
+export function getDisplayStatus(member: DisplayMember): DisplayStatus {
+  const { status, suspectedBy, isDrained } = member;
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
-  return status === "leaving" ? "leaving" : "alive";
+  if (status === "leaving") return status;
+  const tag = getTag(member, stateTag);
+  if (tag === undefined) return "alive";
+  const state = getMemberState(new Map([[stateTag, tag]]));
+  if (state === "ready") return "alive";
+  return state === "draining" && isDrained === true ? "drained" : state;
 }
 
 /** Returns a tag's value, ignoring inherited properties such as `constructor`. */
@@ -18,7 +38,17 @@ export function getTag({ tags }: MemberInfo, key: string): string | undefined {
 }
 
 export function countByStatus(members: Iterable<MemberInfo>): Record<DisplayStatus, number> {
-  const counts = { alive: 0, suspected: 0, leaving: 0, left: 0, failed: 0 };
+  const counts = {
+    alive: 0,
+    suspected: 0,
+    failed: 0,
+    starting: 0,
+    draining: 0,
+    drained: 0,
+    maintenance: 0,
+    leaving: 0,
+    left: 0,
+  };
   for (const member of members) counts[getDisplayStatus(member)] += 1;
   return counts;
 }
@@ -81,7 +111,10 @@ export function compareNames(a: MemberInfo, b: MemberInfo): number {
 }
 
 /** Statuses that need the operator's attention sort first. */
-const byUrgency: readonly DisplayStatus[] = ["failed", "suspected", "leaving", "left", "alive"];
+const byUrgency: readonly DisplayStatus[] = [
+  ...displayStatuses.filter((status) => status !== "alive"),
+  "alive",
+];
 
 /** The sort key of each column, or undefined if the value is unknown. */
 const sortKeys = {

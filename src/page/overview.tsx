@@ -18,8 +18,8 @@ import {
 } from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { Sentence } from "./inline.js";
-import { getDisplayStatus } from "./members.js";
-import { findDriftedServers } from "./pool.js";
+import { type DisplayStatus, getDisplayStatus } from "./members.js";
+import { findDriftedServers } from "./server-state.js";
 import type { PageState } from "./state.js";
 
 interface OverviewProps {
@@ -77,7 +77,7 @@ const handlerFailureWindow = 3_600_000;
 type HeadlineInput = Pick<PageState, "history" | "lb" | "self">;
 
 /**
- * Returns the most important problems, worst first, or a single all-clear line. `now` is on the
+ * Returns the most important problems, worst first, or an all-clear line, followed by planned changes. `now` is on the
  * agent's clock; if it is omitted, the lines contain no relative times and so stay stable.
  */
 export function buildHeadlines(
@@ -87,7 +87,7 @@ export function buildHeadlines(
 ): readonly Headline[] {
   const formatWhen = (at: number | undefined) =>
     now === undefined || at === undefined ? "" : ` ${formatAgo(now - at)}`;
-  const withStatus = (status: string) =>
+  const withStatus = (status: DisplayStatus) =>
     members.filter((member) => getDisplayStatus(member) === status);
   const headlines: Headline[] = [];
   const add = (tone: Headline["tone"], ...parts: readonly SentencePart[]) =>
@@ -134,24 +134,29 @@ export function buildHeadlines(
   for (const { at, failure, script } of findFailedHandlers(history, now)) {
     add("warn", `Handler ${script} failed${formatWhen(at)}: ${truncateMiddle(failure, 160)}`);
   }
-  const leaving = withStatus("leaving").map(({ name }) => name);
-  if (leaving.length > 0) {
-    add(
-      "good",
-      ...formatMemberList(leaving),
-      leaving.length === 1 ? " is leaving" : " are leaving",
-    );
+  if (headlines.length === 0) {
+    const live = members.filter(({ status }) => status !== "left" && status !== "leaving").length;
+    const isAlone = members.filter(({ status }) => status !== "left").length <= 1;
+    const allAlive =
+      live === 1 ? "1 member is alive" : `All ${formatNumber(live)} members are alive`;
+    if (isAlone) add("good", "This agent is the only live member");
+    else if (live > 0) add("good", allAlive);
   }
-  if (headlines.length > 0) return headlines;
-  const alive = withStatus("alive").length;
-  add(
-    "good",
-    alive <= 1
-      ? "This agent is the only live member"
-      : `All ${formatNumber(alive)} members are alive`,
-  );
+  for (const [status, label] of plannedStatusLabels) {
+    const names = withStatus(status).map(({ name }) => name);
+    if (names.length === 0) continue;
+    add("good", ...formatMemberList(names), ` ${names.length === 1 ? "is" : "are"} ${label}`);
+  }
   return headlines;
 }
+
+/** The statuses that result from an operator's action, and so are not problems. */
+const plannedStatusLabels = [
+  ["draining", "draining"],
+  ["drained", "drained"],
+  ["maintenance", "in maintenance"],
+  ["leaving", "leaving"],
+] as const;
 
 interface Failure {
   readonly name: string;

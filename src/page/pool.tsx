@@ -1,41 +1,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { formatHostPort } from "../base/address.js";
+import type { AdminStateCause } from "../lb/model.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
 import { formatCoarseDuration, pluralize, sanitizeText } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
-
-/** Whether a server's live state matches its desired state. */
-export type SyncStatus = "in-sync" | "drifted" | "unknown";
-
-/** The live proxy state that corresponds to each desired admin state. */
-const expectedProxyStates = { ready: "ready", drain: "drain", out: "maint" } as const;
-
-/**
- * Compares a server's desired and live state. Returns `unknown` while the proxy is unreachable,
- * because the live state may be stale.
- */
-export function getSyncStatus(
-  { desired, served, weight }: ServerStatus,
-  isProxyReachable: boolean,
-): SyncStatus {
-  if (!isProxyReachable) return "unknown";
-  if (desired === null) return served === null || served.state === "maint" ? "in-sync" : "drifted";
-  if (served === null) return desired.admission === "out" ? "in-sync" : "drifted";
-  if (served.state !== expectedProxyStates[desired.admission]) return "drifted";
-  return desired.admission === "ready" && served.weight !== weight ? "drifted" : "in-sync";
-}
-
-/** Returns the servers whose live state differs from the desired state. */
-export function findDriftedServers(
-  pools: readonly PoolStatus[],
-  isProxyReachable: boolean,
-): ServerStatus[] {
-  return pools
-    .flatMap(({ servers }) => servers)
-    .filter((server) => getSyncStatus(server, isProxyReachable) === "drifted");
-}
+import { getLiveState, getSyncStatus } from "./server-state.js";
 
 interface PoolProps {
   readonly pool: PoolStatus;
@@ -44,7 +15,7 @@ interface PoolProps {
   readonly now: number;
 }
 
-const initialRows = 6;
+const initialRows = 8;
 
 /** A table of a pool's servers with their desired and live state. Drifted servers come first. */
 export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
@@ -137,7 +108,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
         <StateNote
           state={desired?.admission ?? "removed"}
           notes={[
-            desired === null || desired.cause === "alive" ? "" : desired.cause,
+            desired === null ? "" : formatCause(desired.cause),
             weightDiffers && desired?.admission === "ready" ? `weight ${weight}` : "",
           ]}
         />
@@ -148,7 +119,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
       </td>
       <td>
         <StateNote
-          state={served?.state === "maint" ? "out" : (served?.state ?? "absent")}
+          state={getLiveState(server)}
           notes={[
             served?.name ?? "",
             weightDiffers && served?.state === "ready" ? `weight ${served.weight}` : "",
@@ -169,4 +140,19 @@ function StateNote({ state, notes }: { state: string; notes: readonly string[] }
       {state} <small>{sanitizeText(notes.filter(Boolean).join(", "))}</small>
     </span>
   );
+}
+
+/** Labels for the causes whose API names are not self-explanatory. */
+const causeLabels: Partial<Record<AdminStateCause, string>> = {
+  alive: "",
+  draining: "requested",
+  damped: "flapping",
+  disputed: "passes health check",
+  held: "on hold",
+  rival: "not the primary",
+  overridden: "manual override",
+};
+
+function formatCause(cause: AdminStateCause): string {
+  return causeLabels[cause] ?? cause;
 }

@@ -119,3 +119,15 @@ test("omits relative times when now is not given", () => {
   const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
   expect(toPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
 });
+
+test("reports a completed drain and maintenance below the all-clear", () => {
+  const drained = { ...b, tags: { state: "draining" }, isDrained: true };
+  const state = withBalancer(
+    pool({ desired: { admission: "drain", cause: "draining" }, served: null }),
+  );
+  expect(headlines([a, drained, { ...c, tags: { state: "maint" } }], [], state)).toEqual([
+    "good: All 3 members are alive",
+    "good: b is drained",
+    "good: c is in maintenance",
+  ]);
+});

@@ -1,12 +1,21 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { ServerStatus } from "../../src/lb/report/status.js";
+import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
 import type { HistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { formatAgo, formatElapsed, sanitizeText, truncateMiddle } from "../../src/page/format.js";
-import { findDriftedServers, getSyncStatus, type SyncStatus } from "../../src/page/pool.js";
+import {
+  findDriftedServers,
+  getLiveState,
+  getSyncStatus,
+  type LiveState,
+  markDrainedMembers,
+  type SyncStatus,
+} from "../../src/page/server-state.js";
 import { bucketByTime, chooseTimeRange } from "../../src/page/timeline.js";
+import { balancerStatus } from "../support/balancer-status.js";
+import { memberInfo } from "../support/scripted-agent.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
 
@@ -34,6 +43,10 @@ test.for<[Partial<ServerStatus>, SyncStatus]>([
   [{ desired: out, served: null }, "in-sync"],
   [{ desired: drain, served: { ...ready, state: "drain", weight: 3 } }, "in-sync"],
   [{ desired: drain }, "drifted"],
+  [{ desired: drain, served: { ...ready, state: "maint" } }, "in-sync"],
+  [{ desired: drain, served: null }, "in-sync"],
+  [{ desired: out, served: { ...ready, state: "drain", inUse: 1 } }, "in-sync"],
+  [{ desired: out, served: { ...ready, state: "drain" } }, "drifted"],
   [{ desired: null }, "drifted"],
   [{ desired: null, served: { ...ready, state: "maint" } }, "in-sync"],
 ])("a server with %o has sync status %s", ([overrides, match]) => {
@@ -45,6 +58,33 @@ test("reports unknown status and no drift when the proxy is unreachable", () => 
   expect(getSyncStatus({ ...server, served: null }, false)).toBe("unknown");
   expect(findDriftedServers([pool], false)).toEqual([]);
   expect(findDriftedServers([pool], true)).toEqual(pool.servers);
+});
+
+test.for<[Partial<ServerStatus>, LiveState]>([
+  [{}, "ready"],
+  [{ desired: drain, served: { ...ready, state: "drain", inUse: 2 } }, "draining"],
+  [{ desired: drain, served: { ...ready, state: "maint", inUse: 2 } }, "draining"],
+  [{ desired: drain, served: { ...ready, state: "maint" } }, "drained"],
+  [{ desired: drain, served: null }, "drained"],
+  [{ desired: { admission: "out", cause: "maintenance" }, served: null }, "maintenance"],
+  [{ desired: out, served: { ...ready, state: "maint" } }, "out"],
+  [{ served: null }, "absent"],
+])("a server with %o has live state %s", ([overrides, state]) => {
+  expect(getLiveState({ ...server, ...overrides })).toBe(state);
+});
+
+test("marks a member as drained only when every balancer has confirmed it", () => {
+  const withServer = (served: ServerStatus["served"]) =>
+    balancerStatus({
+      pools: [{ name: "web", free: 0, servers: [{ ...server, desired: drain, served }] }],
+    });
+  const isDrained = (...balancers: BalancerStatus[]) =>
+    markDrainedMembers([memberInfo("web")], { balancers } as unknown as LbStatus)[0]?.isDrained ===
+    true;
+  expect(isDrained(withServer(null))).toBe(true);
+  expect(isDrained(withServer(ready), withServer(null))).toBe(false);
+  expect(isDrained({ ...withServer(null), process: null })).toBe(false);
+  expect(isDrained()).toBe(false);
 });
 
 test("EventStreamReader parses the same events regardless of chunk boundaries", () => {

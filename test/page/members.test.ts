@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import {
   createSearchFilter,
+  type DisplayMember,
   type DisplayStatus,
   getDisplayStatus,
   isSearchActive,
@@ -18,15 +19,22 @@ const members: readonly MemberInfo[] = [
   memberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
 ];
 
-test.for<[Partial<MemberInfo>, DisplayStatus]>([
+test.for<[Partial<DisplayMember>, DisplayStatus]>([
   [{}, "alive"],
   [{ suspectedBy: ["a"] }, "suspected"],
   [{ status: "leaving", suspectedBy: ["a"] }, "suspected"],
   [{ status: "leaving" }, "leaving"],
   [{ status: "failed", suspectedBy: ["a"] }, "failed"],
   [{ status: "none" }, "alive"],
+  [{ tags: { state: "ready" } }, "alive"],
+  [{ tags: { state: "starting" } }, "starting"],
+  [{ tags: { state: "draining" } }, "draining"],
+  [{ tags: { state: "draining" }, isDrained: true }, "drained"],
+  [{ tags: { state: "maint" } }, "maintenance"],
+  [{ tags: { state: "draining" }, suspectedBy: ["a"] }, "suspected"],
+  [{ tags: { state: "maint" }, status: "failed" }, "failed"],
 ])("a member with %o is displayed as %s", ([overrides, status]) => {
-  expect(getDisplayStatus(memberInfo("n", overrides))).toBe(status);
+  expect(getDisplayStatus({ ...memberInfo("n"), ...overrides })).toBe(status);
 });
 
 describe("member search", () => {

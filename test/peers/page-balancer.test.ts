@@ -1,4 +1,5 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -8,7 +9,7 @@ import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
-test("the page shows HAProxy's live state next to the desired state during and after drift", async () => {
+test("the page shows HAProxy's live state next to the desired state during a drain, maintenance and drift", async () => {
   const ip = freshNet();
   const directory = mkdtempSync(join(tmpdir(), "gossipd-page-"));
   const haproxy = await Haproxy.start({ ip: ip(1) });
@@ -23,6 +24,9 @@ test("the page shows HAProxy's live state next to the desired state during and a
   writeFileSync(
     file,
     JSON.stringify({ state_dir: join(directory, "state"), balancers: [balancer] }),
+  );
+  const services = [2, 3].map((host) =>
+    createServer((_, response) => response.end()).listen(8080, ip(host)),
   );
   const agents: Agent[] = [];
   const browser = await startBrowser();
@@ -48,8 +52,28 @@ test("the page shows HAProxy's live state next to the desired state during and a
     await waitForMatch("in-sync", "web-1");
     await waitForMatch("in-sync", "web-2");
 
+    const stateChanges = [
+      ["drain", "drained"],
+      ["maint", "maintenance"],
+      ["ready", "alive"],
+    ] as const;
+    for (const [command, status] of stateChanges) {
+      const { code } = await runCli("gossipd", [command, `-rpc-addr=${ip(2)}:7373`]);
+      expect(code).toBe(0);
+      await page.waitForSelector(`.board [data-member="web-1"][data-status="${status}"]`);
+      await card
+        .locator('[data-server="web-1"] .state', {
+          hasText: status === "alive" ? /^ready s/ : new RegExp(`^${status}`),
+        })
+        .waitFor();
+      await waitForMatch("in-sync", "web-1");
+      await card.locator(".pill.good").waitFor();
+      expect(await page.locator(".headline:not(.good)").allTextContents()).toEqual([]);
+    }
+
     // A paused balancer leaves its proxy unchanged, regardless of membership changes.
     await runLbCommand("pause");
+    services[1]?.close().closeAllConnections();
     agents.find(({ name }) => name === "web-2")?.signal("SIGKILL");
     await waitForMatch("drifted", "web-2");
     expect(await card.locator('[data-server="web-2"]').innerText()).toMatch(
@@ -68,6 +92,7 @@ test("the page shows HAProxy's live state next to the desired state during and a
     await browser.close();
     await Promise.all(agents.map((agent) => agent.end()));
     await haproxy.stop();
+    for (const service of services) service.close().closeAllConnections();
     rmSync(directory, { recursive: true, force: true });
   }
 });

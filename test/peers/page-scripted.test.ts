@@ -3,7 +3,14 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
-import { createDegradedAgent, fiveMembers, manyMembers } from "../support/page-fixtures.js";
+import {
+  createDegradedAgent,
+  createDrainingAgent,
+  createHealthyAgent,
+  createOutageAgent,
+  fiveMembers,
+  manyMembers,
+} from "../support/page-fixtures.js";
 import { memberInfo, ScriptedAgent } from "../support/scripted-agent.js";
 
 let browser: Browser;
@@ -69,6 +76,62 @@ test("lists servers that differ from the desired state first, above the fold", a
   const { height = 0, y = 800 } = (await servers.last().boundingBox()) ?? {};
   expect(y + height).toBeLessThan(800);
 });
+
+test.for(["light", "dark"] as const)(
+  "shows draining, drained and maintenance as normal states in the %s theme",
+  async (colorScheme) => {
+    const page = await open(createDrainingAgent(), { colorScheme });
+    const statuses = { "web-1": "draining", "web-2": "drained", "web-3": "maintenance" };
+    for (const [name, status] of Object.entries(statuses)) {
+      const tile = page.locator(`${memberSelector(name)}[data-status="${status}"]`);
+      expect(await tile.innerText()).toContain(status);
+      const liveState = page.locator(`[data-server="${name}"][data-match="in-sync"] .state`).last();
+      expect(await liveState.textContent()).toContain(status);
+    }
+    expect(await page.locator("main :is(.warn, .bad)").count()).toBe(0);
+    expect(await page.title()).not.toContain("Balancer");
+    expect(await page.evaluate(findClippedText)).toEqual([]);
+    expect(await page.evaluate(findLowContrastText)).toEqual([]);
+  },
+);
+
+test("shows roles, addresses and the balancer's servers in a small cluster", async () => {
+  const page = await open(createHealthyAgent());
+  expect(await page.innerText(memberSelector("db-1"))).toMatch(
+    /^db-1\s+db · 12 ms\s+10\.0\.0\.5:7946$/,
+  );
+  await page.locator('[data-server="web-3"]').waitFor({ state: "visible" });
+});
+
+test.for([
+  { count: 200, width: 1_440 },
+  { count: 200, width: 1_024 },
+  { count: 200, width: 360 },
+  { count: 1_000, width: 1_440 },
+])(
+  "keeps failed and suspected members legible among $count at $width pixels",
+  async ({ count, width }) => {
+    const page = await open(createOutageAgent(count), { viewport: { width, height: 900 } });
+    await page.getByRole("button", { name: "Groups" }).click();
+    await page.waitForSelector(memberSelector("web-1"));
+    expect(await page.evaluate(findOverlappingCells)).toEqual([]);
+    expect(await page.evaluate(findClippedText)).toEqual([]);
+    expect(await page.locator('.lane[aria-label="db"] .title small').allTextContents()).toEqual([
+      `${count / 8} members`,
+      `${count / 200} failed`,
+      `${count / 40} suspected`,
+    ]);
+    const readShape = (status: string) =>
+      page.locator(`.board [data-status="${status}"] .icon polygon`).first().getAttribute("points");
+    expect(await readShape("failed")).not.toBe(await readShape("suspected"));
+  },
+);
+
+const findOverlappingCells = `[...document.querySelectorAll(".cell")]
+  .map((cell) => ({ name: cell.dataset.member, box: cell.getBoundingClientRect() }))
+  .filter(({ box: a }, index, cells) => cells.slice(index + 1).some(({ box: b }) =>
+    a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom))
+  .map(({ name }) => name)`;
 
 test("shows a copyable join command when the agent has no peers", async () => {
   const page = await open(new ScriptedAgent([memberInfo("edge-1")]));

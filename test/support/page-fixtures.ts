@@ -53,7 +53,53 @@ export function createHealthyAgent(now = Date.now()): ScriptedAgent {
   for (const [age, event] of degradedHistory) {
     if (age > 200_000) agent.recordEvent(event, now - age);
   }
+  const servers = [1, 2, 3].map((index) => makeServer(now, `web-${index}`, index, {}));
+  agent.lb = makeInSyncLbStatus(now, servers);
   return agent;
+}
+
+/** Returns a mock agent whose web members are draining, drained and in maintenance. */
+export function createDrainingAgent(now = Date.now()): ScriptedAgent {
+  const states: Record<string, string> = {
+    "web-1": "draining",
+    "web-2": "draining",
+    "web-3": "maint",
+  };
+  const agent = new ScriptedAgent(
+    fiveMembers().map((member) => {
+      const state = states[member.name];
+      return state === undefined ? member : { ...member, tags: { ...member.tags, state } };
+    }),
+  );
+  const drain = { admission: "drain", cause: "draining" } as const;
+  const disabled = { state: "maint", weight: 10, up: false, inUse: 0 } as const;
+  agent.lb = makeInSyncLbStatus(now, [
+    makeServer(now, "web-1", 1, {
+      desired: drain,
+      served: { name: "s01", state: "drain", weight: 10, up: true, inUse: 3 },
+    }),
+    makeServer(now, "web-2", 2, { desired: drain, served: { name: "s02", ...disabled } }),
+    makeServer(now, "web-3", 3, {
+      desired: { admission: "out", cause: "maintenance" },
+      served: { name: "s03", ...disabled },
+    }),
+  ]);
+  return agent;
+}
+
+/** Returns a mock agent with `count` members, of which 1 in 25 is failed and 1 in 5 suspected. */
+export function createOutageAgent(count: number): ScriptedAgent {
+  return new ScriptedAgent(
+    manyMembers(count).map((member, index): MemberInfo => {
+      if (index % 25 === 1) return { ...member, status: "failed" };
+      return index % 5 === 2 ? { ...member, suspectedBy: ["web-1"] } : member;
+    }),
+  );
+}
+
+function makeInSyncLbStatus(now: number, servers: readonly ServerStatus[]): LbStatus {
+  const balancer = makeBalancer(now, { pools: [{ name: "web", free: 5, servers }] });
+  return { ...makeLbStatus(now), balancers: [balancer] };
 }
 
 /** Returns a mock agent with 1,000 members, a few of them failed, leaving, left or suspect. */
