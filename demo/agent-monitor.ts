@@ -1,5 +1,4 @@
-// Reports what the balancer's agent is doing, based on its log and the file that its handler
-// writes.
+// Reports what the balancer's agent is doing, based on its log and the proxy's config file.
 import { readFileSync } from "node:fs";
 import type { Millis } from "#base/units.js";
 import { paint, printEvent } from "./screen.js";
@@ -11,13 +10,13 @@ const eventLabels: Readonly<Record<string, string>> = {
   Leave: "left",
   Failed: "failed",
   Update: "was updated",
-  Reap: "was forgotten",
+  Reap: "was reaped",
 };
 
 /** Prints a log line of the agent if it reports a member event or a handler error. */
 export function reportLogLine(line: string): void {
   const event = parseMemberEvent(line);
-  if (event !== undefined) printEvent(event.name, `${event.label}, says the balancer's agent`);
+  if (event !== undefined) printEvent("cluster", `${event.name} ${event.label}`);
   const handlerError = parseHandlerError(line);
   if (handlerError !== undefined) printEvent("handler", handlerError);
 }
@@ -50,18 +49,23 @@ export function diffLines(before: string, current: string) {
   };
 }
 
-/** Polls the file that the handler writes and prints each change until `signal` is aborted. */
+/** Polls the proxy's config file and prints each change until `signal` is aborted. */
 export function watchConfigFile(file: string, signal: AbortSignal): void {
   let before = readOrEmpty(file);
   const timer = setInterval(() => {
     const current = readOrEmpty(file);
     if (current === before) return;
-    const { added, removed } = diffLines(before, current);
-    for (const line of removed) printEvent("handler", paint(`- ${line}`, "red"));
-    for (const line of added) printEvent("handler", paint(`+ ${line}`, "green"));
+    const { added, removed } = diffLines(omitDisabledServers(before), omitDisabledServers(current));
+    for (const line of removed) printEvent("config", paint(`- ${line}`, "red"));
+    for (const line of added) printEvent("config", paint(`+ ${line}`, "green"));
     before = current;
   }, pollInterval);
   signal.addEventListener("abort", () => clearInterval(timer));
+}
+
+/** Hides the spare server slots that `-lb` declares in HAProxy's configuration. */
+function omitDisabledServers(config: string): string {
+  return config.replace(/^.* disabled\b.*$/gm, "");
 }
 
 function readOrEmpty(file: string): string {

@@ -25,16 +25,17 @@ export async function startBuiltin(
 ): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
   const list = environment.file("backends");
-  writeFileSync(list, "");
-  const child = await startServer("built-in balancer", ["balancer", ip, port, statusPort, list]);
+  writeFileSync(list, `${environment.marker("begin")}\n${environment.marker("end")}\n`);
+  const child = await startServer("demo proxy", ["balancer", ip, port, statusPort, list]);
   return {
-    title: "The demo's own balancer",
+    title: "The demo proxy",
     handler: "demo/builtin.sh",
     env: {
       BACKENDS: join(packageRoot, "handlers", "backends.sh"),
       BALANCER_LIST: list,
       BALANCER_PID: String(child.pid),
     },
+    balancer: { kind: "command", line: "%n %a %p", reload: ["sh", "-c", `kill -HUP ${child.pid}`] },
     configFile: list,
     served: async () => (await fetchStatus(listen))?.split("\n").filter((line) => line !== ""),
   };
@@ -65,7 +66,7 @@ function forward(
   const [backend, ...fallbacks] = candidates;
   if (backend === undefined) {
     incoming.resume();
-    sendError(response, 503, "no backend");
+    sendError(response, 503, "no backends available");
     return;
   }
   const outgoing = request({
@@ -79,7 +80,7 @@ function forward(
   });
   outgoing.once("socket", (socket) => socket.once("connect", () => incoming.pipe(outgoing)));
   outgoing.once("response", (upstreamResponse) => relayResponse(upstreamResponse, response));
-  outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
+  outgoing.once("timeout", () => outgoing.destroy(new Error("backend timed out")));
   outgoing.once("error", (error: NodeJS.ErrnoException) => {
     if (error.syscall === "connect") forward(fallbacks, incoming, response);
     else sendError(response, 502, error.message);
@@ -113,7 +114,7 @@ export function runBalancer(args: readonly string[]): void {
     try {
       balancer.backends = parseBackendList(readFileSync(list, "utf8"));
     } catch (error) {
-      process.stdout.write(`kept the backends as they were: ${errorMessage(error)}\n`);
+      process.stdout.write(`reload failed, keeping the current backends: ${errorMessage(error)}\n`);
     }
   };
   reload();
@@ -129,17 +130,18 @@ export function runBalancer(args: readonly string[]): void {
 }
 
 /**
- * Parses a list with one `NAME IP PORT` per line. Throws on the first invalid line, so that the
+ * Parses a list with one `NAME IP PORT` per line, skipping comments. Throws on the first invalid line, so that the
  * balancer keeps its current backends.
  */
 export function parseBackendList(text: string): Backend[] {
-  const lines = text.split("\n").filter((line) => line !== "");
+  const lines = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return lines.map((line) => {
     const [name = "", ip = "", port = "", ...rest] = line.split(" ");
     const portNumber = Number(port);
     const valid =
       name !== "" && isIPv4(ip) && /^\d+$/.test(port) && portNumber > 0 && portNumber < 65_536;
-    if (!valid || rest.length > 0) throw new Error(`not a backend: ${JSON.stringify(line)}`);
+    if (!valid || rest.length > 0)
+      throw new Error(`invalid backend ${JSON.stringify(line)} (expected NAME IP PORT)`);
     return { name, ip, port: portNumber };
   });
 }

@@ -1,3 +1,4 @@
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuote } from "#base/shell-words.js";
 import type { Millis } from "#base/units.js";
@@ -42,17 +43,39 @@ export class DemoCluster {
     return names.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   }
 
-  async startBalancerAgent({ env, handler }: DemoProxy): Promise<void> {
-    const script = shellQuote(join(packageRoot, handler));
+  /** Starts the agent that keeps `proxy` in sync, and prints how it is configured. */
+  async startBalancerAgent(proxy: DemoProxy): Promise<void> {
+    const ip = this.#nextIp();
+    const args =
+      this.#environment.mode === "lb" ? this.#configureLb(proxy) : configureHandler(proxy);
+    if (this.#environment.usesGossipd) {
+      const address = `127.0.0.1:${await findFreePort("127.0.0.1")}`;
+      args.push("-http-addr", address);
+      printEvent("agent", `status page on http://${address}`);
+    }
+    const tags = { role: "balancer" };
     const agent = await this.#startAgent({
       name: "balancer",
-      ip: this.#nextIp(),
-      tags: { role: "balancer" },
-      args: ["-event-handler", `*=${script}`, "-log-level", "debug"],
-      env,
+      ip,
+      tags,
+      args,
+      env: proxy.env,
       onLine: reportLogLine,
     });
     this.#seed = agent.gossip;
+  }
+
+  /** Writes `lb.json` and returns the agent flags that load it. */
+  #configureLb({ balancer, configFile }: DemoProxy): string[] {
+    const file = this.#environment.file("lb.json");
+    const pools = [{ name: "web", members: "role=web" }];
+    const config = {
+      state_dir: this.#environment.file("lb-state"),
+      balancers: [{ ...balancer, config: configFile, pools }],
+    };
+    writeFileSync(file, `${JSON.stringify(config, null, 2)}\n`);
+    printEvent("agent", `gossipd agent -lb ${file}`);
+    return ["-lb", file];
   }
 
   /** Turns a step into a change, allocating a new address if the step starts a node. */
@@ -84,13 +107,13 @@ export class DemoCluster {
   async #kill(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
-    printEvent(name, "its agent and its web server get a SIGKILL");
+    printEvent(name, "sending SIGKILL to the agent and the web server");
     await Promise.all([node?.agent.kill(), node?.server.kill()]);
     if (this.#environment.usesGossipd) this.stopped = [...this.stopped, name];
   }
 
   async #leave(name: string): Promise<void> {
-    printEvent(name, "its agent leaves; its web server still answers");
+    printEvent(name, "leaving the cluster; the web server is still running");
     const signal = this.#environment.usesGossipd ? "SIGTERM" : "SIGINT";
     await this.#running.get(name)?.agent.stop(agentStopTimeout, signal);
   }
@@ -101,7 +124,7 @@ export class DemoCluster {
     this.#running.delete(name);
     this.stopped = [...this.stopped, name];
     await node?.server.stop(serverStopTimeout);
-    printEvent(name, "its web server has stopped");
+    printEvent(name, "web server stopped");
   }
 
   #nextIp(): string {
@@ -115,4 +138,10 @@ export class DemoCluster {
     const agentOptions = { ...options, port, rpcPort, env, detached: true };
     return new AgentProcess([gossipd, "agent"], agentOptions).waitUntilStarted(agentStartTimeout);
   }
+}
+
+/** Returns the agent flags that run the proxy's event handler. Its output is logged at debug level. */
+function configureHandler({ handler }: DemoProxy): string[] {
+  printEvent("agent", `gossipd agent -event-handler ${handler}`);
+  return ["-event-handler", `*=${shellQuote(join(packageRoot, handler))}`, "-log-level", "debug"];
 }

@@ -12,13 +12,18 @@ import { InteractiveSession } from "./interactive.js";
 import { type RequestOutcome, startLoad } from "./load.js";
 import type { DemoProxy, ListenConfig } from "./load-balancer.js";
 import { startNginx } from "./nginx.js";
-import type { DemoOptions, ProxyName } from "./options.js";
-import { evaluateRun, formatSummary } from "./report.js";
+import type { DemoMode, DemoOptions, ProxyName } from "./options.js";
+import { evaluateRun, formatSummary, formatTally } from "./report.js";
 import { paint, paintName, printEvent, printLine, startStatusLine } from "./screen.js";
 import { formatStepTitle, StepRunner } from "./step-runner.js";
 
 /** Key hints for the status line. Each key is the first letter of its label. */
-const keyLabels = ["add", "stop", "kill", "return", "help", "quit"] as const;
+const keyLabels = ["add", "stop", "kill", "restart", "help", "quit"] as const;
+
+const modeTitles: Readonly<Record<DemoMode, string>> = {
+  handler: "Shell handler (--mode handler): a script rewrites the config and reloads the proxy",
+  lb: "Built-in load balancer (--mode lb): the agent keeps the proxy in sync itself",
+};
 
 /** Combined width of the traffic bars, in characters. */
 const totalBarWidth = 16;
@@ -45,12 +50,13 @@ export async function runDemo(
   environment: DemoEnvironment,
   signal: AbortSignal,
 ): Promise<number> {
+  printLine(`\n${paint(modeTitles[environment.mode], "bold")}\n`);
   const useDistinctIps = await hasFullLoopbackRange();
-  if (!useDistinctIps) printEvent("demo", "only 127.0.0.1 here: nodes differ by their ports");
+  if (!useDistinctIps) printEvent("demo", "only 127.0.0.1 is available, so all nodes share it");
   const ip = "127.0.0.1";
   const listen = { ip, port: await findFreePort(ip), statusPort: await findFreePort(ip) };
   const proxy = await startLoadBalancer(options.proxy, environment, listen);
-  printEvent("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
+  printEvent("proxy", `${proxy.title} is listening on http://${ip}:${listen.port}`);
   watchConfigFile(proxy.configFile, signal);
   const cluster = new DemoCluster(environment, useDistinctIps);
   await cluster.startBalancerAgent(proxy);
@@ -60,11 +66,7 @@ export async function runDemo(
   const stopLoad = startLoad({ ...listen, ...clients, onOutcome });
   signal.addEventListener("abort", stopLoad);
 
-  const scripted = options.script || !process.stdin.isTTY;
-  if (scripted && !options.script) {
-    printEvent("demo", "no terminal to press keys on: this is what --script shows");
-  }
-  const interactive = scripted ? undefined : new InteractiveSession(cluster, runner);
+  const interactive = options.script ? undefined : new InteractiveSession(cluster, runner);
   const clearStatus = startStatusLine(() => formatStatusLine(cluster, runner, interactive));
   signal.addEventListener("abort", clearStatus);
   if (interactive) await interactive.run(process.stdin, signal);
@@ -75,7 +77,7 @@ export async function runDemo(
   const { passed, lines } = evaluateRun(runner.phases);
   for (const line of ["", ...formatSummary(runner.phases), ""]) printLine(line);
   for (const line of lines) printLine(paint(line, passed ? "green" : "red"));
-  return passed || !scripted ? 0 : 1;
+  return passed || !options.script ? 0 : 1;
 }
 
 /** Starts the named proxy. Throws `OperatorError` if it is not installed or fails to start. */
@@ -87,10 +89,13 @@ async function startLoadBalancer(
   for (const [kind, start] of Object.entries({ haproxy: startHaproxy, nginx: startNginx })) {
     const program = name === kind || name === "auto" ? environment.find(kind) : undefined;
     if (program !== undefined) return start(program, environment, listen);
-    if (name === kind) throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
+    if (name === kind)
+      throw new OperatorError(
+        `--proxy ${name}: ${name} is not installed; install it or use --proxy builtin`,
+      );
   }
   if (name === "auto")
-    printEvent("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+    printEvent("demo", "neither HAProxy nor nginx is installed; using the demo proxy");
   return startBuiltin(environment, listen);
 }
 
@@ -107,12 +112,12 @@ function formatStatusLine(
   const recent = runner.takeRecent();
   const names = new Set([...cluster.running, ...[...recent.responsesByNode.keys()].sort()]);
   const parts = [...names].map((name) => {
-    const share = (recent.responsesByNode.get(name) ?? 0) / Math.max(1, recent.answered);
+    const share = (recent.responsesByNode.get(name) ?? 0) / Math.max(1, recent.succeeded);
     const title = name === interactive?.selected ? paint(name, "inverse") : name;
     return `${title} ${paintName(name, "█".repeat(Math.round(share * totalBarWidth)))} `;
   });
   const lost = runner.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
-  const losses = paint(`lost ${lost}`, lost > 0 ? "red" : "green");
+  const losses = paint(`${lost} failed`, lost > 0 ? "red" : "green");
   if (interactive === undefined) return [...parts, ` ${losses}`];
   const keys = keyLabels.map((label) => paint(label[0] ?? "", "bold") + label.slice(1));
   return [...parts, ` ${losses}  `, keys.join(" ")];
@@ -128,9 +133,9 @@ export function scriptedSteps(restartKilled: boolean): readonly DemoStep[] {
     { kind: "add", name: "web4" },
     { kind: "stop", name: "web2" },
     { kind: "kill", name: "web3" },
-    { kind: "return", name: "web2" },
+    { kind: "restart", name: "web2" },
   ];
-  return restartKilled ? [...steps, { kind: "return", name: "web3" }] : steps;
+  return restartKilled ? [...steps, { kind: "restart", name: "web3" }] : steps;
 }
 
 /** Runs `steps` in order, and stops early if the balancer fails to converge. */
@@ -141,6 +146,6 @@ async function runScript(runner: StepRunner, steps: readonly DemoStep[]): Promis
     printEvent("script", formatStepTitle(step));
     const { tally } = await runner.perform(step);
     await sleep(observeTime);
-    printEvent("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+    printEvent("clients", formatTally(tally));
   }
 }

@@ -7,6 +7,7 @@ import type { Millis } from "#base/units.js";
 import { gossipdBin, packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { findInPath } from "#system/paths.js";
+import type { DemoMode } from "./options.js";
 
 /** Timeout for a server or proxy to start. */
 export const startTimeout: Millis = 10_000;
@@ -25,21 +26,23 @@ export class DemoEnvironment {
   readonly path: string;
   /** False if another program, such as Serf, replaces gossipd. */
   readonly usesGossipd: boolean;
+  readonly mode: DemoMode;
 
   /**
    * `agent` names a program to run instead of gossipd. Throws `OperatorError` if the program is not
    * found.
    */
-  constructor(agent: string | undefined) {
+  constructor(agent: string | undefined, mode: DemoMode) {
+    this.mode = mode;
     const searchPath = [...(process.env.PATH ?? "").split(delimiter), ...systemDirectories]
       .filter((directory) => directory !== "")
       .join(delimiter);
     const agentPath = agent === undefined ? undefined : findInPath(agent, searchPath);
     if (agent !== undefined && agentPath === undefined) {
-      throw new OperatorError(`--agent ${agent}: no such program`);
+      throw new OperatorError(`--agent ${agent}: command not found`);
     }
     if (agent === undefined && !existsSync(gossipdBin)) {
-      throw new OperatorError(`${gossipdBin}: not there; run npm run build first`);
+      throw new OperatorError(`${gossipdBin} does not exist; run npm run build first`);
     }
     this.usesGossipd = agent === undefined;
     this.directory = mkdtempSync(join(tmpdir(), "gossipd-demo-"));
@@ -60,6 +63,11 @@ export class DemoEnvironment {
   /** Returns the path of a file in the demo's directory. */
   file(name: string): string {
     return join(this.directory, name);
+  }
+
+  /** Returns a marker line of the managed block. With `-lb`, markers name their pool. */
+  marker(edge: "begin" | "end"): string {
+    return `# gossipd ${edge}${this.mode === "lb" ? " web" : ""}`;
   }
 
   /** Removes the directory, retrying in case an exiting process is still writing to it. */

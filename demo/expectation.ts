@@ -5,7 +5,7 @@ export type ExpectedServers = ReadonlyMap<string, string>;
 
 /** An action on a web node. Every kind except `kill` is graceful. */
 export interface DemoStep {
-  readonly kind: "add" | "stop" | "kill" | "return";
+  readonly kind: "add" | "stop" | "kill" | "restart";
   readonly name: string;
 }
 
@@ -51,7 +51,7 @@ export function diffServers(expected: ExpectedServers, served: readonly string[]
     ...missing.map(([name, address]) => `${name} (${address}) is missing`),
     ...served
       .filter((address) => !known.has(address))
-      .map((address) => `${address} should not be there`),
+      .map((address) => `${address} should have been removed`),
   ];
 }
 
@@ -99,13 +99,13 @@ export class ConvergenceChecker {
   observe(now: Instant, served: readonly string[] | undefined): void {
     if (served === undefined) {
       if (now - this.#lastResponseAt > maxUnresponsiveTime)
-        this.#recordError("the balancer does not answer");
+        this.#recordError("the proxy is not responding");
       return;
     }
     this.#lastResponseAt = now;
     const mismatches = diffServers(this.expected, served);
     if (this.convergedAt !== undefined) {
-      for (const difference of mismatches) this.#recordError(`after it had settled, ${difference}`);
+      for (const difference of mismatches) this.#recordError(`after converging, ${difference}`);
     } else if (mismatches.length === 0) {
       this.convergedAt = now;
     } else {
@@ -116,11 +116,13 @@ export class ConvergenceChecker {
   #checkTransition(now: Instant, mismatches: readonly string[], served: readonly string[]): void {
     for (const [name, address] of this.#unaffected) {
       if (!served.includes(address))
-        this.#recordError(`on the way, ${name} (${address}) was missing`);
+        this.#recordError(`${name} (${address}) was removed during an unrelated change`);
     }
     if (now - this.startedAt <= this.timeout) return;
     for (const difference of mismatches)
-      this.#recordError(`not settled in ${this.timeout} ms: ${difference}`);
+      this.#recordError(
+        `did not converge within ${Math.round(this.timeout / 1_000)} s: ${difference}`,
+      );
   }
 
   #recordError(message: string): void {

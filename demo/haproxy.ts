@@ -6,6 +6,9 @@ import { ManagedProcess } from "#harness/managed-process.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
 
+/** This admin state bit stays set after a `disabled` server is enabled through the runtime API. */
+const disabledInConfig = 0x04;
+
 /** Starts HAProxy in master-worker mode with a generated configuration. */
 export async function startHaproxy(
   program: string,
@@ -16,10 +19,11 @@ export async function startHaproxy(
   const stats = environment.file("stats.sock");
   const master = environment.file("master.sock");
   const pidFile = environment.file("haproxy.pid");
-  writeFileSync(config, renderHaproxyConfig(listen, stats));
+  writeFileSync(config, renderHaproxyConfig(listen, stats, environment));
   // The handler reloads through the master socket if socat is installed, and otherwise by
   // signalling the master.
-  const socket = environment.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
+  const useMasterSocket = environment.mode === "lb" || environment.find("socat") !== undefined;
+  const socket = useMasterSocket ? ["-S", `${master},mode,600`] : [];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
   const child = new ManagedProcess("haproxy", [program, ...args], {
     env: { PATH: environment.path },
@@ -36,6 +40,7 @@ export async function startHaproxy(
       HAPROXY_MASTER_SOCKET: master,
       HAPROXY_PID_FILE: pidFile,
     },
+    balancer: { kind: "haproxy", binary: program, master_socket: master },
     configFile: config,
     served: () =>
       querySocket(stats, "show servers state web").then(parseServersState, () => undefined),
@@ -53,16 +58,20 @@ export function parseServersState(text: string): string[] {
   return servers.flatMap((cells) => {
     const cell = (name: string) => cells[names.indexOf(name)] ?? "";
     const address = `${cell("srv_addr")}:${cell("srv_port")}`;
-    if (cell("srv_admin_state") !== "0") return [];
+    if ((Number(cell("srv_admin_state")) & ~disabledInConfig) !== 0) return [];
     return cell("srv_op_state") === "0" ? [`${address} (down)`] : [address];
   });
 }
 
 /**
- * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
+ * Renders a configuration that tolerates reloads and crashes. gossipd manages the block between
  * the markers.
  */
-function renderHaproxyConfig({ ip, port }: ListenConfig, stats: string): string {
+function renderHaproxyConfig(
+  { ip, port }: ListenConfig,
+  stats: string,
+  environment: DemoEnvironment,
+): string {
   return `global
   stats socket ${stats} mode 600 level admin expose-fd listeners
   hard-stop-after 30s
@@ -77,25 +86,25 @@ defaults
   timeout check 500ms
   timeout http-request 5s
   timeout http-keep-alive 10s
-  # A reload closes no connection on which the next request may already be under way.
+  # Keep idle connections open during a reload, because a request may already be in transit.
   option idle-close-on-response
-  # A request that a dead server never got goes to another one.
+  # Retry on another server if the first one is down.
   retries 3
   retry-on conn-failure empty-response
   option redispatch 1
 
 frontend users
   bind ${ip}:${port}
-  # What a server may have begun is repeated only if that does no harm.
+  # Once a request has reached a server, retry it only if it is idempotent.
   http-request disable-l7-retry unless METH_GET
   default_backend web
 
 backend web
   balance roundrobin
   option httpchk GET /
-  default-server inter 1s fastinter 250ms downinter 1s fall 2 rise 1 on-marked-down shutdown-sessions
-  # gossipd begin
-  # gossipd end
+  default-server check inter 1s fastinter 250ms downinter 1s fall 2 rise 1 on-marked-down shutdown-sessions
+  ${environment.marker("begin")}
+  ${environment.marker("end")}
 `;
 }
 

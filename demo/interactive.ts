@@ -5,7 +5,7 @@ import type { Millis } from "#base/units.js";
 import { resolvesWithin } from "#system/timers.js";
 import type { DemoCluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
-import { formatSeconds } from "./report.js";
+import { formatTally } from "./report.js";
 import { printEvent } from "./screen.js";
 import type { StepRunner } from "./step-runner.js";
 
@@ -16,10 +16,10 @@ type NodeLists = Pick<DemoCluster, "running" | "stopped">;
 
 const keyHelp = [
   "a  add a web node",
-  "s  stop the chosen one: its agent leaves, then its server stops",
-  "k  kill -9 the chosen one, agent and server",
-  "r  return the one that went last, at another address",
-  "1-9  choose web1 to web9    h  this help    q  quit",
+  "s  stop the selected node gracefully (leave the cluster, then stop the server)",
+  "k  kill the selected node's agent and server with SIGKILL",
+  "r  restart the last stopped node at a new address",
+  "1-9  select web1 to web9    h  show this help    q  quit",
 ];
 
 /** Maximum number of queued steps. */
@@ -76,18 +76,26 @@ export class InteractiveSession {
       const free = nodeNames.find(
         (name) => ![...running, ...stopped, ...queuedNames].includes(name),
       );
-      this.#enqueue("add", free, "no number is free: return a node that is gone");
+      this.#enqueue(
+        "add",
+        free,
+        "all nine node names are in use; press r to restart a stopped node",
+      );
     } else if (key === "r") {
-      this.#enqueue("return", stopped.at(-1), "nobody is gone who could return: stop a node first");
+      this.#enqueue(
+        "restart",
+        stopped.at(-1),
+        "there is no stopped node to restart; press s to stop one",
+      );
     } else if (key === "s" || key === "k") {
-      const reason = "one must remain: without any, there is nothing to show";
+      const reason = "the last node must keep running; press a to add another";
       this.#enqueue(
         key === "s" ? "stop" : "kill",
         running.length < 2 ? undefined : this.selected,
         reason,
       );
     } else if (running.includes(`web${key}`)) this.#selected = `web${key}`;
-    else if (nodeNames.includes(`web${key}`)) printEvent("you", `cannot: web${key} does not run`);
+    else if (nodeNames.includes(`web${key}`)) printEvent("input", `web${key} is not running`);
   }
 
   /**
@@ -95,11 +103,11 @@ export class InteractiveSession {
    * instead.
    */
   #enqueue(kind: DemoStep["kind"], name: string | undefined, reason: string): void {
-    if (name === undefined) printEvent("you", `cannot: ${reason}`);
+    if (name === undefined) printEvent("input", reason);
     if (name === undefined || this.#queue.length >= maxQueuedSteps) return;
     const step = { kind, name };
     this.#queue.push(step);
-    printEvent("you", `${kind} ${name}`);
+    printEvent("input", `${kind} ${name}`);
     this.#steps = this.#steps.then(async () => {
       await this.#perform(step);
       this.#queue.shift();
@@ -109,13 +117,11 @@ export class InteractiveSession {
   async #perform(step: DemoStep): Promise<void> {
     // A queued step may refer to a node whose state has changed since the key was pressed.
     const { running, stopped } = this.#cluster;
-    const from = step.kind === "return" ? stopped : running;
+    const from = step.kind === "restart" ? stopped : running;
     if (step.kind !== "add" && !from.includes(step.name)) return;
     try {
       const phase = await this.#runner.perform(step);
-      const { answered, lost } = phase.tally;
-      const settled = `settled after ${formatSeconds(phase.checker.convergedAfter)}`;
-      printEvent("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
+      printEvent("clients", formatTally(phase.tally));
     } catch (error) {
       printEvent(step.name, errorMessage(error));
     }

@@ -13,14 +13,16 @@ export interface ListenConfig {
   readonly statusPort: number;
 }
 
-/** A proxy started by the demo, with the handler that keeps it in sync with the cluster. */
+/** A proxy started by the demo, with the settings that keep it in sync with the cluster. */
 export interface DemoProxy {
   /** Display name, such as `HAProxy 2.6.12`. */
   readonly title: string;
   /** The event handler's path relative to the package root, and its environment. */
   readonly handler: string;
   readonly env: Readonly<Record<string, string>>;
-  /** The file that the handler writes. */
+  /** The proxy's entry in `lb.json`, without `config` and `pools`. */
+  readonly balancer: Readonly<Record<string, unknown>>;
+  /** The file that the handler or the balancer writes. */
   readonly configFile: string;
   /**
    * Returns the `ip:port` of each live backend, as reported by the running proxy. Returns undefined

@@ -25,7 +25,7 @@ export type RequestOutcome = {
 } & RequestResult;
 
 type RequestResult =
-  | { readonly kind: "answered"; readonly by: string }
+  | { readonly kind: "succeeded"; readonly by: string }
   | { readonly kind: "lost"; readonly reason: string };
 
 /**
@@ -65,7 +65,7 @@ function sendRequest(options: RequestOptions): Promise<RequestResult> {
   });
   return requestOnce(options, requestTimeout).then(
     ({ body, status }) =>
-      status === 200 ? { kind: "answered", by: body.trim() } : lost(`status ${status}`),
+      status === 200 ? { kind: "succeeded", by: body.trim() } : lost(`status ${status}`),
     (error: NodeJS.ErrnoException) => lost(error.code ?? error.message),
   );
 }
@@ -76,7 +76,7 @@ export function requestOnce(options: RequestOptions, timeout: Millis) {
     const clientRequest = request(options, (response) => {
       text(response).then((body) => resolve({ status: response.statusCode, body }), reject);
     });
-    const timer = setTimeout(() => clientRequest.destroy(new Error("without an answer")), timeout);
+    const timer = setTimeout(() => clientRequest.destroy(new Error("timed out")), timeout);
     clientRequest.on("error", reject).once("close", () => clearTimeout(timer));
     clientRequest.end(options.method === "POST" ? "a few bytes" : undefined);
   });
@@ -88,7 +88,7 @@ export class RequestTally {
   readonly responsesByNode = new Map<string, number>();
   /** Failure count per distinct reason. */
   readonly lostByReason = new Map<string, number>();
-  answered = 0;
+  succeeded = 0;
   lost = 0;
   slowest: Millis = 0;
 
@@ -96,7 +96,7 @@ export class RequestTally {
     this.slowest = Math.max(this.slowest, outcome.duration);
     this[outcome.kind] += 1;
     const [counts, key] =
-      outcome.kind === "answered"
+      outcome.kind === "succeeded"
         ? [this.responsesByNode, outcome.by]
         : [this.lostByReason, outcome.reason];
     counts.set(key, (counts.get(key) ?? 0) + 1);

@@ -6,8 +6,8 @@ import { killAll, stopAll } from "#harness/managed-process.js";
 import { runBalancer } from "./builtin.js";
 import { runDemo } from "./demo.js";
 import { DemoEnvironment } from "./environment.js";
-import { type DemoOptions, helpText, parseOptions } from "./options.js";
-import { mute } from "./screen.js";
+import { type DemoOptions, helpText, parseOptions, selectModes } from "./options.js";
+import { printEvent, setMuted } from "./screen.js";
 import { runWebServer } from "./web-server.js";
 
 /** Grace period for child processes to exit. */
@@ -24,14 +24,14 @@ async function main(args: readonly string[]): Promise<void> {
 }
 
 /**
- * Runs the demo and always cleans up. The first signal shuts down gracefully, and a second exits
- * immediately.
+ * Runs the demo in each selected mode and always cleans up. The first signal shuts down gracefully,
+ * and a second exits immediately.
  */
 async function runWithCleanup(options: DemoOptions): Promise<void> {
-  const controller = new AbortController();
-  controller.signal.addEventListener("abort", mute);
+  let controller = new AbortController();
   const shutdown = () => {
     controller.abort();
+    setMuted(true);
     return stopAll(shutdownGrace);
   };
   let signals = 0;
@@ -42,21 +42,29 @@ async function runWithCleanup(options: DemoOptions): Promise<void> {
       process.exit(128 + constants.signals[signal]);
     });
   }
-  const environment = new DemoEnvironment(options.agent);
   process.once("exit", () => {
     controller.abort();
     killAll();
-    environment.remove();
   });
   // stdout was closed, for example by `| head`.
   process.stdout.once("error", () => process.exit(1));
-  try {
-    process.exitCode = await runDemo(options, environment, controller.signal);
-  } catch (error) {
-    // Ignore errors caused by a shutdown that a signal has started.
-    if (signals === 0) throw error;
-  } finally {
-    await shutdown();
+  const script = options.script || !process.stdin.isTTY;
+  if (script && !options.script) printEvent("demo", "stdin is not a terminal; running --script");
+  for (const mode of selectModes(options, script)) {
+    if (signals > 0) return;
+    controller = new AbortController();
+    setMuted(false);
+    const environment = new DemoEnvironment(options.agent, mode);
+    process.once("exit", () => environment.remove());
+    try {
+      const code = await runDemo({ ...options, script }, environment, controller.signal);
+      if (code !== 0) process.exitCode = code;
+    } catch (error) {
+      // Ignore errors caused by a shutdown that a signal has started.
+      if (signals === 0) throw error;
+    } finally {
+      await shutdown();
+    }
   }
 }
 

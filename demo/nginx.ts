@@ -28,6 +28,7 @@ export async function startNginx(
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
     handler: "handlers/nginx.sh",
     env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
+    balancer: { kind: "nginx", binary: program, pid_file: pidFile },
     configFile: config,
     served: createBackendReader(listen, config),
   };
@@ -62,7 +63,7 @@ export function parseUpstreamServers(text: string): string[] {
 }
 
 /**
- * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
+ * Renders a configuration that tolerates reloads and crashes. gossipd manages the block between
  * the markers.
  */
 function renderNginxConfig(
@@ -80,7 +81,7 @@ function renderNginxConfig(
   return `daemon off;
 pid ${pidFile};
 error_log stderr warn;
-# One worker, so that its process id tells which configuration is loaded.
+# Use a single worker, so that its PID identifies the loaded configuration.
 worker_processes 1;
 worker_shutdown_timeout 30s;
 events { worker_connections 512; }
@@ -89,15 +90,15 @@ http {
 ${tempPaths}
   upstream web {
     zone web 64k;
-    # gossipd begin
+    ${environment.marker("begin")}
     server 127.0.0.1:1 down;
-    # gossipd end
+    ${environment.marker("end")}
     keepalive 32;
   }
   server {
     listen ${ip}:${port};
-    # A reload closes the connections that are idle, and with them a request that is just coming in:
-    # a client that is to lose none must have no connection that waits for a next request.
+    # A reload closes idle keep-alive connections, which fails any request that is in transit.
+    # Disabling keep-alive avoids that race.
     keepalive_timeout 0;
     location / {
       proxy_pass http://web;
@@ -105,7 +106,7 @@ ${tempPaths}
       proxy_set_header Connection "";
       proxy_connect_timeout 1s;
       proxy_read_timeout 5s;
-      # A request that a dead server never got goes to another one.
+      # Retry on another server if the first one is down.
       proxy_next_upstream error timeout;
       proxy_next_upstream_tries 2;
     }

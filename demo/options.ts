@@ -5,34 +5,64 @@ import { errorMessage, OperatorError } from "#base/errors.js";
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;
 export type ProxyName = (typeof proxyNames)[number];
 
+/** How the proxy is kept in sync: by a shell handler, or by the agent's built-in load balancer. */
+const modeNames = ["handler", "lb"] as const;
+export type DemoMode = (typeof modeNames)[number];
+
 export type DemoOptions = ReturnType<typeof parseOptions>;
 
 export const helpText = `Usage: npm run demo -- [options]
 
-  Three web nodes and a load balancer on loopback addresses, a gossipd agent beside each. The agent
-  of the balancer runs a handler that writes the balancer's configuration whenever the cluster
-  changes; a stream of requests shows what the users of the web nodes notice of it.
+  Runs three web servers and a proxy on loopback addresses, each with a gossipd agent. The proxy's
+  agent updates the proxy whenever the cluster changes, while clients send requests through it and
+  count the failures.
 
-  Keys: a add a node, s stop one (it leaves first), k kill -9 one, r return a stopped one at another
-  address, 1-9 choose which one, q quit.
+  Keys: a adds a node, s stops one gracefully, k kills one with SIGKILL, r restarts a stopped node
+  at a new address, 1-9 select a node, q quits.
 
 Options:
 
-  --script        Run a fixed sequence without keys: add, graceful stop, kill -9, return at another
-                  address. The exit code is 1 if the balancer's view was wrong after it settled, or
-                  a request failed that should not have. Also what happens without a terminal.
-  --proxy NAME    haproxy, nginx, builtin or auto (the default): HAProxy if it is installed, else
-                  nginx, else a small balancer of the demo's own.
-  --agent PROGRAM For developers: run PROGRAM (HashiCorp's serf, say) in the place of gossipd.
-  --help          Show this text.
+  --script         Run a fixed sequence (add, stop, kill -9, restart) instead of reading keys. This
+                   is the default without a terminal. Exits with 1 if the proxy does not converge or
+                   a request fails unexpectedly.
+  --mode MODE      How the proxy is updated: "handler" runs a shell event handler, and "lb" uses the
+                   agent's built-in load balancer (-lb). By default, a scripted run shows both in
+                   turn and an interactive run uses "lb".
+  --proxy NAME     Proxy to run: haproxy, nginx, builtin (a minimal proxy in Node.js) or auto, which
+                   picks the first of these that is available (default auto).
+  --agent PROGRAM  Run PROGRAM, such as serf, instead of gossipd. Implies --mode handler.
+  --help           Show this help.
 `;
 
-/** Parses the command line. Throws `OperatorError` for an unknown option or proxy. */
+/** Parses the command line. Throws `OperatorError` for an unknown option, proxy or mode. */
 export function parseOptions(args: readonly string[]) {
   const values = parse(args);
-  const proxy = proxyNames.find((name) => name === values.proxy);
-  if (proxy !== undefined) return { ...values, proxy };
-  throw new OperatorError(`--proxy ${values.proxy}: must be one of ${proxyNames.join(", ")}`);
+  const proxy = parseChoice("proxy", values.proxy, proxyNames);
+  const mode = values.mode === undefined ? undefined : parseChoice("mode", values.mode, modeNames);
+  if (mode === "lb" && values.agent !== undefined) {
+    throw new OperatorError("--mode lb needs gossipd and cannot be combined with --agent");
+  }
+  return { ...values, proxy, mode };
+}
+
+/** Returns the modes to run, in order. */
+export function selectModes(
+  { agent, mode }: DemoOptions,
+  isScripted: boolean,
+): readonly DemoMode[] {
+  if (mode !== undefined) return [mode];
+  if (agent !== undefined) return ["handler"];
+  return isScripted ? modeNames : ["lb"];
+}
+
+function parseChoice<Choice extends string>(
+  option: string,
+  value: string,
+  choices: readonly Choice[],
+): Choice {
+  const choice = choices.find((name) => name === value);
+  if (choice !== undefined) return choice;
+  throw new OperatorError(`--${option} ${value}: must be one of ${choices.join(", ")}`);
 }
 
 function parse(args: readonly string[]) {
@@ -43,10 +73,11 @@ function parse(args: readonly string[]) {
         help: { type: "boolean", short: "h", default: false },
         script: { type: "boolean", default: false },
         proxy: { type: "string", default: "auto" },
+        mode: { type: "string" },
         agent: { type: "string" },
       },
     }).values;
   } catch (error) {
-    throw new OperatorError(`${errorMessage(error)}\nSee npm run demo -- --help`);
+    throw new OperatorError(`${errorMessage(error)}\nRun npm run demo -- --help for usage.`);
   }
 }

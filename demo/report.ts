@@ -1,8 +1,9 @@
+import { pluralize } from "#base/phrases.js";
 import type { Millis } from "#base/units.js";
 import type { ConvergenceChecker } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 
-/** One change and its outcome: how the balancer converged and how the requests fared. */
+/** One change and its outcome: how the balancer converged and how many requests failed. */
 export class Phase {
   readonly title: string;
   /** Whether the change is graceful, in which case no request may fail. */
@@ -29,13 +30,14 @@ export class Phase {
   getErrors(): string[] {
     const { lost, lostByReason } = this.tally;
     const errors = [...this.checker.errors];
-    if (this.checker.convergedAfter === undefined)
-      errors.push("the balancer never served what it should");
+    if (this.checker.convergedAfter === undefined) errors.push("the proxy never converged");
     if (this.graceful && lost > 0) {
       const reasons = [...lostByReason].map(([reason, count]) => `${count} x ${reason}`).join(", ");
-      errors.push(`a planned change lost ${lost} requests: ${reasons}`);
+      errors.push(`${pluralize(lost, "request")} failed during a graceful change: ${reasons}`);
     } else if (this.lostAfterConvergence > 0) {
-      errors.push(`${this.lostAfterConvergence} requests were lost after the balancer had settled`);
+      errors.push(
+        `${pluralize(this.lostAfterConvergence, "request")} failed after the proxy had converged`,
+      );
     }
     return errors;
   }
@@ -63,11 +65,11 @@ export function formatSummary(phases: readonly Phase[]): string[] {
   const names = [
     ...new Set(phases.flatMap((phase) => [...phase.tally.responsesByNode.keys()])),
   ].sort();
-  const head = ["", "settled", "answered", ...names, "slowest", "lost"];
+  const head = ["step", "converged", "succeeded", ...names, "slowest", "failed"];
   const rows = phases.map((phase) => [
     phase.title,
     formatSeconds(phase.checker.convergedAfter),
-    String(phase.tally.answered),
+    String(phase.tally.succeeded),
     ...names.map((name) => String(phase.tally.responsesByNode.get(name) ?? "-")),
     `${Math.round(phase.tally.slowest)} ms`,
     String(phase.tally.lost),
@@ -88,9 +90,16 @@ export function evaluateRun(phases: readonly Phase[]): { passed: boolean; lines:
   const crashes = phases.filter((phase) => !phase.graceful);
   const lost = crashes.reduce((sum, phase) => sum + phase.tally.lost, 0);
   const lines = [
-    "The balancer was right whenever it had settled; no planned change lost a request.",
+    "The proxy converged after every step, and no request failed during a graceful change.",
   ];
   if (crashes.length > 0)
-    lines.push(`Requests lost to kill -9: ${lost}, none once the balancer was rewired.`);
+    lines.push(
+      `${pluralize(lost, "request")} failed because of kill -9, and none after the proxy had converged.`,
+    );
   return { passed: true, lines };
+}
+
+/** Formats request counts, such as `1128 requests succeeded, 1 failed`. */
+export function formatTally({ succeeded, lost }: RequestTally): string {
+  return `${pluralize(succeeded, "request")} succeeded, ${lost} failed`;
 }

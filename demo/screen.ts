@@ -37,9 +37,9 @@ export function printEvent(source: string, text: string): void {
   printLine(`${paint(time, "dim")}  ${paintName(source)}${gap}${text}`);
 }
 
-/** Suppresses further event lines, so that shutdown noise is not shown. */
-export function mute(): void {
-  isMuted = true;
+/** Suppresses or resumes event lines, so that shutdown noise is not shown. */
+export function setMuted(muted: boolean): void {
+  isMuted = muted;
 }
 
 export function printLine(text: string): void {

@@ -3,8 +3,9 @@
 # starts the demo.
 set -eu
 cat <<'TEXT'
-This demo runs three web servers and a load balancer, each with an agent, and counts failed requests.
-Once it starts, use the keyboard to stop or kill servers and watch the load balancer react.
+This demo runs three web servers and a proxy, each with an agent, and counts failed requests.
+Stop or kill servers and watch the proxy follow the cluster. It is updated by a shell handler
+(npm run demo -- --mode handler) or by the agent's built-in load balancer (--mode lb).
 TEXT
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   echo "Installing build dependencies (first run only, about a minute) ..."

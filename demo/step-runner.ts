@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { pluralize } from "#base/phrases.js";
 import type { Instant, Millis } from "#base/units.js";
 import { pollUntil } from "#harness/waiting.js";
 import type { DemoCluster } from "./cluster.js";
@@ -46,7 +47,7 @@ export class StepRunner {
   /** Starts the initial nodes concurrently and begins monitoring the proxy. */
   async start(names: readonly string[]): Promise<void> {
     const steps = names.map((name): DemoStep => ({ kind: "add", name }));
-    await this.#runPhase(`${names.length} nodes`, "add", steps);
+    await this.#runPhase(`start ${pluralize(names.length, "node")}`, "add", steps);
   }
 
   /** Runs `step` and resolves when the balancer has converged or timed out. */
@@ -60,7 +61,7 @@ export class StepRunner {
     if (this.#signal.aborted) return;
     findPhase(outcome, this.phases)?.add(outcome);
     this.#recent.add(outcome);
-    if (outcome.kind === "answered") this.#lastResponseAt.set(outcome.by, performance.now());
+    if (outcome.kind === "succeeded") this.#lastResponseAt.set(outcome.by, performance.now());
     else this.#reportLoss(outcome.reason);
   }
 
@@ -87,7 +88,7 @@ export class StepRunner {
     await Promise.all(changes.map((change) => this.#cluster.apply(change)));
     if (await pollUntil(() => checker.convergedAt !== undefined, timeout + 1_000)) {
       const duration = formatSeconds(checker.convergedAfter);
-      printEvent("balancer", `serves what it should, ${duration} after the change began`);
+      printEvent("proxy", `in sync after ${duration}`);
     }
     return phase;
   }
@@ -99,22 +100,23 @@ export class StepRunner {
       if (this.#signal.aborted || phase === undefined) return;
       const reportedCount = phase.checker.errors.length;
       phase.checker.observe(performance.now(), served);
-      for (const error of phase.checker.errors.slice(reportedCount)) printEvent("WRONG", error);
+      for (const error of phase.checker.errors.slice(reportedCount)) printEvent("ERROR", error);
       await sleep(pollInterval);
     }
   }
 
   #reportLoss(reason: string): void {
     const lost = this.phases.at(-1)?.tally.lost ?? 0;
-    if (lost <= maxReportedLosses) printEvent("client", `lost a request: ${reason}`);
-    if (lost === maxReportedLosses) printEvent("client", "the next losses are only counted");
+    if (lost <= maxReportedLosses) printEvent("client", `request failed: ${reason}`);
+    if (lost === maxReportedLosses)
+      printEvent("client", "further failures in this step are counted but not shown");
   }
 
   async #stopWhenDrained(name: string): Promise<void> {
     const isDrained = () =>
       performance.now() - (this.#lastResponseAt.get(name) ?? 0) > drainedAfter;
-    if (await pollUntil(isDrained, drainTimeout)) printEvent(name, "is sent nothing any more");
-    else printEvent(name, `is still sent requests after ${formatSeconds(drainTimeout)}`);
+    if (await pollUntil(isDrained, drainTimeout)) printEvent(name, "drained");
+    else printEvent(name, `still receiving requests after ${formatSeconds(drainTimeout)}`);
     await this.#cluster.stopServer(name);
   }
 }
@@ -122,5 +124,5 @@ export class StepRunner {
 /** Returns the title of the phase that runs a step. */
 export function formatStepTitle({ kind, name }: DemoStep): string {
   if (kind === "kill") return `kill -9 ${name}`;
-  return kind === "return" ? `return ${name} elsewhere` : `${kind} ${name}`;
+  return kind === "restart" ? `restart ${name} (new address)` : `${kind} ${name}`;
 }

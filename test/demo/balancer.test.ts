@@ -102,7 +102,7 @@ test("responds 503 to every request when there are no backends", async () => {
   await until(() => tally.lost >= 30);
   await stop();
   expect([...tally.lostByReason.keys()].sort()).toEqual(["GET status 503", "POST status 503"]);
-  expect(tally.answered).toBe(0);
+  expect(tally.succeeded).toBe(0);
 });
 
 test("loses only the in-flight requests when a backend drops its connections", async () => {

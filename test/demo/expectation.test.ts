@@ -21,7 +21,7 @@ test.for([
   { change: { kind: "stop", name: "web2" }, serves: ["127.0.0.11:1001", "127.0.0.13:1003"] },
   { change: { kind: "kill", name: "web1" }, serves: ["127.0.0.12:1002", "127.0.0.13:1003"] },
   {
-    change: { kind: "return", name: "web2", address: "127.0.0.15:1005" },
+    change: { kind: "restart", name: "web2", address: "127.0.0.15:1005" },
     serves: ["127.0.0.11:1001", "127.0.0.15:1005", "127.0.0.13:1003"],
   },
 ] as const)(
@@ -39,10 +39,13 @@ test.for([
     served: ["127.0.0.11:1001", "127.0.0.13:1003"],
     differences: ["web2 (127.0.0.12:1002) is missing"],
   },
-  { served: [...allAddresses, "127.0.0.9:1"], differences: ["127.0.0.9:1 should not be there"] },
+  {
+    served: [...allAddresses, "127.0.0.9:1"],
+    differences: ["127.0.0.9:1 should have been removed"],
+  },
   {
     served: ["127.0.0.11:1001", "127.0.0.12:1002", "127.0.0.13:9"],
-    differences: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should not be there"],
+    differences: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should have been removed"],
   },
 ])("diffServers reports $differences for $served", ({ served, differences }) => {
   expect(diffServers(threeServers, served)).toEqual(differences);
@@ -80,12 +83,12 @@ describe("ConvergenceChecker after stopping web2", () => {
       [1_400, allAddresses],
       [1_600, allAddresses],
     ] as const;
-    const errors = ["after it had settled, 127.0.0.12:1002 should not be there"];
+    const errors = ["after converging, 127.0.0.12:1002 should have been removed"];
     expect(runChecker(observations)).toEqual({ after: 200, errors });
   });
 
   test("reports an unaffected backend that is missing during the transition", () => {
-    const errors = ["on the way, web3 (127.0.0.13:1003) was missing"];
+    const errors = ["web3 (127.0.0.13:1003) was removed during an unrelated change"];
     const observations = [
       [1_200, ["127.0.0.11:1001"]],
       [1_400, converged],
@@ -94,7 +97,7 @@ describe("ConvergenceChecker after stopping web2", () => {
   });
 
   test("reports a balancer that does not converge in time", () => {
-    const errors = ["not settled in 5000 ms: 127.0.0.12:1002 should not be there"];
+    const errors = ["did not converge within 5 s: 127.0.0.12:1002 should have been removed"];
     const observations = [
       [5_900, allAddresses],
       [6_100, allAddresses],
@@ -104,6 +107,6 @@ describe("ConvergenceChecker after stopping web2", () => {
 
   test("tolerates an unresponsive balancer for up to two seconds", () => {
     expect(runChecker([[2_900, undefined]]).errors).toEqual([]);
-    expect(runChecker([[3_100, undefined]]).errors).toEqual(["the balancer does not answer"]);
+    expect(runChecker([[3_100, undefined]]).errors).toEqual(["the proxy is not responding"]);
   });
 });

@@ -32,7 +32,7 @@ test.for([
   { keys: "3s", step: { kind: "stop", name: "web3" } },
   { keys: "3k", step: { kind: "kill", name: "web3" } },
   { keys: "31k", step: { kind: "kill", name: "web1" } },
-  { keys: "r", step: { kind: "return", name: "web2" } },
+  { keys: "r", step: { kind: "restart", name: "web2" } },
 ])("the keys $keys run the step $step", async ({ keys, step }) => {
   const { press, steps } = createSession();
   await press(keys);
@@ -40,13 +40,13 @@ test.for([
 });
 
 test.for([
-  { keys: "2", cluster: nodes, text: /cannot: web2 does not run/ },
-  { keys: "r", cluster: { ...nodes, stopped: [] }, text: /cannot: nobody is gone/ },
-  { keys: "k", cluster: { ...nodes, running: ["web1"] }, text: /cannot: one must remain/ },
+  { keys: "2", cluster: nodes, text: /web2 is not running/ },
+  { keys: "r", cluster: { ...nodes, stopped: [] }, text: /no stopped node to restart/ },
+  { keys: "k", cluster: { ...nodes, running: ["web1"] }, text: /the last node must keep running/ },
   {
     keys: "a",
     cluster: { running: Array.from("13456789", (digit) => `web${digit}`), stopped: ["web2"] },
-    text: /cannot: no number is free/,
+    text: /all nine node names are in use/,
   },
   { keys: "h", cluster: nodes, text: /this help/ },
   { keys: "x", cluster: nodes, text: /^$/ },

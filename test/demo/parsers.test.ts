@@ -3,7 +3,7 @@ import { diffLines, parseHandlerError, parseMemberEvent } from "#demo/agent-moni
 import { parseBackendList } from "#demo/builtin.js";
 import { parseServersState } from "#demo/haproxy.js";
 import { parseUpstreamServers } from "#demo/nginx.js";
-import { parseOptions } from "#demo/options.js";
+import { parseOptions, selectModes } from "#demo/options.js";
 
 const stamp = "    2026/11/21 10:37:00";
 
@@ -65,7 +65,9 @@ test("rejects the whole backend list if any line is invalid", () => {
   expect(parseBackendList("web1 127.0.0.11 8080\n")).toEqual([first]);
   expect(parseBackendList("")).toEqual([]);
   for (const bad of ["web1 127.0.0.11", "a b 127.0.0.11 80", "web1 localhost 80", "w 1.2.3.4 0"]) {
-    expect(() => parseBackendList(`web1 127.0.0.11 8080\n${bad}\n`), bad).toThrow(/not a backend/);
+    expect(() => parseBackendList(`web1 127.0.0.11 8080\n${bad}\n`), bad).toThrow(
+      /invalid backend/,
+    );
   }
 });
 
@@ -85,4 +87,30 @@ test("parses options and rejects unknown options and proxies", () => {
     "--proxy varnish: must be one of auto, haproxy, nginx, builtin",
   );
   expect(() => parseOptions(["--scripted"])).toThrow(/--scripted/);
+});
+
+test.for([
+  { args: [], isScripted: true, modes: ["handler", "lb"] },
+  { args: [], isScripted: false, modes: ["lb"] },
+  { args: ["--mode", "handler"], isScripted: false, modes: ["handler"] },
+  { args: ["--mode", "lb"], isScripted: true, modes: ["lb"] },
+  { args: ["--agent", "serf"], isScripted: true, modes: ["handler"] },
+])("runs the modes $modes for $args (scripted: $isScripted)", ({ args, isScripted, modes }) => {
+  expect(selectModes(parseOptions(args), isScripted)).toEqual(modes);
+});
+
+test("rejects an unknown mode, and -lb with another agent", () => {
+  expect(() => parseOptions(["--mode", "x"])).toThrow("--mode x: must be one of handler, lb");
+  expect(() => parseOptions(["--mode", "lb", "--agent", "serf"])).toThrow("needs gossipd");
+});
+
+test("skips the managed block's markers in a backend list", () => {
+  const list = "# gossipd begin web\nweb1 127.0.0.11 80\n# gossipd end web\n";
+  expect(parseBackendList(list)).toEqual([{ name: "web1", ip: "127.0.0.11", port: 80 }]);
+});
+
+test("counts an HAProxy slot that was enabled at run time, but not a draining one", () => {
+  const state =
+    "1\n# be_id srv_addr srv_port srv_op_state srv_admin_state\n1 127.0.0.11 80 2 4\n1 127.0.0.12 80 2 12\n";
+  expect(parseServersState(state)).toEqual(["127.0.0.11:80"]);
 });

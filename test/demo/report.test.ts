@@ -5,8 +5,8 @@ import { evaluateRun, findPhase, formatSummary, Phase } from "#demo/report.js";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 
-const answered = (startedAt: number, by: string): RequestOutcome => ({
-  kind: "answered",
+const succeeded = (startedAt: number, by: string): RequestOutcome => ({
+  kind: "succeeded",
   startedAt,
   duration: 7,
   by,
@@ -26,22 +26,22 @@ function createPhase(title: string, graceful: boolean, startedAt: number): Phase
 }
 
 test("summarises a passing run as a table and a success message", () => {
-  const start = createPhase("1 nodes", true, 0);
+  const start = createPhase("start 1 node", true, 0);
   const crash = createPhase("kill -9 web2", false, 1_000);
-  start.add(answered(600, "web1"));
-  crash.add(answered(1_200, "web1"));
-  crash.add(answered(1_200, "web2"));
+  start.add(succeeded(600, "web1"));
+  crash.add(succeeded(1_200, "web1"));
+  crash.add(succeeded(1_200, "web2"));
   crash.add(lost(1_300));
   expect(formatSummary([start, crash])).toEqual([
-    "               settled   answered   web1   web2   slowest   lost",
-    "1 nodes          0.5 s          1      1      -      7 ms      0",
-    "kill -9 web2     0.5 s          2      1      1      7 ms      1",
+    "step           converged   succeeded   web1   web2   slowest   failed",
+    "start 1 node       0.5 s           1      1      -      7 ms        0",
+    "kill -9 web2       0.5 s           2      1      1      7 ms        1",
   ]);
   expect(evaluateRun([start, crash])).toEqual({
     passed: true,
     lines: [
-      "The balancer was right whenever it had settled; no planned change lost a request.",
-      "Requests lost to kill -9: 1, none once the balancer was rewired.",
+      "The proxy converged after every step, and no request failed during a graceful change.",
+      "1 request failed because of kill -9, and none after the proxy had converged.",
     ],
   });
 });
@@ -51,7 +51,7 @@ test("fails a run in which a graceful change lost a request", () => {
   stop.add(lost(100));
   expect(evaluateRun([stop])).toEqual({
     passed: false,
-    lines: ["stop web1: a planned change lost 1 requests: 1 x GET reset"],
+    lines: ["stop web1: 1 request failed during a graceful change: 1 x GET reset"],
   });
 });
 
@@ -60,7 +60,7 @@ test("fails a run that lost a request after converging from a crash", () => {
   crash.add(lost(400));
   crash.add(lost(600));
   expect(evaluateRun([crash]).lines).toEqual([
-    "kill -9 web1: 1 requests were lost after the balancer had settled",
+    "kill -9 web1: 1 request failed after the proxy had converged",
   ]);
 });
 
@@ -68,14 +68,14 @@ test("fails a run in which the balancer never converged", () => {
   const never = new Phase("add web4", true, new ConvergenceChecker(nodes, nodes, 0, 5_000));
   expect(evaluateRun([never])).toEqual({
     passed: false,
-    lines: ["add web4: the balancer never served what it should"],
+    lines: ["add web4: the proxy never converged"],
   });
 });
 
 test.for([
   { startedAt: 500, duration: 10, title: "start" },
   { startedAt: 1_500, duration: 10, title: "kill" },
-  { startedAt: 2_500, duration: 10, title: "return" },
+  { startedAt: 2_500, duration: 10, title: "restart" },
   // The request was in flight when the node died, so it belongs to the crash.
   { startedAt: 995, duration: 10, title: "kill" },
   // The request started during the crash phase and failed in a later one.
@@ -86,7 +86,7 @@ test.for([
     const phases = [
       createPhase("start", true, 0),
       createPhase("kill", false, 1_000),
-      createPhase("return", true, 2_000),
+      createPhase("restart", true, 2_000),
     ];
     expect(findPhase(lost(startedAt, duration), phases)?.title).toBe(title);
   },

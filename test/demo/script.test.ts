@@ -5,12 +5,12 @@ import { applyChange, type ClusterChange, type ExpectedServers } from "#demo/exp
 const variants = [
   {
     restartKilled: true,
-    kinds: ["add", "kill", "return", "return", "stop"],
+    kinds: ["add", "kill", "restart", "restart", "stop"],
     last: ["web1", "web2", "web3", "web4"],
   },
   {
     restartKilled: false,
-    kinds: ["add", "kill", "return", "stop"],
+    kinds: ["add", "kill", "restart", "stop"],
     last: ["web1", "web2", "web4"],
   },
 ];
@@ -28,10 +28,10 @@ test.for(variants)(
       const running = expected.has(name);
       if (kind === "stop" || kind === "kill") expect(running, `${kind} ${name}`).toBe(true);
       else expect(running, `${kind} ${name}`).toBe(false);
-      if (kind === "return") expect(gone).toContain(name);
+      if (kind === "restart") expect(gone).toContain(name);
       if (kind === "stop" || (kind === "kill" && restartKilled)) gone.add(name);
       const change: ClusterChange =
-        kind === "add" || kind === "return"
+        kind === "add" || kind === "restart"
           ? { kind, name, address: `127.0.0.9:${index}` }
           : { kind, name };
       expected = applyChange(expected, change);
