@@ -28,28 +28,40 @@ test("applies the defaults documented in the README", () => {
 });
 
 test.for([
-  { config: {}, error: "services must name one or more" },
-  { config: { services: { Web: web } }, error: "services.Web must be named by" },
-  { config: { services: { web }, check_intervall: "2s" }, error: "check_intervall is not known" },
+  { config: {}, error: "services must define at least one service" },
+  { config: { services: { Web: web } }, error: "services.Web has an invalid name" },
+  {
+    config: { services: { web }, check_intervall: "2s" },
+    error: "check_intervall is not a known key",
+  },
   { config: { services: { web }, check_interval: 30 }, error: "check_interval must be a duration" },
-  { config: { services: { web }, check_interval: "10ms" }, error: 'check_interval must be "1s"' },
-  { config: { services: { web: { ...web, minimum: 4 } } }, error: "minimum is more than the max" },
+  {
+    config: { services: { web }, check_interval: "10ms" },
+    error: 'check_interval must be at least "1s"',
+  },
+  {
+    config: { services: { web: { ...web, minimum: 4 } } },
+    error: "minimum must not exceed maximum (3)",
+  },
   {
     config: { services: { web: { ...web, minimum: 0 } } },
     error: "minimum must be a number from 1",
   },
   {
     config: { services: { web: { ...web, image: 1 } } },
-    error: "services.web.image must be a text",
+    error: "services.web.image must be a non-empty string",
   },
-  { config: { services: { web: { ...web, thresholds: {} } } }, error: "thresholds must have" },
+  {
+    config: { services: { web: { ...web, thresholds: {} } } },
+    error: "thresholds must define at least one of",
+  },
   {
     config: { services: { web: { ...web, thresholds: { cpu_percent: { grow: 1, shrink: 2 } } } } },
     error: "services.web.thresholds.cpu_percent.shrink must be less than grow",
   },
   {
     config: { services: { web: { ...web, business_hours: { ...hours, time_zone: "Mars" } } } },
-    error: "time_zone must be one such as Europe/Berlin",
+    error: "time_zone must be an IANA time zone such as Europe/Berlin",
   },
   {
     config: { services: { web: { ...web, business_hours: { ...hours, from: "8" } } } },
@@ -57,7 +69,7 @@ test.for([
   },
   {
     config: { services: { web: { ...web, business_hours: { ...hours, days: ["day"] } } } },
-    error: "days must be some of mon, tue",
+    error: "days must list one or more of mon, tue",
   },
 ])("rejects an invalid config: $error", ({ config, error }) => {
   expect(() => parseConfig(JSON.stringify(config), "f")).toThrow(error);
@@ -66,5 +78,5 @@ test.for([
 test("reports all config problems in one error", () => {
   const text = JSON.stringify({ services: { web: { ...web, image: "", maximum: "x" } } });
   expect(() => parseConfig(text, "f")).toThrow(/^f: .*maximum.*; .*image/);
-  expect(() => parseConfig("{", "f")).toThrow("f is not JSON");
+  expect(() => parseConfig("{", "f")).toThrow("f is not valid JSON");
 });

@@ -45,7 +45,7 @@ test("scales up when any single metric exceeds its threshold", () => {
   expect(createDecider(2)(10, 0, { load })).toEqual({
     target: 4,
     change: "grow",
-    reason: "250 cpu percent need 4 servers with 80 each",
+    reason: "a load of 250 cpu percent needs 4 servers at 80 each",
   });
 });
 
@@ -55,32 +55,32 @@ test("does not scale up while servers are starting or missing, or during the coo
   expect(decide(11, 80, { ready: 2, starting: 2 })).toMatchObject({ target: 4, change: "none" });
   expect(decide(12, 80, { ready: 3 }).reason).toMatch(/3 of 4 ready$/);
   expect(decide(13, 80).reason).toBe(
-    "80 requests in flight need 8 servers with 10 each; cooling down for 2 s",
+    "a load of 80 requests in flight needs 8 servers at 10 each; cooling down for 2 s",
   );
   expect(decide(15, 80).target).toBe(8);
-  expect(decide(30, 200).reason).toMatch(/but this is the maximum$/);
+  expect(decide(30, 200).reason).toMatch(/but the pool is at its maximum size$/);
 });
 
 test("scales down by one after the load has been low for the whole cooldown", () => {
   const decide = createDecider(4);
-  expect(decide(100, 10).reason).toBe("little load; one less if it stays so for 60 s");
+  expect(decide(100, 10).reason).toBe("load is low; removing one server in 60 s");
   expect(decide(159, 10).target).toBe(4);
   expect(decide(160, 10)).toEqual({
     target: 3,
     change: "shrink",
-    reason: "0 cpu percent, 10 requests in flight: 3 servers can carry it",
+    reason: "3 servers can handle the load (0 cpu percent, 10 requests in flight)",
   });
   // The next step needs another full cooldown, judged by the load on one server fewer.
-  expect(decide(220, 10).reason).toBe("the load fits");
+  expect(decide(220, 10).reason).toBe("load is within the thresholds");
   expect(decide(221, 9).target).toBe(3);
   expect(decide(281, 9).target).toBe(2);
-  expect(decide(400, 0).reason).toBe("little load, but this is the minimum");
+  expect(decide(400, 0).reason).toBe("load is low, but the pool is at its minimum size");
 });
 
 test("restarts the scale-down cooldown after a load spike", () => {
   const decide = createDecider(4);
   decide(100, 10);
-  expect(decide(150, 16).reason).toBe("the load fits");
+  expect(decide(150, 16).reason).toBe("load is within the thresholds");
   decide(151, 10);
   expect(decide(210, 10).target).toBe(4);
   expect(decide(211, 10).target).toBe(3);
@@ -92,7 +92,7 @@ test("a missing metric prevents scaling down but not scaling up", () => {
     expect(decide(second, undefined)).toEqual({
       target: 4,
       change: "none",
-      reason: "requests in flight cannot be measured: kept as it is",
+      reason: "requests in flight cannot be measured; keeping the current size",
     });
   }
   const load = new Map<Metric, number>([["cpu_percent", 400]]);
@@ -107,12 +107,15 @@ test("does not scale down while a server is not ready", () => {
 
 test("enforces the size bounds immediately, including when they change", () => {
   const decide = createDecider(0);
-  expect(decide(0, undefined)).toMatchObject({ target: 2, reason: "at least 2 servers now" });
+  expect(decide(0, undefined)).toMatchObject({
+    target: 2,
+    reason: "the minimum size is 2 servers",
+  });
   expect(decide(1, 0, { size: { minimum: 4, maximum: 8 } }).target).toBe(4);
   expect(decide(2, 35, { size: { minimum: 1, maximum: 3 } })).toMatchObject({
     target: 3,
     change: "shrink",
-    reason: "at most 3 servers now",
+    reason: "the maximum size is 3 servers",
   });
 });
 

@@ -18,14 +18,14 @@ export interface ApiSource {
 }
 
 const endpoints = {
-  "/": "the pools in short, and these endpoints",
-  "/status": "whether the controller does its work; status 503 if not",
-  "/servers": "every container, and how far it is",
-  "/services": "every pool: its size, its bounds, and why it is as it is",
-  "/services/NAME/stats": "the load of a pool against its thresholds",
-  "/events": "what happened lately, the newest first; ?limit=N",
-  "/metrics": "the same numbers for Prometheus",
-  "/targets": "the agents of all members that are alive, for http_sd_configs of Prometheus",
+  "/": "Summary of all pools, and this list of endpoints",
+  "/status": "Controller health (HTTP 503 if unhealthy)",
+  "/servers": "All containers and their lifecycle phases",
+  "/services": "Size, limits and last scaling decision of each pool",
+  "/services/NAME/stats": "Load and scaling thresholds of one pool",
+  "/events": "Recent events, newest first (?limit=N, default 100)",
+  "/metrics": "Metrics in the Prometheus text format",
+  "/targets": "Scrape targets of all alive members, for Prometheus http_sd_configs",
 };
 
 /** An API response. An object is sent as JSON, and a string in the Prometheus text format. */
@@ -47,7 +47,7 @@ export function createApi(source: ApiSource): HttpServer {
 
 function handleRequest(source: ApiSource, method: string, url: string): ApiResponse {
   if (method !== "GET" && method !== "HEAD") {
-    return { status: 405, body: { error: "nothing can be changed here" } };
+    return { status: 405, body: { error: "method not allowed; this API is read-only" } };
   }
   const [, path = "/", query = ""] = /^([^?]*)\??(.*)$/s.exec(url) ?? [];
   const pools = source.pools().filter((pool) => pool !== undefined);
@@ -75,7 +75,7 @@ function handleRequest(source: ApiSource, method: string, url: string): ApiRespo
     case "/targets":
       return { status: 200, body: [{ targets: source.targets() }] };
     default:
-      return { status: 404, body: { error: "there is no such page", endpoints } };
+      return { status: 404, body: { error: "not found", endpoints } };
   }
 }
 

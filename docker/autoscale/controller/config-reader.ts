@@ -35,14 +35,14 @@ export class ConfigReader {
   string(key: string, fallback?: string): string {
     const value = this.#read(key) ?? fallback;
     if (typeof value === "string" && value !== "") return value;
-    this.#report(key, "must be a text");
+    this.#report(key, "must be a non-empty string");
     return "";
   }
 
   stringArray(key: string): string[] {
     const value = this.#read(key) ?? [];
     if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value;
-    this.#report(key, "must be a list of texts");
+    this.#report(key, "must be an array of strings");
     return [];
   }
 
@@ -52,7 +52,7 @@ export class ConfigReader {
     if (isObject(value) && Object.values(value).every((item) => typeof item === "string")) {
       return value as Record<string, string>;
     }
-    this.#report(key, "must be an object of texts");
+    this.#report(key, "must be an object with string values");
     return {};
   }
 
@@ -65,7 +65,7 @@ export class ConfigReader {
 
   integer(key: string, range: NumberRange): number {
     const value = this.number(key, range);
-    if (!Number.isInteger(value)) this.#report(key, "must be a whole number");
+    if (!Number.isInteger(value)) this.#report(key, "must be an integer");
     return value;
   }
 
@@ -88,7 +88,10 @@ export class ConfigReader {
   rejectUnknownKeys(): void {
     for (const key of this.keys()) {
       if (!this.#knownKeys.has(key)) {
-        this.#report(key, `is not known; there are ${[...this.#knownKeys].join(", ")}`);
+        this.#report(
+          key,
+          `is not a known key (expected one of ${[...this.#knownKeys].join(", ")})`,
+        );
       }
     }
   }
@@ -104,7 +107,7 @@ export class ConfigReader {
 
   #report(key: string, message: string): void {
     const path = this.#pathTo(key);
-    this.#problems.push(`${path === "" ? "the whole" : path} ${message}`);
+    this.#problems.push(`${path === "" ? "the configuration" : path} ${message}`);
   }
 }
 

@@ -74,14 +74,14 @@ function parseJson(text: string, file: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw new ConfigError(`${file} is not JSON: ${(error as Error).message}`);
+    throw new ConfigError(`${file} is not valid JSON: ${(error as Error).message}`);
   }
 }
 
 function readConfig(reader: ConfigReader, problems: string[]): Config {
   const services = reader.object("services");
   const names = services.keys();
-  if (names.length === 0) problems.push("services must name one or more");
+  if (names.length === 0) problems.push("services must define at least one service");
   const config: Config = {
     listen: {
       host: reader.string("listen_host", "0.0.0.0"),
@@ -97,13 +97,15 @@ function readConfig(reader: ConfigReader, problems: string[]): Config {
   for (const name of names) {
     // The name must be valid as a container name, member name and hostname.
     if (!/^[a-z][a-z0-9-]{0,40}$/.test(name)) {
-      problems.push(`services.${name} must be named by small letters, digits and dashes`);
+      problems.push(
+        `services.${name} has an invalid name (use up to 41 lowercase letters, digits and hyphens, starting with a letter)`,
+      );
     }
   }
-  if (config.checkInterval < 1_000) reader.addProblem("check_interval", 'must be "1s" or more');
-  if (config.sampleInterval < 100) reader.addProblem("sample_interval", 'must be "100ms" or more');
+  if (config.checkInterval < 1_000) reader.addProblem("check_interval", 'must be at least "1s"');
+  if (config.sampleInterval < 100) reader.addProblem("sample_interval", 'must be at least "100ms"');
   if (config.loadWindow < 2 * config.sampleInterval) {
-    reader.addProblem("load_window", "must be twice the sample_interval or more");
+    reader.addProblem("load_window", "must be at least twice sample_interval");
   }
   reader.rejectUnknownKeys();
   return config;
@@ -139,7 +141,7 @@ function readSize(reader: ConfigReader, fallback: PoolSize): PoolSize {
   const range = { min: 1, max: 100 };
   const minimum = reader.integer("minimum", { ...range, fallback: fallback.minimum });
   const maximum = reader.integer("maximum", { ...range, fallback: fallback.maximum });
-  if (minimum > maximum) reader.addProblem("minimum", `is more than the maximum, ${maximum}`);
+  if (minimum > maximum) reader.addProblem("minimum", `must not exceed maximum (${maximum})`);
   return { minimum, maximum };
 }
 
@@ -148,11 +150,12 @@ function readHours(service: ConfigReader, size: PoolSize): BusinessHours | undef
   const reader = service.object("business_hours");
   if (!isPresent) return undefined;
   const timeZone = reader.string("time_zone", "UTC");
-  if (!isTimeZone(timeZone)) reader.addProblem("time_zone", "must be one such as Europe/Berlin");
+  if (!isTimeZone(timeZone))
+    reader.addProblem("time_zone", "must be an IANA time zone such as Europe/Berlin");
   const days = reader.stringArray("days");
   const invalidDays = days.filter((day) => !(daysOfWeek as readonly string[]).includes(day));
   if (days.length === 0 || invalidDays.length > 0) {
-    reader.addProblem("days", `must be some of ${daysOfWeek.join(", ")}`);
+    reader.addProblem("days", `must list one or more of ${daysOfWeek.join(", ")}`);
   }
   const hours = {
     timeZone,
@@ -181,11 +184,16 @@ function readThresholds(service: ConfigReader): Map<Metric, Threshold> {
     if (!isPresent) continue;
     const grow = reader.number("grow", { min: 0.01, max: 1_000_000 });
     const shrink = reader.number("shrink", { min: 0, max: 1_000_000 });
-    if (shrink >= grow) reader.addProblem("shrink", "must be less than grow, or it never rests");
+    if (shrink >= grow)
+      reader.addProblem(
+        "shrink",
+        "must be less than grow, or the pool would scale up and down repeatedly",
+      );
     thresholds.set(metric, { grow, shrink });
     reader.rejectUnknownKeys();
   }
-  if (thresholds.size === 0) service.addProblem("thresholds", `must have ${metrics.join(" or ")}`);
+  if (thresholds.size === 0)
+    service.addProblem("thresholds", `must define at least one of ${metrics.join(", ")}`);
   all.rejectUnknownKeys();
   return thresholds;
 }

@@ -52,7 +52,7 @@ export class Controller implements ApiSource {
   /** Runs until {@link stop} is called. */
   async run(): Promise<void> {
     const { agent, config } = this.#options;
-    this.events.add("started", undefined, `every ${config.checkInterval / 1_000} s`);
+    this.events.add("started", undefined, `checking pools every ${config.checkInterval / 1_000} s`);
     const requestCheck = (): void => {
       this.#isCheckRequested = true;
       this.#wake();

@@ -72,7 +72,8 @@ export class DockerClient {
       NetworkSettings: { Networks: Record<string, unknown> };
     };
     const [network] = Object.keys(self.NetworkSettings.Networks);
-    if (network === undefined) throw new OperatorError("the controller's container has no network");
+    if (network === undefined)
+      throw new OperatorError("the controller's container is not attached to a network");
     return { project: self.Config.Labels["com.docker.compose.project"] ?? "autoscale", network };
   }
 
@@ -192,7 +193,7 @@ export class DockerClient {
         response.on("data", (chunk: string) => {
           text += chunk;
           if (text.length > maxResponseLength)
-            response.destroy(new Error("the answer is too long"));
+            response.destroy(new Error("response body is too large"));
         });
         response.once("error", reject);
         const { headers, statusCode: status = 500 } = response;

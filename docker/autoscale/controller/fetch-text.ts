@@ -14,7 +14,7 @@ export function fetchText(url: string, timeout: number): Promise<string> {
       response.setEncoding("utf8");
       response.on("data", (chunk: string) => {
         text += chunk;
-        if (text.length > maxBodyLength) response.destroy(new Error("the answer is too long"));
+        if (text.length > maxBodyLength) response.destroy(new Error("response body is too large"));
       });
       response.once("error", reject);
       response.once("end", () => {

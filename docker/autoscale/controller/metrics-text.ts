@@ -41,64 +41,54 @@ export function renderMetrics(
     });
   };
 
-  writeFamily(
-    "servers",
-    "gauge",
-    "Containers of the pool by how far they are.",
-    (pool, service) => {
-      for (const [phase, count] of Object.entries(pool.counts)) {
-        writeSample("servers", { service, phase }, count);
-      }
-    },
-  );
-  writePerPool(
-    "target",
-    "gauge",
-    "Servers that there should be.",
-    ({ decision }) => decision?.target,
-  );
-  writePerPool(
-    "minimum",
-    "gauge",
-    "Servers that there are at least now.",
-    ({ size }) => size.minimum,
-  );
-  writePerPool(
-    "maximum",
-    "gauge",
-    "Servers that there are at most now.",
-    ({ size }) => size.maximum,
-  );
-  writeFamily("load", "gauge", "What was measured, over all servers.", ({ load }, service) => {
+  writeFamily("servers", "gauge", "Number of containers by lifecycle phase.", (pool, service) => {
+    for (const [phase, count] of Object.entries(pool.counts)) {
+      writeSample("servers", { service, phase }, count);
+    }
+  });
+  writePerPool("target", "gauge", "Desired number of servers.", ({ decision }) => decision?.target);
+  writePerPool("minimum", "gauge", "Current minimum pool size.", ({ size }) => size.minimum);
+  writePerPool("maximum", "gauge", "Current maximum pool size.", ({ size }) => size.maximum);
+  writeFamily("load", "gauge", "Measured load, summed over all servers.", ({ load }, service) => {
     for (const [metric, total] of load) writeSample("load", { service, metric }, total);
   });
   for (const bound of ["grow", "shrink"] as const) {
-    writeFamily(`${bound}_threshold`, "gauge", `Per server, to ${bound}.`, (pool, service) => {
-      for (const [metric, threshold] of pool.service.thresholds) {
-        writeSample(`${bound}_threshold`, { service, metric }, threshold[bound]);
-      }
-    });
+    writeFamily(
+      `${bound}_threshold`,
+      "gauge",
+      `Per-server load threshold to ${bound} the pool.`,
+      (pool, service) => {
+        for (const [metric, threshold] of pool.service.thresholds) {
+          writeSample(`${bound}_threshold`, { service, metric }, threshold[bound]);
+        }
+      },
+    );
   }
-  writePerPool("queued", "gauge", "Requests that wait for a server.", ({ queued }) => queued);
+  writePerPool(
+    "queued",
+    "gauge",
+    "Number of requests queued at the proxies.",
+    ({ queued }) => queued,
+  );
   writePerPool(
     "started_total",
     "counter",
-    "Containers that were started.",
+    "Total number of containers started.",
     ({ started }) => started,
   );
   writePerPool(
     "stopped_total",
     "counter",
-    "Containers that were stopped.",
+    "Total number of containers stopped by the controller.",
     ({ stopped }) => stopped,
   );
   writePerPool(
     "ended_total",
     "counter",
-    "Containers that ended by themselves.",
+    "Total number of containers that exited unexpectedly.",
     ({ ended }) => ended,
   );
-  writeHeader("last_check_age_seconds", "gauge", "Since the last check that succeeded.");
+  writeHeader("last_check_age_seconds", "gauge", "Seconds since the last successful check.");
   if (sinceCheck !== undefined) writeSample("last_check_age_seconds", {}, sinceCheck / 1_000);
   return `${lines.join("\n")}\n`;
 }

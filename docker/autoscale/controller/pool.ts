@@ -136,7 +136,8 @@ export class Pool {
   }
 
   #createScaler(running: number, now: number): Scaler {
-    if (running > 0) this.#logEvent("started", `takes over ${running} that run`);
+    if (running > 0)
+      this.#logEvent("started", `adopted ${running} running container${running === 1 ? "" : "s"}`);
     return new Scaler(this.#options.service, running, now);
   }
 
@@ -168,7 +169,7 @@ export class Pool {
     const lost = servers.find(({ phase }) => phase === "lost");
     const aliveCount = members().filter(({ status }) => status === "alive").length;
     if (lost && aliveCount > 1 && countInPhase(servers, "stopping") === 0) {
-      this.#stop(lost.container, "runs, but its member failed");
+      this.#stop(lost.container, "is running, but its member has failed");
     }
   }
 
@@ -183,7 +184,7 @@ export class Pool {
     const surplus = usable
       .toSorted((a, b) => stopPriority(a) - stopPriority(b) || age(a) - age(b))
       .slice(0, Math.max(0, usable.length - target));
-    for (const { container } of surplus) this.#stop(container, "is not needed any more");
+    for (const { container } of surplus) this.#stop(container, "is no longer needed");
   }
 
   async #start(now: number, name: string): Promise<void> {

@@ -60,10 +60,10 @@ export class Scaler {
     if (!isLowLoad) this.#lowLoadSince = undefined;
     else this.#lowLoadSince ??= now;
     if (this.#target < size.minimum) {
-      return this.#change(now, size.minimum, `at least ${formatServers(size.minimum)} now`);
+      return this.#change(now, size.minimum, `the minimum size is ${formatServers(size.minimum)}`);
     }
     if (this.#target > size.maximum) {
-      return this.#change(now, size.maximum, `at most ${formatServers(size.maximum)} now`);
+      return this.#change(now, size.maximum, `the maximum size is ${formatServers(size.maximum)}`);
     }
     return this.#grow(state) ?? this.#shrink(state);
   }
@@ -77,8 +77,9 @@ export class Scaler {
     const [highest] = needs.sort((a, b) => b.needed - a.needed);
     if (highest === undefined || highest.needed <= this.#target) return undefined;
     const { metric, total, grow, needed } = highest;
-    const reason = `${formatLoad(total, metric)} need ${formatServers(needed)} with ${round(grow)} each`;
-    if (this.#target >= size.maximum) return this.#hold(`${reason}, but this is the maximum`);
+    const reason = `a load of ${formatLoad(total, metric)} needs ${formatServers(needed)} at ${round(grow)} each`;
+    if (this.#target >= size.maximum)
+      return this.#hold(`${reason}, but the pool is at its maximum size`);
     if (starting > 0) return this.#hold(`${reason}; ${formatServers(starting)} still starting`);
     if (ready < this.#target) return this.#hold(`${reason}; ${ready} of ${this.#target} ready`);
     const remaining = this.#changedAt + this.#options.growCooldown - now;
@@ -89,19 +90,26 @@ export class Scaler {
   #shrink({ now, size, ready, load }: PoolState): Decision {
     const unknown = [...this.#options.thresholds.keys()].filter((metric) => !load.has(metric));
     if (unknown.length > 0)
-      return this.#hold(`${formatMetricNames(unknown)} cannot be measured: kept as it is`);
-    if (this.#lowLoadSince === undefined) return this.#hold("the load fits");
-    if (this.#target <= size.minimum) return this.#hold("little load, but this is the minimum");
+      return this.#hold(
+        `${formatMetricNames(unknown)} cannot be measured; keeping the current size`,
+      );
+    if (this.#lowLoadSince === undefined) return this.#hold("load is within the thresholds");
+    if (this.#target <= size.minimum)
+      return this.#hold("load is low, but the pool is at its minimum size");
     if (ready < this.#target) {
-      return this.#hold(`little load; ${ready} of ${this.#target} ready`);
+      return this.#hold(`load is low; ${ready} of ${this.#target} ready`);
     }
     const since = Math.max(this.#lowLoadSince, this.#changedAt);
     const remaining = since + this.#options.shrinkCooldown - now;
     if (remaining > 0)
-      return this.#hold(`little load; one less if it stays so for ${formatSeconds(remaining)}`);
+      return this.#hold(`load is low; removing one server in ${formatSeconds(remaining)}`);
     const reducedSize = this.#target - 1;
     const loads = [...load].map(([metric, total]) => formatLoad(total, metric)).join(", ");
-    return this.#change(now, reducedSize, `${loads}: ${formatServers(reducedSize)} can carry it`);
+    return this.#change(
+      now,
+      reducedSize,
+      `${formatServers(reducedSize)} can handle the load (${loads})`,
+    );
   }
 
   /** Returns whether every metric would stay below its `shrink` threshold with one server fewer. */
