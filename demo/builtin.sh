@@ -9,7 +9,11 @@
 set -eu
 
 new=$BALANCER_LIST.new
-"$BACKENDS" >"$new"
+status=0
+"$BACKENDS" >"$new" || status=$?
+# Exit status 3 means that no server is available, as at startup. Keep the current list.
+[ "$status" -ne 3 ] || exit 0
+[ "$status" -eq 0 ] || exit "$status"
 if cmp -s "$new" "$BALANCER_LIST"; then
   rm "$new"
 else
