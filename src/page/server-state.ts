@@ -39,8 +39,8 @@ export type LiveState = "ready" | "draining" | "drained" | "maintenance" | "out"
 export function getLiveState({ desired, served }: ServerStatus): LiveState {
   if (served?.state === "ready") return "ready";
   if (served?.state === "drain") return "draining";
-  if (desired?.admission === "drain") return (served?.inUse ?? 0) > 0 ? "draining" : "drained";
   if (desired?.cause === "maintenance") return "maintenance";
+  if (desired?.admission === "drain") return (served?.inUse ?? 0) > 0 ? "draining" : "drained";
   return served === null ? "absent" : "out";
 }
 

@@ -66,7 +66,7 @@ test.for<[Partial<ServerStatus>, LiveState]>([
   [{ desired: drain, served: { ...ready, state: "maint", inUse: 2 } }, "draining"],
   [{ desired: drain, served: { ...ready, state: "maint" } }, "drained"],
   [{ desired: drain, served: null }, "drained"],
-  [{ desired: { admission: "out", cause: "maintenance" }, served: null }, "maintenance"],
+  [{ desired: { admission: "drain", cause: "maintenance" }, served: null }, "maintenance"],
   [{ desired: out, served: { ...ready, state: "maint" } }, "out"],
   [{ served: null }, "absent"],
 ])("a server with %o has live state %s", ([overrides, state]) => {

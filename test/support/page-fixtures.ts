@@ -80,7 +80,7 @@ export function createDrainingAgent(now = Date.now()): ScriptedAgent {
     }),
     makeServer(now, "web-2", 2, { desired: drain, served: { name: "s02", ...disabled } }),
     makeServer(now, "web-3", 3, {
-      desired: { admission: "out", cause: "maintenance" },
+      desired: { admission: "drain", cause: "maintenance" },
       served: { name: "s03", ...disabled },
     }),
   ]);
