@@ -5,7 +5,8 @@ import type { AgentSetup, ApplicationState } from "../observe/setup.js";
 import type { Stats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
 import type { ClusterCheckContext } from "./cluster.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 import type { AgentConfigSummary, DoctorOptions } from "./options.js";
 import { PeerClient } from "./peer-client.js";
 
@@ -62,27 +63,29 @@ export async function connectToAgent({ plan, target }: DoctorOptions): Promise<A
 export function checkAgent(
   options: DoctorOptions,
   connection: AgentConnection | OperatorError,
-): FindingList {
+): readonly Finding[] {
   const { host, port } = options.target;
   const findings = new FindingCollector("agent", `agent at ${formatHostPort(host, port)}`);
   if (connection instanceof OperatorError) return reportUnreachable(connection, options, findings);
   const { self, setup, stats } = connection;
-  const versionNote = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";
-  findings.ok(`it runs, as member ${self}${versionNote}`);
+  const versionNote = setup === undefined ? " (Serf or an older gossipd)" : "";
+  findings.ok(`running as member ${self}${versionNote}`);
   // If a configuration was given, the configuration check has already reported this.
   if (!options.plan.isConfigured && setup?.isRpcOpen === true) {
-    findings.forSubject("commands to the agent").warn("other machines command it without a token", {
-      cause: "rpc_addr is not on loopback, and there is no rpc_auth",
-      remedy: "set rpc_auth, or -rpc-addr=127.0.0.1:7373, and start the agent again",
-    });
+    findings
+      .forSubject("RPC access")
+      .warn("other hosts can control the agent without authentication", {
+        cause: "rpc_addr is not a loopback address and rpc_auth is not set",
+        remedy: "set rpc_auth or use -rpc-addr=127.0.0.1:7373, then restart the agent",
+      });
   }
-  const health = findings.forSubject("health of the agent");
+  const health = findings.forSubject("agent health");
   const score = Number(stats.get("serf")?.get("health_score") ?? 0);
-  if (score === 0) health.ok("it hears from the others in time");
+  if (score === 0) health.ok("probes are acknowledged on time");
   else {
-    health.warn(`it trusts itself less (score ${score} of 8): answers to its pings come late`, {
-      cause: "the machine or its network is overloaded, or the process was paused",
-      remedy: "gossipd info, and: top",
+    health.warn(`local health is degraded (score ${score} of 8): probe acks are late or missing`, {
+      cause: "the host or its network is overloaded, or the process was paused",
+      remedy: "check the load on this host with top, and watch health_score in gossipd info",
     });
   }
   if (setup !== undefined) checkRestartNeeded(options.plan, setup, findings);
@@ -93,7 +96,7 @@ function reportUnreachable(
   { code, message }: OperatorError,
   options: DoctorOptions,
   findings: FindingCollector,
-): FindingList {
+): readonly Finding[] {
   const { plan, proxyConfigs, services, addressError } = options;
   // A missing agent is only a warning when checking a configuration, or services alone.
   const isAgentOptional = plan.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
@@ -103,18 +106,21 @@ function reportUnreachable(
     return isAgentOptional ? variable.warn(message, details) : variable.fail(message, details);
   }
   if (code === "GOSSIPD_ERR_AUTH_REQUIRED" || code === "GOSSIPD_ERR_AUTH_INVALID") {
-    return findings.fail(`it refuses us: ${message}`, {
-      cause: "it was started with rpc_auth",
-      remedy: "give its token: -rpc-auth TOKEN, or SERF_RPC_AUTH",
+    return findings.fail(`authentication failed: ${message}`, {
+      cause: "the agent was started with rpc_auth",
+      remedy: "pass the token with -rpc-auth TOKEN or set SERF_RPC_AUTH",
     });
   }
-  const summary = `it is not running: ${message}`;
+  const summary = `not running: ${message}`;
   if (isAgentOptional) {
-    return findings.warn(summary, { remedy: `start it: ${plan.withFlags("gossipd agent")}` });
+    return findings.warn(summary, {
+      remedy: `start the agent: ${plan.withFlags("gossipd agent")}`,
+    });
   }
   return findings.fail(summary, {
-    cause: "without an agent nobody hears of joins and failures, and no handler is run",
-    remedy: "gossipd agent -config-file FILE, or say where it takes commands: -rpc-addr HOST:PORT",
+    cause: "the agent is stopped or listens on a different RPC address",
+    remedy:
+      "start it with gossipd agent -config-file FILE, or pass its address with -rpc-addr HOST:PORT",
   });
 }
 
@@ -129,22 +135,22 @@ function checkRestartNeeded(
 ): void {
   const { advertised, successor } = setup;
   if (successor !== undefined) {
-    const summary = `others look for it at ${advertised}, which its host does not have any more`;
-    findings.forSubject("address of the agent").fail(summary, {
-      cause: `the host has another address, ${successor}, and the agent was started with the old one`,
+    const summary = `${advertised} is no longer an address of this host`;
+    findings.forSubject("advertised address").fail(summary, {
+      cause: `the host's address changed to ${successor} after the agent started`,
       remedy: [
-        `start it again with ${successor} in -bind or -advertise`,
-        "or without an address: then it follows that of the host",
+        `restart the agent with ${successor} in -bind or -advertise`,
+        "or omit the address, so that the agent follows the host's address automatically",
       ],
     });
   }
   if (!plan.isConfigured || plan.handlerSpecs.length === 0) return;
   const handlers = findings.forSubject("handlers of the running agent", "restart");
   const missing = plan.handlerSpecs.filter((text) => !setup.handlers.includes(text));
-  if (missing.length === 0) handlers.ok("are those of the configuration");
+  if (missing.length === 0) handlers.ok("match the configuration");
   else {
-    handlers.fail(`it runs without: ${missing.join("; ")}`, {
-      cause: "the configuration was changed after its start",
+    handlers.fail(`configured but not loaded: ${missing.join("; ")}`, {
+      cause: "the configuration changed after the agent started",
       remedy: `kill -HUP ${setup.pid}`,
     });
   }

@@ -1,20 +1,15 @@
 import { basename } from "node:path";
 import { classifyExit } from "../base/application-exit.js";
+import { pluralize } from "../base/phrases.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { getPortState, listProcessTreeListeners } from "../system/listening-sockets.js";
-import {
-  downgradeToWarning,
-  FindingCollector,
-  type FindingDetails,
-  type FindingList,
-  quotePath,
-} from "./finding.js";
+import type { Finding } from "./finding.js";
+import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";
 import { readTextHead } from "./paths.js";
 import { checkCommandLine, findConfigFiles } from "./service.js";
 
-const checkLogsRemedy =
-  "what it said itself is in the log of its container: docker logs, kubectl logs";
+const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
@@ -55,23 +50,24 @@ function reportExit(
   state: ApplicationState,
   isExplained: boolean,
   findings: FindingCollector,
-): FindingList {
+): readonly Finding[] {
   const { lastEnd, nextStart, phase, restarts } = state;
-  const ended = lastEnd === null ? "does not run" : `does not run: ${lastEnd}`;
-  const restartNote = restarts === 0 ? "" : `, started again ${restarts} times so far`;
-  const delay = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)} s`;
-  const next = phase === "ended" ? "it is not started again" : `it is started again${delay}`;
+  const ended = lastEnd === null ? "not running" : `not running: ${lastEnd}`;
+  const restartNote = restarts === 0 ? "" : `, restarted ${pluralize(restarts, "time")}`;
+  const delay = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)}s`;
+  const next = phase === "ended" ? "it will not be restarted" : `it will be restarted${delay}`;
   const summary = `${ended}${restartNote}; ${next}`;
-  if (isExplained) return findings.warn(summary, { cause: "what it lacks is said above" });
+  if (isExplained)
+    return findings.warn(summary, { cause: "a prerequisite is missing (see the problems above)" });
   return findings.fail(summary, { cause: explainExit(lastEnd ?? ""), remedy: checkLogsRemedy });
 }
 
 function explainExit(lastEnd: string): string | undefined {
   const exit = classifyExit(lastEnd);
   if (exit === "killed") {
-    return "it was killed, mostly because it took more memory than it may";
+    return "the process was killed, most likely for exceeding its memory limit";
   }
-  return exit === "crashed" ? "it crashed" : undefined;
+  return exit === "crashed" ? "the process crashed" : undefined;
 }
 
 async function checkListeningPorts(
@@ -86,27 +82,31 @@ async function checkListeningPorts(
     expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
   for (const check of state.checks) {
     const port = getLocalCheckPort(check);
-    if (port !== undefined && !state.isReady) expectPort(port, `its check ${formatCheck(check)}`);
+    if (port !== undefined && !state.isReady)
+      expectPort(port, `the health check ${formatCheck(check)}`);
   }
-  if (tag !== undefined) expectPort(tag, `the tag port=${tag} of its member`);
+  if (tag !== undefined) expectPort(tag, `the member's tag port=${tag}`);
   const openPorts = [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
   const [firstOpenPort] = openPorts;
   for (const [port, sources] of expectedPorts) {
     const { listens } = getPortState(sockets, port);
-    const expectation = `${sources.join(" and ")} ${sources.length === 1 ? "wants" : "want"} ${port}`;
+    const expectation = `${sources.join(" and ")} ${sources.length === 1 ? "expects" : "expect"} port ${port}`;
     if (firstOpenPort === undefined) {
-      const cause = "it is still starting, hangs, or failed to take its port and went on";
-      findings.fail(`runs, but listens on no port; ${expectation}`, {
+      const cause = "the application is still starting, is hung, or failed to bind its port";
+      findings.fail(`running but not listening on any port; ${expectation}`, {
         cause,
         remedy: checkLogsRemedy,
       });
     } else if (listens === "no") {
-      const summary = `listens on port ${openPorts.join(", ")}, but ${expectation}`;
+      const summary = `listening on port ${openPorts.join(", ")}, but ${expectation}`;
       findings.fail(summary, explainPortMismatch(firstOpenPort, port, state));
     } else if (listens === "loopback") {
-      findings.fail(`listens on port ${port} of 127.0.0.1 alone: no balancer reaches it`, {
-        remedy: "have it listen on 0.0.0.0, or on the address that its member has",
-      });
+      findings.fail(
+        `listening on port ${port} on loopback only, so load balancers cannot reach it`,
+        {
+          remedy: "bind the application to 0.0.0.0 or to the member's address",
+        },
+      );
     }
   }
 }
@@ -126,8 +126,8 @@ function explainPortMismatch(
   const remedy: string[] = [];
   const argIndex = argv.findIndex((arg, index) => index > 0 && portPattern.test(arg));
   if (argIndex > 0) {
-    causes.push(`its command line says ${argv.slice(argIndex - 1, argIndex + 1).join(" ")}`);
-    remedy.push(`write ${expected} there, in place of ${actual}`);
+    causes.push(`the command line contains "${argv.slice(argIndex - 1, argIndex + 1).join(" ")}"`);
+    remedy.push(`change ${actual} to ${expected} in the command line`);
   }
   for (const config of findConfigFiles(argv.slice(1), state.folder)) {
     const lines = readTextHead(config).split("\n");
@@ -136,29 +136,30 @@ function explainPortMismatch(
     );
     if (lineIndex < 0) continue;
     causes.push(
-      `line ${lineIndex + 1} of ${config} says ${(lines[lineIndex] ?? "").trim().slice(0, 60)}`,
+      `line ${lineIndex + 1} of ${config} contains "${(lines[lineIndex] ?? "").trim().slice(0, 60)}"`,
     );
     remedy.push(`sed -i '${lineIndex + 1}s/${actual}/${expected}/' ${quotePath(config)}`);
   }
   remedy.push(
     state.restart === "always"
-      ? `kill ${state.pid}   # it is started again at once`
-      : "then start its container again",
-    `or, if ${actual} is right: gossipd tags -set port=${actual}, and a check of that port`,
+      ? `kill ${state.pid}   # the agent restarts the application`
+      : "restart the container",
+    `if ${actual} is the intended port, update the health check instead and run: gossipd tags -set port=${actual}`,
   );
   return { cause: causes.join("; ") || undefined, remedy };
 }
 
 /** Reports the state of the readiness checks. Called only if no port problem was found. */
-function checkReadiness(state: ApplicationState, findings: FindingCollector): FindingList {
+function checkReadiness(state: ApplicationState, findings: FindingCollector): readonly Finding[] {
   const { checks, complaint, isReady } = state;
-  if (isReady) return findings.ok(checks.length === 0 ? "runs" : "runs, and its checks pass");
+  if (isReady)
+    return findings.ok(checks.length === 0 ? "running" : "running and passing its health checks");
   const checkList = checks.map(formatCheck).join(", ");
   if (complaint === null)
-    return findings.skip(`runs, and ${checkList || "it"} has not been tried yet`);
-  return findings.fail(`runs, but is not ready: ${complaint}`, {
-    cause: `it gets no requests before its checks pass: ${checkList}`,
-    remedy: "see why in the application, or correct the check",
+    return findings.skip(`running; ${checkList || "readiness"} has not been checked yet`);
+  return findings.fail(`running but not ready: ${complaint}`, {
+    cause: `the application receives no traffic until its health checks pass: ${checkList}`,
+    remedy: "check the application's logs, or correct the health check",
   });
 }
 

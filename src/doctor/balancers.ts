@@ -1,5 +1,6 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
+import { pluralize } from "../base/phrases.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
@@ -10,12 +11,13 @@ import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findUnservedMembers } from "../lb/report/unserved.js";
 import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
+import type { Finding } from "./finding.js";
 import {
   type CheckName,
   FindingCollector,
   type FindingDetails,
-  type FindingList,
   formatNameList,
+  onHost,
   quoteOperand,
   quotePath,
 } from "./finding.js";
@@ -53,10 +55,11 @@ const accessDependentChecks: ReadonlySet<CheckName> = new Set([
   "reload",
 ]);
 
-const restartRemedy = "start them again: docker start, docker-compose up -d, systemctl start";
+const restartRemedy =
+  "restart them, for example with docker start, docker compose up -d or systemctl start";
 
 /** Checks gossipd's built-in load balancers: their files, proxies, pools and status. */
-export async function checkBalancers(context: BalancerCheckContext): Promise<FindingList> {
+export async function checkBalancers(context: BalancerCheckContext): Promise<readonly Finding[]> {
   const { config, hasAgentAccess, path, status, view } = context;
   const findings = [...checkManager(context), ...checkVirtualIp(config, path, view, status)];
   for (const balancer of config.balancers) {
@@ -86,51 +89,55 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<Fin
 }
 
 /** Checks that an agent or `lb watch` process is managing the balancers. */
-function checkManager({ config, file, status, agentStatuses }: BalancerCheckContext): FindingList {
-  const findings = new FindingCollector("balancer", "who keeps the load balancers");
+function checkManager({
+  config,
+  file,
+  status,
+  agentStatuses,
+}: BalancerCheckContext): readonly Finding[] {
+  const findings = new FindingCollector("balancer", "load balancer management");
   const lb = `-lb ${file ? quotePath(file) : "FILE"}`;
-  const remedy = `gossipd agent ${lb}, or gossipd lb watch ${lb} beside another agent`;
-  if (agentStatuses.length > 0) return findings.ok("the agent does");
+  const remedy = `run gossipd agent ${lb}, or run gossipd lb watch ${lb} alongside an existing agent`;
+  if (agentStatuses.length > 0) return findings.ok("managed by the agent");
   if (status === undefined) {
-    const cause = "no agent and no lb watch keeps these balancers, or another user does";
-    return findings.warn(`nobody has written a status into ${config.stateDir}`, { cause, remedy });
+    const cause =
+      "no agent or lb watch process manages these balancers, or it runs as a different user";
+    return findings.warn(`no status file in ${config.stateDir}`, { cause, remedy });
   }
   const stale = describeStaleness(status, new Date(), isPidRunning);
-  if (stale !== undefined) return findings.fail(`nobody does: ${stale}`, { remedy });
+  if (stale !== undefined) return findings.fail(`not running: ${stale}`, { remedy });
   const { keeper } = status;
-  return findings.ok(keeper === null ? "a single pass did" : `process ${keeper.pid} does`);
+  return findings.ok(
+    keeper === null ? "last updated by a one-off sync" : `managed by PID ${keeper.pid}`,
+  );
 }
 
 function checkBalancerFiles(
   { file, name, template }: BalancerConfig,
   stateDir: string,
-): FindingList {
+): readonly Finding[] {
   const findings = new FindingCollector("proxy-files", `files of balancer ${name}`);
   if (template !== undefined)
     checkReadableFile(template, findings.forSubject(`template ${template}`));
   if (getPathKind(dirname(file)) !== "missing" || template !== undefined) {
-    checkWritableDirectory(dirname(file), `where ${file} is to be written`, findings);
+    checkWritableDirectory(dirname(file), `needed to write ${file}`, findings);
   }
   const parent = getPathKind(stateDir) === "missing" ? dirname(stateDir) : stateDir;
-  checkWritableDirectory(
-    parent,
-    `for the state of the load balancer (state_dir ${stateDir})`,
-    findings,
-  );
-  return findings.okIfNoProblems("are there, and may be written");
+  checkWritableDirectory(parent, `needed for state_dir ${stateDir}`, findings);
+  return findings.okIfNoProblems("present and writable");
 }
 
 async function checkBalancerProxy(
   balancer: BalancerConfig,
   isServed: boolean,
   { deps, path }: BalancerCheckContext,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { file, name, proxy, template } = balancer;
   if (proxy.kind !== "command") {
     const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
-    const reload = "gossipd lb status says what is tried, and when";
+    const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
-      "gossipd has written none into it: see what is said of its pools and of the members";
+      "gossipd has not added any servers; see the findings for the balancer's pools and members";
     return checkProxy(
       { ...balancer, proxy, path, isInSync: isServed, pools, reloadRemedy: reload, emptyCause },
       deps,
@@ -140,9 +147,9 @@ async function checkBalancerProxy(
   for (const [program] of [proxy.check ?? [], proxy.reload, proxy.confirm ?? []]) {
     if (program !== undefined) findProxyProgram(program, path, findings);
   }
-  findings.okIfNoProblems("are there");
+  findings.okIfNoProblems("all found");
   const config = findings.forSubject(file, "proxy-config");
-  if (checkReadableFile(file, config)) config.ok("is there");
+  if (checkReadableFile(file, config)) config.ok("exists");
   return findings.all;
 }
 
@@ -151,7 +158,7 @@ async function checkPool(
   balancer: BalancerConfig,
   pool: PoolConfig,
   { deps, view }: BalancerCheckContext,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   if (view === undefined) return [];
   const findings = new FindingCollector(
     "pool-members",
@@ -162,9 +169,12 @@ async function checkPool(
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
     const remedy = candidates.portRejections.has(node)
-      ? `on ${node}: gossipd tags -set ${pool.portTag}=PORT, or give the pool "port": PORT`
-      : `on ${node}: correct its name, address or tags (gossipd members shows them)`;
-    findings.fail(`member ${node} becomes no server: ${reason}`, { remedy });
+      ? onHost(
+          node,
+          `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
+        )
+      : onHost(node, "correct the member's name, address or tags (see gossipd members)");
+    findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
   }
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
@@ -173,16 +183,16 @@ async function checkPool(
   );
   if (ready.length === 0) {
     const states = poolMembers
-      .map(({ node, requestedState }) => `${node} is ${requestedState}`)
+      .map(({ node, requestedState }) => `${node} (${requestedState})`)
       .join(", ");
     findings.fail(
-      `no member of it is ready: ${states}`,
+      `no member is ready: ${states}`,
       explainNotReady(poolMembers, applicationFindings),
     );
   }
   return [
     ...applicationFindings.flat(),
-    ...findings.okIfNoProblems(`${ready.length} members are ready`),
+    ...findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`),
   ];
 }
 
@@ -192,7 +202,7 @@ async function checkPool(
  */
 function explainNotReady(
   candidates: readonly Candidate[],
-  applicationFindings: readonly FindingList[],
+  applicationFindings: readonly (readonly Finding[])[],
 ): FindingDetails {
   const outOfRotation = candidates.filter(
     ({ requestedState }) => requestedState === "draining" || requestedState === "maintenance",
@@ -204,14 +214,21 @@ function explainNotReady(
   }
   const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
   if (starting.length > 0) {
-    const cause = "their applications do not run, or have not passed their checks";
+    const cause = "their applications are not running or have not passed their health checks";
     if (applicationFindings.flat().length > 0) {
-      return { cause, remedy: "put right what is said of each, then it is ready by itself" };
+      return {
+        cause,
+        remedy:
+          "fix the application problems reported for these members; they then become ready automatically",
+      };
     }
-    return { cause, remedy: starting.slice(0, 5).map(({ node }) => `on ${node}: gossipd doctor`) };
+    return {
+      cause,
+      remedy: starting.slice(0, 5).map(({ node }) => onHost(node, "gossipd doctor")),
+    };
   }
   return {
-    cause: "they do not answer any more: their agents were killed, or their machines are gone",
+    cause: "the members are not responding: their agents were killed or their hosts are down",
     remedy: [
       restartRemedy,
       ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quoteOperand(node)}`),
@@ -223,25 +240,25 @@ function explainNoMembers(
   pool: PoolConfig,
   view: ClusterView,
   findings: FindingCollector,
-): FindingList {
+): readonly Finding[] {
   const { select } = pool;
   const leftMembers = view.members.filter(
     (member) => member.status === "left" && matchesSelector(select, member.tags),
   );
   if (leftMembers.length > 0) {
-    return findings.fail(`all members of it have left: ${formatNameList(leftMembers, 8)}`, {
-      cause: "they were stopped on purpose: who is stopped leaves",
+    return findings.fail(`all members have left: ${formatNameList(leftMembers, 8)}`, {
+      cause: "the agents were shut down gracefully",
       remedy: restartRemedy,
     });
   }
   const term = select.terms.find(({ negated }) => !negated);
   const [value = "VALUE"] = term?.values ?? [];
   const tag = term === undefined ? "role=web" : shellQuoteIfNeeded(`${term.tag}=${value}`);
-  return findings.fail(`no member matches "members": ${JSON.stringify(select.text)}`, {
+  return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
     cause: describeMemberTags(view, pool),
     remedy: [
-      `on each web server: gossipd tags -set ${tag}`,
-      `or change "members" of the pool, and see: gossipd members`,
+      onHost("each web server", `gossipd tags -set ${tag}`),
+      'or change the pool\'s "members" selector; to list the current tags, run: gossipd members',
     ],
   });
 }
@@ -253,71 +270,87 @@ function describeMemberTags(
   const localMembers = members.filter(({ name }) => name === self);
   const alivePeers = members.filter(({ name, status }) => name !== self && status === "alive");
   if (alivePeers.length === 0)
-    return "the agent knows no other member that is alive: it has not joined, or nobody else has";
+    return "the agent has no live peers: it has not joined a cluster, or no other member has joined";
   const tag = select.terms[0]?.tag ?? "";
   const descriptions = alivePeers
     .slice(0, 8)
     .map(({ name, tags }) => `${name} has ${tag}=${tags.get(tag) ?? ""}`);
   const isSelfExcluded = localMembers.some(({ tags }) => tags.has(tag)) && !includeSelf;
-  return `${descriptions.join(", ")}${isSelfExcluded ? `; the balancer's own member counts only with "include_self": true` : ""}`;
+  return `${descriptions.join(", ")}${isSelfExcluded ? '; the local member is excluded unless "include_self" is true' : ""}`;
 }
 
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
-export function checkReportedStatus({ balancer, ok, reason }: StatusResponse): FindingList {
+export function checkReportedStatus({ balancer, ok, reason }: StatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
-  if (ok) return findings.ok("the agent says that it is well");
-  const remedy = "on the machine of the agent, as its user: gossipd lb status";
-  return findings.fail(reason ?? "the agent says that it is not well", { remedy });
+  if (ok) return findings.ok("healthy, according to the agent");
+  const remedy = onHost("the agent's host, as the agent's user", "gossipd lb status");
+  return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
+}
+
+function formatCondition(condition: BalancerStatus["condition"]): string {
+  return condition === "in step" ? "in sync" : condition;
 }
 
 /** Reports the problems recorded in a balancer's status file. */
-function checkBalancerStatus(status: BalancerStatus): FindingList {
+function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   const { condition, dryRun, holds, last, name, reason } = status;
   const findings = new FindingCollector("balancer", `balancer ${name}`);
   if (condition === "failed" || reason !== null) {
-    findings.fail(`${condition}: ${reason ?? last?.error ?? "it does not say why"}`, {
-      cause: "the last good configuration is still served",
-      remedy: "it is tried again by itself once that is put right; see: gossipd lb status",
-    });
+    findings.fail(
+      `${formatCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
+      {
+        cause: "the last sync did not complete; the proxy keeps its last valid configuration",
+        remedy:
+          "fix the error, and the balancer retries automatically; for details, run: gossipd lb status",
+      },
+    );
   }
   if (condition === "paused") {
-    findings.fail("is paused: it changes nothing", {
+    findings.fail("paused, so membership changes are not applied", {
       remedy: `gossipd lb resume -balancer ${shellQuoteIfNeeded(name)}`,
     });
   }
   for (const hold of holds) {
     if (hold.kind === "takeover") {
-      const remedy = "see whether the tags of its servers match: gossipd members";
-      findings.warn(`leaves pool ${hold.pool} as it is: ${hold.reason}`, { remedy });
+      const remedy = "check that the members' tags match the pool's selector: gossipd members";
+      findings.warn(`pool ${hold.pool} is not being updated yet: ${hold.reason}`, { remedy });
     } else {
       const nodes = hold.nodes.slice(0, 5).join(", ");
-      const remedy = `if they are really gone: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
-      findings.warn(`holds ${nodes} in pool ${hold.pool}: ${hold.reason}`, { remedy });
+      const remedy = `if the members are permanently gone, run: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
+      findings.warn(
+        `removals from pool ${hold.pool} are on hold${nodes === "" ? "" : ` (${nodes})`}: ${hold.reason}`,
+        { remedy },
+      );
     }
   }
   for (const { node, pool, reason: detail, remedy } of findUnservedMembers(status.pools).slice(
     0,
     10,
   )) {
-    findings.warn(`member ${node} gets no requests in pool ${pool}: ${detail}`, { remedy });
+    findings.warn(`member ${node} receives no traffic in pool ${pool}: ${detail}`, { remedy });
   }
   for (const { node, until } of status.damped) {
     if (until === null) continue;
     const remaining = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;
-    const summary = `holds ${node} out for another ${formatDuration(remaining)}, since it came and went too often`;
+    const summary = `member ${node} is flapping and stays out of rotation for another ${formatDuration(remaining)}`;
     findings.warn(summary, { remedy: `gossipd why ${quoteOperand(node)}` });
   }
   if (condition === "warming up") {
     const age = Math.round((Date.now() - Date.parse(status.since)) / 1_000);
-    const summary = `waits for a view of the cluster to stand still, since ${age} s`;
-    const remedy = "gossipd join ADDRESS OF ANOTHER MEMBER";
+    const summary = `waiting for membership to stabilise (for ${formatDuration(age * 1_000)})`;
+    const remedy = "join an existing member: gossipd join ADDRESS";
     if (age < 30) findings.skip(summary);
-    else findings.fail(summary, { cause: "its agent has joined nobody", remedy });
+    else findings.fail(summary, { cause: "the agent has not joined a cluster", remedy });
   }
-  if (dryRun) findings.warn("only says what it would do", { remedy: 'remove "dry_run": true' });
+  if (dryRun)
+    findings.warn("running in dry-run mode, so changes are not applied", {
+      remedy: 'remove "dry_run": true',
+    });
   if (status.version !== null && status.applied !== status.version && condition === "in step") {
-    findings.fail("has not been confirmed by the proxy", { remedy: "gossipd lb status" });
+    findings.fail("the proxy has not confirmed the latest configuration", {
+      remedy: "gossipd lb status",
+    });
   }
   if (findings.all.length > 0) return findings.all;
-  return findings.ok(`${condition}, version ${status.applied ?? "none"} is served`);
+  return findings.ok(`${formatCondition(condition)}, serving version ${status.applied ?? "none"}`);
 }

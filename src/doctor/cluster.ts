@@ -1,16 +1,19 @@
 import { formatAddress } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import type { Member } from "../base/member.js";
+import { pluralize } from "../base/phrases.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
+import type { Finding, RemedyStep } from "./finding.js";
 import {
   type CheckName,
   FindingCollector,
-  type FindingList,
   formatNameList,
+  onHost,
   quoteOperand,
 } from "./finding.js";
 import type { PeerClient, ReachResponses } from "./peer-client.js";
+import { describeReachResult } from "./peer-client.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;
@@ -33,7 +36,7 @@ const maxProbedFailedMembers = 64;
 const maxClockSkew = 1_000;
 
 /** Checks membership, connectivity between members, clock skew and encryption keys. */
-export async function checkCluster(context: ClusterCheckContext): Promise<FindingList> {
+export async function checkCluster(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const checks = [checkMembership, checkFailedMembers, checkQueryAcks, checkPeers, checkKeys];
   return (await Promise.all(checks.map((check) => check(context)))).flat();
 }
@@ -42,31 +45,33 @@ function getAlivePeers({ members, self }: ClusterCheckContext): readonly Member[
   return members.filter(({ name, status }) => status === "alive" && name !== self);
 }
 
-async function checkMembership(context: ClusterCheckContext): Promise<FindingList> {
+async function checkMembership(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const { members, seeds, self } = context;
   const findings = new FindingCollector("members", "members");
   const peerCount = getAlivePeers(context).length;
-  if (peerCount > 0)
-    return findings.ok(`${members.length} members, ${peerCount + 1} of them alive`);
+  if (peerCount > 0) return findings.ok(`${members.length} members, ${peerCount + 1} alive`);
   if (seeds.length > 0) {
-    const summary = `the agent is alone, though it is to join ${seeds.slice(0, 5).join(", ")}`;
+    const summary = `the agent has not joined any of its seeds: ${seeds.slice(0, 5).join(", ")}`;
     return findings.fail(summary, {
-      remedy: `gossipd join ${quoteOperand(seeds[0] ?? "")} says why`,
+      remedy: `retry the join to see the error: gossipd join ${quoteOperand(seeds[0] ?? "")}`,
     });
   }
   const local = members.find(({ name }) => name === self);
   const address = local === undefined ? "ADDRESS" : formatAddress(local.address);
-  return findings.warn("the agent is alone", {
-    cause: "nobody has told it whom to join",
+  return findings.warn("the agent has no live peers", {
+    cause: "no seeds are configured",
     remedy: [
-      `on another member: gossipd join ${address}`,
-      `for good, a flag of the agents there: -retry-join ${address}`,
+      onHost("another member", `gossipd join ${address}`),
+      `to rejoin automatically, start the other agents with -retry-join ${address}`,
     ],
   });
 }
 
 /** Checks whether the members that are marked failed are really down. */
-async function checkFailedMembers({ members, peers }: ClusterCheckContext): Promise<FindingList> {
+async function checkFailedMembers({
+  members,
+  peers,
+}: ClusterCheckContext): Promise<readonly Finding[]> {
   const failed = members.filter(({ status }) => status === "failed");
   const findings = new FindingCollector("members", "other members");
   const probes = failed
@@ -77,12 +82,12 @@ async function checkFailedMembers({ members, peers }: ClusterCheckContext): Prom
   if (unprobed[0] === undefined) return findings.all;
   const remedy = `gossipd why ${quoteOperand(unprobed[0].name)}`;
   return findings.warn(
-    `${unprobed.length} more are taken for failed: ${formatNameList(unprobed)}`,
+    `${pluralize(unprobed.length, "more member")} marked as failed: ${formatNameList(unprobed)}`,
     { remedy },
   );
 }
 
-async function checkFailedMember(member: Member, peers: PeerClient): Promise<FindingList> {
+async function checkFailedMember(member: Member, peers: PeerClient): Promise<readonly Finding[]> {
   const { name } = member;
   const address = formatAddress(member.address);
   const createFindings = (check: CheckName) =>
@@ -90,39 +95,36 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<Fin
   const findings = createFindings("members");
   const reach = await peers.probe(name);
   if (reach === undefined) {
-    return findings.warn("is taken for failed", { remedy: `gossipd why ${quoteOperand(name)}` });
+    return findings.warn("marked as failed", { remedy: `gossipd why ${quoteOperand(name)}` });
   }
   if (respondsOnTcpAndUdp(reach)) {
-    return createFindings("split").fail("is taken for failed, but an agent answers there", {
-      cause: "the cluster is in two parts that do not know each other, or it has just come back",
+    return createFindings("split").fail("marked as failed, but an agent responds at that address", {
+      cause: "the cluster is partitioned, or the member has only just restarted",
       remedy: [
         `gossipd join ${quoteOperand(address)}`,
-        `for good, a flag of every agent: -retry-join ${address}`,
+        `to rejoin automatically, start every agent with -retry-join ${address}`,
       ],
     });
   }
   if (reach.tcp === "answers") {
-    return createFindings("reach").fail(
-      "answers over TCP, but not over UDP, and is taken for failed",
-      {
-        cause: "a firewall lets only TCP through; gossip and pings are UDP",
-        remedy: `let UDP through in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
-      },
-    );
+    return createFindings("reach").fail("marked as failed; reachable over TCP but not over UDP", {
+      cause: "a firewall is probably blocking UDP, which gossip and probes use",
+      remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
+    });
   }
   const seenAt = await peers.findObservedAddress(name);
   if (seenAt !== undefined) {
-    return findings.warn(`is taken for failed, since it is at ${seenAt}`, {
-      cause: "its host has got another address, or there is address translation on the way",
-      remedy: `on ${name}: start the agent with ${seenAt} in -bind or -advertise`,
+    return findings.warn(`marked as failed; its packets come from ${seenAt} instead`, {
+      cause: "the host's address has changed, or it is behind NAT",
+      remedy: onHost(name, `restart the agent with ${seenAt} in -bind or -advertise`),
     });
   }
-  const remedy = `start its agent again, or if it is gone for good: gossipd force-leave ${quoteOperand(name)}`;
+  const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quoteOperand(name)}`;
   const isRefused = reach.tcp === "refused";
-  const summary = `is taken for failed, and ${isRefused ? "no agent listens there" : `does not answer (${reach.tcp})`}`;
+  const summary = `marked as failed and not responding (${describeReachResult(reach.tcp)})`;
   const cause = isRefused
-    ? "its agent has ended without leaving"
-    : "its machine is gone, or a firewall or the network is in between";
+    ? "its agent stopped without leaving the cluster"
+    : "its host is down, or a firewall or network problem is blocking traffic";
   return findings.warn(summary, { cause, remedy });
 }
 
@@ -131,12 +133,13 @@ function respondsOnTcpAndUdp(reach: Reachability | undefined): boolean {
 }
 
 /** Checks that every alive member acks Serf's built-in ping query. */
-async function checkQueryAcks(context: ClusterCheckContext): Promise<FindingList> {
+async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const alivePeers = getAlivePeers(context);
-  const findings = new FindingCollector("reach", "answers of the members to a query");
+  const findings = new FindingCollector("reach", "query delivery");
   if (alivePeers.length === 0) return [];
   const unresponsive = await context.peers.findUnresponsive(alivePeers.map(({ name }) => name));
-  if (unresponsive.length === 0) return findings.ok(`all others confirm it (${alivePeers.length})`);
+  if (unresponsive.length === 0)
+    return findings.ok(`acknowledged by ${pluralize(alivePeers.length, "peer")}`);
   const listed = unresponsive.slice(0, 8).join(", ");
   const results = await Promise.all(
     unresponsive.slice(0, 4).map((name) => context.peers.probe(name)),
@@ -145,15 +148,14 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<FindingList
     // The peers respond to pings sent from another local port, so the problem must be inbound
     // traffic to the gossip port.
     const port = context.members.find(({ name }) => name === context.self)?.address.port;
-    const summary = `none of ${listed} is heard, though they answer when they are asked directly`;
-    const cause =
-      "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them";
+    const summary = `no acknowledgement from ${listed}, although direct probes succeed`;
+    const cause = "a firewall on this host is probably dropping UDP packets to the gossip port";
     return findings.fail(summary, { cause, remedy: formatAllowUdpRemedy(`${port}`) });
   }
-  return findings.fail(`no confirmation from ${listed}`, {
+  return findings.fail(`no acknowledgement from ${listed}`, {
     cause: results.some((reach) => reach?.tcp === "answers" && reach.udp !== "answers")
-      ? "TCP to them gets through, UDP does not: a firewall lets only TCP through"
-      : "packets to or from them are lost, or they have just failed",
+      ? "TCP works but UDP does not, so a firewall is probably blocking UDP"
+      : "packets are being lost, or these members have just failed",
     remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quoteOperand(name)}`),
   });
 }
@@ -162,15 +164,15 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<FindingList
  * Checks connectivity in both directions with a sample of peers, and compares clocks and member
  * counts.
  */
-async function checkPeers(context: ClusterCheckContext): Promise<FindingList> {
+async function checkPeers(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const { members, peers, self } = context;
   const sample = getAlivePeers(context).slice(0, maxQueriedPeers);
   if (sample.length === 0) return [];
   const names = sample.map(({ name }) => name);
   const responses = await peers.queryInboundReachability(names);
-  const inbound = new FindingCollector("reach", "this agent, as others reach it");
+  const inbound = new FindingCollector("reach", "inbound connectivity");
   if (responses.size === 0) {
-    return inbound.skip("nobody of them can be asked: Serf's agents do not answer");
+    return inbound.skip("not checked: no peer responded (Serf agents do not support this check)");
   }
   const outbound = await checkOutbound(peers, names);
   const alive = members.filter(({ status }) => status === "alive").length;
@@ -182,7 +184,7 @@ function checkInbound(
   self: string,
   responses: ReachResponses,
   findings: FindingCollector,
-): FindingList {
+): readonly Finding[] {
   const results = [...responses].flatMap(([name, { response }]) =>
     response.reach === null ? [] : [{ name, reach: response.reach }],
   );
@@ -192,114 +194,127 @@ function checkInbound(
   const address = results[0]?.reach.address ?? "";
   const port = extractPort(address);
   if (results.length > 0 && noTcp.length === results.length && noUdp.length === results.length) {
-    return findings.fail(`nobody reaches ${self} at ${address}, the address that it advertises`, {
-      cause: "the address leads to another machine, or a firewall drops all",
+    return findings.fail(`no peer can reach ${self} at its advertised address ${address}`, {
+      cause: "the address belongs to another host, or a firewall is blocking all traffic",
       remedy: [
-        `start the agent with -advertise and an address at which others reach it`,
-        `or let TCP and UDP port ${port} through`,
+        "restart the agent with -advertise set to an address that other members can reach",
+        `or allow TCP and UDP port ${port}`,
       ],
     });
   }
   if (noUdp.length > 0) {
-    findings.fail(`UDP to ${address} does not get through from ${formatNameList(noUdp, 5)}`, {
+    findings.fail(`${address} is unreachable over UDP from ${formatNameList(noUdp, 5)}`, {
       cause: noUdp.every(({ reach }) => reach.tcp === "answers")
-        ? "TCP does, so a firewall lets only that through; gossip and pings are UDP"
+        ? "TCP works, so a firewall is probably blocking UDP, which gossip and probes use"
         : undefined,
       remedy: formatAllowUdpRemedy(port),
     });
   }
   if (noTcp.length > 0) {
     const refused = noTcp.every(({ reach }) => reach.tcp === "refused");
-    findings.fail(`TCP to ${address} does not get through from ${formatNameList(noTcp, 5)}`, {
-      cause: refused ? "connections are refused: the address may be another machine's" : undefined,
-      remedy: `on this machine: iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
+    findings.fail(`${address} is unreachable over TCP from ${formatNameList(noTcp, 5)}`, {
+      cause: refused
+        ? "connections are refused; the address may belong to another host"
+        : undefined,
+      remedy: onHost("this host", `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`),
     });
   }
   return findings.okIfNoProblems(
-    `${address} is reached over TCP and UDP (asked of ${results.length})`,
+    `${address} is reachable over TCP and UDP (checked from ${pluralize(results.length, "peer")})`,
   );
 }
 
-async function checkOutbound(peers: PeerClient, names: readonly string[]): Promise<FindingList> {
-  const findings = new FindingCollector("reach", "others, as this agent reaches them");
+async function checkOutbound(
+  peers: PeerClient,
+  names: readonly string[],
+): Promise<readonly Finding[]> {
+  const findings = new FindingCollector("reach", "outbound connectivity");
   const results = await Promise.all(
     names.slice(0, 4).map(async (name) => ({ name, reach: await peers.probe(name) })),
   );
   for (const { name, reach } of results) {
     if (reach === undefined || respondsOnTcpAndUdp(reach)) continue;
-    let problem = "neither TCP nor UDP get through";
-    if (reach.tcp === "answers") problem = "UDP does not get through";
-    if (reach.udp === "answers") problem = "TCP does not get through";
+    let problem = "unreachable over TCP and UDP";
+    if (reach.tcp === "answers") problem = "unreachable over UDP";
+    if (reach.udp === "answers") problem = "unreachable over TCP";
     findings.fail(`${name} at ${reach.address}: ${problem}`, {
-      cause: "its answers, or the pings to it, are dropped on the way",
-      remedy: `on ${name}: let TCP and UDP port ${extractPort(reach.address)} through, and here the answers`,
+      cause: "probes or their replies are being dropped",
+      remedy: onHost(
+        name,
+        `allow TCP and UDP port ${extractPort(reach.address)} in both directions`,
+      ),
     });
   }
-  return findings.okIfNoProblems("TCP and UDP get through");
+  return findings.okIfNoProblems("peers are reachable over TCP and UDP");
 }
 
-function checkClockSkew(responses: ReachResponses): FindingList {
+function checkClockSkew(responses: ReachResponses): readonly Finding[] {
   const findings = new FindingCollector("clock", "clocks");
   for (const [name, { response, sentAt, receivedAt }] of responses) {
     // The peer read its clock at some point between our request and its response.
     const ahead = response.now - receivedAt;
     const skew = Math.max(ahead, sentAt - response.now);
     if (skew <= maxClockSkew) continue;
-    const summary = `that of ${name} is ${(skew / 1_000).toFixed(1)} s ${ahead > 0 ? "ahead of" : "behind"} ours`;
+    const summary = `the clock on ${name} is ${(skew / 1_000).toFixed(1)}s ${ahead > 0 ? "ahead of" : "behind"} the local clock`;
     findings.warn(summary, {
       cause:
-        "the cluster does not mind, but logs cannot be compared and certificates may seem invalid",
-      remedy: "timedatectl set-ntp true, on the one that is wrong",
+        "the clocks are not synchronised; gossip is unaffected, but log timestamps and certificate checks are",
+      remedy: "enable NTP on the host with the wrong time: timedatectl set-ntp true",
     });
   }
-  return findings.okIfNoProblems(`those of others agree with ours (asked of ${responses.size})`);
+  return findings.okIfNoProblems(`synchronised with ${pluralize(responses.size, "peer")}`);
 }
 
-function checkMemberCounts(alive: number, responses: ReachResponses): FindingList {
-  const findings = new FindingCollector("split", "what others see");
+function checkMemberCounts(alive: number, responses: ReachResponses): readonly Finding[] {
+  const findings = new FindingCollector("split", "member count");
   const disagreeing = [...responses].filter(([, { response }]) => response.alive !== alive);
-  if (disagreeing.length === 0) return findings.ok("as many members that are alive");
+  if (disagreeing.length === 0) return findings.ok("peers report the same number of live members");
   const descriptions = disagreeing
     .slice(0, 5)
     .map(([name, { response }]) => `${name} sees ${response.alive}`);
   return findings.warn(
-    `this agent sees ${alive} members that are alive, ${descriptions.join(", ")}`,
+    `this agent sees ${pluralize(alive, "live member")}, but ${descriptions.join(", ")}`,
     {
-      cause: "news is still spreading, or some members do not reach each other",
-      remedy: "gossipd members --agree, or run this again in a moment",
+      cause: "gossip has not converged yet, or some members cannot reach each other",
+      remedy:
+        "run doctor again in a few seconds, or compare the member lists: gossipd members -agree",
     },
   );
 }
 
 /** Checks that every key is installed on every member. The keys themselves are never printed. */
-async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<FindingList> {
-  const findings = new FindingCollector("keys", "keys of the members");
+async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<readonly Finding[]> {
+  const findings = new FindingCollector("keys", "encryption keys");
   if (!encrypted) return findings.skip("gossip is not encrypted");
   const response = await agent.keys("list").catch(asOperatorError);
-  if (response instanceof Error)
-    return findings.skip(`they could not be asked for: ${response.message}`);
+  if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
   const { error, keys, messages, numNodes } = response;
   const partial = [...keys.values()].filter((count) => count < numNodes);
   if (partial.length > 0) {
-    const summary = `of ${keys.size} keys ${partial.length} ${partial.length === 1 ? "is" : "are"} not on all ${numNodes} members`;
+    const summary =
+      `${partial.length} of ${pluralize(keys.size, "key")} ${partial.length === 1 ? "is" : "are"} ` +
+      `not installed on all ${numNodes} members`;
     return findings.fail(summary, {
-      cause: "a change of keys was not finished, or a member was away",
+      cause: "a key rotation was not completed, or a member was offline during it",
       remedy: [
-        "gossipd keys -list shows on how many each is",
-        "gossipd keys -install KEY, for the one that is to stay; -remove KEY for the other",
+        "see how many members have each key: gossipd keys -list",
+        "install the key to keep (gossipd keys -install KEY) and remove the other (gossipd keys -remove KEY)",
       ],
     });
   }
-  if (error === undefined) return findings.ok(`all ${numNodes} members have the same`);
+  if (error === undefined) return findings.ok(`consistent across ${pluralize(numNodes, "member")}`);
   const memberErrors = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
   const cause = memberErrors.join("; ") || undefined;
-  return findings.warn(`not all members told their keys: ${error}`, { cause });
+  return findings.warn(`some members did not report their keys: ${error}`, { cause });
 }
 
 function extractPort(address: string): string {
   return address.slice(address.lastIndexOf(":") + 1);
 }
 
-function formatAllowUdpRemedy(port: string): string {
-  return `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`;
+function formatAllowUdpRemedy(port: string): RemedyStep {
+  return onHost(
+    "this host",
+    `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
+  );
 }

@@ -1,6 +1,7 @@
 import { lookup } from "node:dns/promises";
 import type { Resolution } from "../observe/resolution.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 
 /** Resolves a name through the system resolver. The trailing dot disables search domains. */
 async function systemLookup(name: string): Promise<readonly string[]> {
@@ -14,24 +15,24 @@ async function systemLookup(name: string): Promise<readonly string[]> {
 export async function checkDnsResolution(
   resolution?: Resolution,
   resolveName = systemLookup,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { name = "", places: [record] = [], servers: [server] = [] } = resolution ?? {};
   // A node name that is not a valid host name cannot be resolved.
   if (server === undefined || record?.target !== name) return [];
-  const findings = new FindingCollector("names", "names of the members in DNS");
+  const findings = new FindingCollector("names", "DNS resolution");
   const addresses = await resolveName(name).catch(() => undefined);
-  if (addresses?.includes(record.ip)) return findings.ok(`programs on this machine find ${name}`);
+  if (addresses?.includes(record.ip)) return findings.ok(`the system resolver resolves ${name}`);
   const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
   const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
   const problem = addresses
-    ? `find ${name} at ${addresses.join(", ")}, not at ${record.ip}`
-    : `do not find ${name}`;
-  return findings.warn(`programs on this machine ${problem}`, {
-    cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
+    ? `resolves ${name} to ${addresses.join(", ")} instead of ${record.ip}`
+    : `cannot resolve ${name}`;
+  return findings.warn(`the system resolver ${problem}`, {
+    cause: `the agent serves DNS on ${host}:${port}, but the system resolver does not forward ${domain} to it`,
     remedy: [
       `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
       `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,
-      "others: docs/dns.md, Wiring",
+      "for other resolvers, see docs/guides/dns.md",
     ],
   });
 }

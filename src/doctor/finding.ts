@@ -53,13 +53,27 @@ export interface Finding {
   readonly cause: string | null;
   /** Commands to run or changes to make, one per line. Empty if no action is needed. */
   readonly remedy: readonly string[];
+  /** The lines of `remedy` that name the host to run on. Not part of the JSON report. */
+  readonly hostSteps?: ReadonlySet<string>;
 }
 
 export type FindingList = readonly Finding[];
 
+/** A remedy step for a named host, where the local agent's RPC address does not apply. */
+export interface HostStep {
+  readonly host: string;
+  readonly action: string;
+}
+
+export type RemedyStep = string | HostStep;
+
 export interface FindingDetails {
   readonly cause?: string | undefined;
-  readonly remedy?: string | readonly string[];
+  readonly remedy?: RemedyStep | readonly RemedyStep[];
+}
+
+export function onHost(host: string, action: string): HostStep {
+  return { host, action };
 }
 
 /**
@@ -85,18 +99,18 @@ export class FindingCollector {
   /**
    * Returns a child collector for another subject. Its findings are also added to this collector.
    */
-  forSubject(forSubject: string, check = this.#check): FindingCollector {
-    return new FindingCollector(check, forSubject, this);
+  forSubject(subject: string, check = this.#check): FindingCollector {
+    return new FindingCollector(check, subject, this);
   }
 
-  addAll(findings: FindingList): FindingList {
+  addAll(findings: readonly Finding[]): readonly Finding[] {
     this.all.push(...findings);
     this.#parent?.addAll(findings);
     return this.all;
   }
 
   /** Adds an `ok` finding unless there is a warning or failure, and returns all findings. */
-  okIfNoProblems(summary: string): FindingList {
+  okIfNoProblems(summary: string): readonly Finding[] {
     return this.hasProblems ? this.all : this.ok(summary);
   }
 
@@ -106,11 +120,19 @@ export class FindingCollector {
   }
 
   #createAdder(result: CheckResult) {
-    return (found: string, { cause, remedy = [] }: FindingDetails = {}): FindingList => {
+    return (found: string, { cause, remedy = [] }: FindingDetails = {}): readonly Finding[] => {
       const base = { check: this.#check, about: this.#subject, result, found };
-      return this.addAll([{ ...base, cause: cause ?? null, remedy: [remedy].flat() }]);
+      return this.addAll([{ ...base, cause: cause ?? null, ...formatRemedy([remedy].flat()) }]);
     };
   }
+}
+
+function formatRemedy(steps: readonly RemedyStep[]): Pick<Finding, "remedy" | "hostSteps"> {
+  const format = (step: RemedyStep): string =>
+    typeof step === "string" ? step : `on ${step.host}: ${step.action}`;
+  const remedy = steps.map(format);
+  const hostSteps = new Set(steps.filter((step) => typeof step !== "string").map(format));
+  return hostSteps.size === 0 ? { remedy } : { remedy, hostSteps };
 }
 
 export function downgradeToWarning(finding: Finding): Finding {

@@ -1,9 +1,11 @@
 import { basename, isAbsolute } from "node:path";
 import { formatDuration } from "../base/duration.js";
+import { pluralize } from "../base/phrases.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { HandlerRun, HandlerState } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
-import { FindingCollector, type FindingList, quoteOperand, quotePath } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector, quoteOperand, quotePath } from "./finding.js";
 import { resolvePathIn } from "./paths.js";
 import type { CommandEnv } from "./programs.js";
 import { checkExecutable } from "./script.js";
@@ -30,7 +32,7 @@ const shellBuiltins: ReadonlySet<string> = new Set(
 export async function checkHandler(
   handler: ConfiguredHandler,
   commandEnv: CommandEnv,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { cwd, path } = commandEnv;
   const findings = new FindingCollector(
     "handler",
@@ -39,7 +41,7 @@ export async function checkHandler(
   const { words, isComplete } = parseFirstCommand(handler.script);
   const [program = ""] = words;
   if (program === "" || program.includes("$")) {
-    return findings.skip("only a shell can tell what it runs");
+    return findings.skip("not checked: the command depends on shell expansion");
   }
   const script = interpreters.has(basename(program)) ? findScriptArgument(words) : undefined;
   const file = resolvePathIn(cwd, program);
@@ -48,11 +50,11 @@ export async function checkHandler(
       await checkExecutable({ file, path, findings });
   } else if (!shellBuiltins.has(program) && findInPath(program, path) === undefined) {
     const isInCwd = isExecutable(file);
-    return findings.fail(`there is no program ${program} in the PATH of the agent`, {
-      cause: isInCwd ? `${program} lies in ${cwd}, where a shell does not look` : undefined,
+    return findings.fail(`${program} was not found in the agent's PATH`, {
+      cause: isInCwd ? `${program} is in ${cwd}, which is not in PATH` : undefined,
       remedy: isInCwd
-        ? `write its whole path in the handler: ${file}`
-        : `install ${program}, or write its whole path in the handler (PATH is ${path})`,
+        ? `use the absolute path in the handler: ${file}`
+        : `install ${program}, or use its absolute path in the handler (PATH is ${path})`,
     });
   }
   if (script !== undefined && !script.includes("$")) {
@@ -63,13 +65,11 @@ export async function checkHandler(
       findings,
     });
     if (!isAbsolute(script) && findings.hasProblems) {
-      const summary = `the path ${script} is relative: it counts from ${cwd}, where the agent was started`;
-      findings.warn(summary, { remedy: "write the whole path in the handler" });
+      const summary = `the relative path ${script} is resolved against the agent's working directory, ${cwd}`;
+      findings.warn(summary, { remedy: "use an absolute path in the handler" });
     }
   }
-  return findings.okIfNoProblems(
-    isComplete ? "can be run" : "begins with something that can be run",
-  );
+  return findings.okIfNoProblems(isComplete ? "executable" : "the first command is executable");
 }
 
 /**
@@ -91,51 +91,53 @@ const slowRunThreshold = 5_000;
  * Checks a handler's history in the agent's journal for failures, slow runs and missed membership
  * changes.
  */
-export function checkHandlerRuns(state: HandlerState, now: number): FindingList {
+export function checkHandlerRuns(state: HandlerState, now: number): readonly Finding[] {
   const { counts, filters, lastRun, resting, running, script, seen, times } = state;
-  const findings = new FindingCollector("handler-runs", `runs of ${filters.join(",")}=${script}`);
+  const findings = new FindingCollector(
+    "handler-runs",
+    `runs of handler ${filters.join(",")}=${script}`,
+  );
   const rerun = `gossipd handlers rerun ${quoteOperand(script)}`;
   if (lastRun !== null && lastRun.result !== "ok" && lastRun.result !== "running") {
-    const retryNote = resting === null ? "" : `, and is tried again at ${resting.until}`;
-    findings.fail(
-      `the last run, for ${lastRun.event}, ${describeRunOutcome(lastRun)}${retryNote}`,
-      {
-        cause: explainRunFailure(lastRun),
-        remedy: [suggestRunRemedy(lastRun), `then: ${rerun}`],
-      },
-    );
+    const retryNote = resting === null ? "" : `; next retry at ${resting.until}`;
+    findings.fail(`the last run (${lastRun.event}) ${describeRunOutcome(lastRun)}${retryNote}`, {
+      cause: explainRunFailure(lastRun),
+      remedy: [suggestRunRemedy(lastRun), `then run: ${rerun}`],
+    });
   }
   const elapsed = running === null ? 0 : now - Date.parse(running.startedAt);
   if (running !== null && elapsed > slowRunThreshold) {
-    const summary = `a run has not ended for ${formatDuration(Math.round(elapsed))}: what comes next waits`;
+    const summary = `a run has been in progress for ${formatDuration(Math.round(elapsed))} and is blocking later events`;
     findings.warn(summary, {
       remedy:
-        "have the script end before it waits for anything: what shall stay is put into the background with its output redirected",
+        "start long-running commands in the background with their output redirected, so that the script can exit",
     });
   }
   const mean = counts.runs === 0 ? 0 : times.sumMillis / counts.runs;
   if (mean > slowRunThreshold) {
     findings.warn(`runs take ${formatDuration(Math.round(mean))} on average`, {
-      remedy: "how long each took: gossipd handlers log",
+      remedy: "list the duration of each run: gossipd handlers log",
     });
   }
   if (seen !== null && running === null && resting === null) {
     const missed = [
       ...seen.unknown.map((name) => `${name} joined`),
-      ...seen.gone.map((name) => `${name} is gone`),
+      ...seen.gone.map((name) => `${name} left or failed`),
     ];
     if (missed.length > 0 && !findings.hasProblems) {
-      findings.warn(`it was never told with success: ${missed.join(", ")}`, { remedy: rerun });
+      findings.warn(`membership changes were not handled successfully: ${missed.join(", ")}`, {
+        remedy: rerun,
+      });
     }
   }
-  if (lastRun === null && !findings.hasProblems) return findings.skip("it has not been run yet");
-  return findings.okIfNoProblems(`${counts.runs} runs, the last one ended well`);
+  if (lastRun === null && !findings.hasProblems) return findings.skip("not run yet");
+  return findings.okIfNoProblems(`${pluralize(counts.runs, "run")}; the last one succeeded`);
 }
 
 function describeRunOutcome({ result, failure, tookMillis }: HandlerRun): string {
   if (result === "timed out")
-    return `took longer than handler_timeout (${tookMillis ?? "?"} ms) and was ended`;
-  if (result === "interrupted") return "was under way when the agent ended";
+    return `exceeded handler_timeout and was terminated${tookMillis === null ? "" : ` after ${formatDuration(tookMillis)}`}`;
+  if (result === "interrupted") return "was interrupted when the agent stopped";
   return `failed: ${failure ?? result}`;
 }
 
@@ -143,21 +145,21 @@ function describeRunOutcome({ result, failure, tookMillis }: HandlerRun): string
 function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefined {
   const lastLine = output.trim().split("\n").at(-1)?.trim() ?? "";
   const suffix = lastLine === "" ? "" : `: ${lastLine.slice(0, 300)}`;
-  if (exitStatus === 127) return `a program or file that it names was not found${suffix}`;
-  if (exitStatus === 126) return `a file that it names is not executable${suffix}`;
-  if (exitStatus === 2 && /syntax|unexpected/i.test(lastLine))
-    return `the shell cannot read it${suffix}`;
-  return lastLine === "" ? undefined : `it says: ${lastLine.slice(0, 300)}`;
+  if (exitStatus === 127) return `a command or file was not found${suffix}`;
+  if (exitStatus === 126) return `a file is not executable${suffix}`;
+  if (exitStatus === 2 && /syntax|unexpected/i.test(lastLine)) return `shell syntax error${suffix}`;
+  return lastLine === "" ? undefined : `last output: ${lastLine.slice(0, 300)}`;
 }
 
 function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): string {
-  if (result === "timed out") return "make it faster, or set a longer handler_timeout";
+  if (result === "timed out") return "speed up the handler or increase handler_timeout";
   const lastLine = output.trim().split("\n").at(-1) ?? "";
   const missing = /([\w./-]+): (?:not found|command not found|No such file or directory)/.exec(
     lastLine,
   )?.[1];
   if (exitStatus === 127 && missing !== undefined) return `install ${missing}, or correct its path`;
   const denied = /([\w./-]+): Permission denied/.exec(lastLine)?.[1];
-  if (denied !== undefined) return `let the agent's user at it: ls -l ${quotePath(denied)}`;
-  return `all that run ${id} wrote: gossipd handlers log -failed -output`;
+  if (denied !== undefined)
+    return `give the agent's user access to the file; check its permissions with: ls -l ${quotePath(denied)}`;
+  return `read the full output of run ${id}: gossipd handlers log -failed -output`;
 }

@@ -15,7 +15,8 @@ import {
   type SocketOwner,
 } from "../system/listening-sockets.js";
 import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./inspection.js";
 
 const socketTimeout = 3_000;
@@ -60,9 +61,9 @@ function listServerGroups(parsed: ParsedConfig): readonly ServerGroup[] {
       if (servers.length === 0 && needsNoServers) return [];
       const emptyDescription =
         backendServers.length === 0
-          ? "no server lines"
-          : `${backendServers.length} server lines, all of them disabled`;
-      const remedy = `add to backend ${name}: server NAME ADDRESS:PORT check, or have gossipd write it`;
+          ? "no servers"
+          : `only disabled servers (${backendServers.length})`;
+      const remedy = `add "server NAME ADDRESS:PORT check" to backend ${name}, or let gossipd manage its servers`;
       return [{ name, servers, emptyDescription, remedy }];
     });
 }
@@ -77,10 +78,10 @@ function respondsWithoutServers({ directives }: Section): boolean {
 async function checkHaproxyProcess(
   context: ProxyCheckContext,
   parsed: ParsedConfig,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { masterSocket, socket = parsed.statsSocket } = context.proxy;
-  const running = new FindingCollector("proxy-process", "HAProxy's process");
-  const loaded = running.forSubject(`what HAProxy has loaded of ${context.file}`, "reload");
+  const running = new FindingCollector("proxy-process", "HAProxy process");
+  const loaded = running.forSubject(`live HAProxy configuration (${context.file})`, "reload");
   const processContext = { ...context, parsed, running, loaded };
   await (socket === undefined
     ? checkWithoutSocket(processContext)
@@ -108,7 +109,7 @@ const statColumns = [
 async function checkRuntimeSocket(
   context: ProcessCheckContext,
   path: string,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { parsed, running } = context;
   const replies = await new RuntimeSocket(path, socketTimeout)
     .send(["show stat"])
@@ -116,9 +117,9 @@ async function checkRuntimeSocket(
   if (replies instanceof Error) {
     const { code, message } = replies;
     if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
-      return running.skip(message, { remedy: "run this as the user of HAProxy, or as root" });
+      return running.skip(message, { remedy: "run doctor as the HAProxy user or as root" });
     }
-    return running.fail(`HAProxy does not answer: ${message}`, {
+    return running.fail(`HAProxy is not responding: ${message}`, {
       cause: await describeListener(parsed),
       remedy: [
         formatStartRemedy(context),
@@ -126,7 +127,7 @@ async function checkRuntimeSocket(
       ],
     });
   }
-  running.ok(`it runs, and answers at ${path}`);
+  running.ok(`running and responding on ${path}`);
   const rows = parseStatRows(replies[0] ?? "", statColumns).filter(({ type }) => type === "2");
   checkServerDrift(context, new Map(rows.map((row) => [`${row.pxname}/${row.svname}`, row.addr])));
   return running.addAll(rows.flatMap(checkServerHealth));
@@ -136,7 +137,10 @@ async function checkRuntimeSocket(
  * Compares the live servers with the config file. A difference means that a reload was skipped or
  * rejected.
  */
-function checkServerDrift(context: ProcessCheckContext, live: Map<string, string>): FindingList {
+function checkServerDrift(
+  context: ProcessCheckContext,
+  live: Map<string, string>,
+): readonly Finding[] {
   const { file, loaded, parsed, reloadRemedy } = context;
   const onDisk = new Map(
     listConfigServers(parsed).map((server) => [`${server.backend}/${server.name}`, server]),
@@ -145,19 +149,19 @@ function checkServerDrift(context: ProcessCheckContext, live: Map<string, string
   const differences = [
     ...[...onDisk.keys()]
       .filter((name) => !live.has(name))
-      .map((name) => `${name} is in the file alone`),
+      .map((name) => `${name} is on disk but not loaded`),
     ...[...onDisk]
       .filter(([name, server]) => !matchesAddress(server, live.get(name) ?? ""))
-      .map(([name]) => `${name} has another address there (${live.get(name)})`),
+      .map(([name]) => `${name} is loaded with a different address (${live.get(name)})`),
     ...[...live.keys()]
       .filter((name) => !onDisk.has(name) && backends.has(name.slice(0, name.lastIndexOf("/"))))
-      .map((name) => `${name} is in the process alone`),
+      .map((name) => `${name} is loaded but not on disk`),
   ];
-  if (differences.length === 0) return loaded.ok("its process has the servers of the file");
+  if (differences.length === 0) return loaded.ok("the live servers match the file");
   const shown = differences.slice(0, 12).join("; ");
-  return loaded.fail(`HAProxy serves something else than ${file} says: ${shown}`, {
-    cause: "it was not told to load the file, or refused to: a reload was without effect",
-    remedy: [reloadRemedy, "and look at its log for the reason if nothing changes"],
+  return loaded.fail(`the live servers differ from ${file}: ${shown}`, {
+    cause: "HAProxy was not reloaded after the file changed, or the reload failed",
+    remedy: [reloadRemedy, "if the reload has no effect, check HAProxy's log"],
   });
 }
 
@@ -168,14 +172,18 @@ async function checkMasterSocket(
   const state = await new MasterSocket(path, socketTimeout).state().catch(asOperatorError);
   if (state instanceof Error) {
     const remedy = `start HAProxy with: -W -S ${path},mode,600`;
-    loaded.fail(`its master cannot be asked: ${state.message}`, { remedy });
+    loaded.fail(`cannot query the master process: ${state.message}`, { remedy });
   } else if (state.failed > 0) {
     const failedReloads = state.failed === 1 ? "reload" : `${state.failed} reloads`;
-    const seePorts = "ss -ltnp shows who has the ports of its bind lines";
-    loaded.fail(`the last ${failedReloads} failed: HAProxy goes on with the file from before`, {
-      cause: `what the check does not see, such as a bind address that is taken; its log says what`,
-      remedy: [`haproxy -c -f ${file}`, seePorts, reloadRemedy],
-    });
+    const seePorts = "check whether another process holds a bind port: ss -ltnp";
+    loaded.fail(
+      `the last ${failedReloads} failed, so HAProxy is still using the previous configuration`,
+      {
+        cause:
+          "usually an error that validation cannot detect, such as a bind address in use; see HAProxy's log",
+        remedy: [`haproxy -c -f ${file}`, seePorts, reloadRemedy],
+      },
+    );
   }
 }
 
@@ -189,22 +197,25 @@ async function checkWithoutSocket(context: ProcessCheckContext): Promise<void> {
   const hint = formatSocketRemedy("/run/haproxy.sock");
   const proxies = owners?.filter(isHaproxyProcess) ?? [];
   if (owners === undefined) {
-    running.skip("the file has no stats socket, so HAProxy cannot be asked", { remedy: hint });
+    running.skip("not checked: the configuration has no stats socket", { remedy: hint });
   } else if (proxies[0] !== undefined) {
-    running.ok(`it runs, as process ${proxies[0].pid}`);
+    running.ok(`running (PID ${proxies[0].pid})`);
     const { mtimeMs: modifiedAt } = await stat(file);
     const startTimes = await Promise.all(proxies.map(({ pid }) => readProcessStartTime(pid)));
     const newest = Math.max(...startTimes.map((time) => time ?? 0));
     if (newest === 0 || modifiedAt - newest <= mtimeTolerance) return;
-    loaded.warn(`${file} was changed after HAProxy had started`, {
-      cause: "unless its servers are changed by its socket, it serves what the file said before",
+    loaded.warn(`${file} was modified after HAProxy started`, {
+      cause:
+        "HAProxy keeps using the previous configuration unless it is reloaded or updated through the runtime API",
       remedy: [reloadRemedy, hint],
     });
   } else if (isInSync === true) {
-    running.skip("it does not listen here, but its keeper sees it: it is in another container");
+    running.skip(
+      "not visible from here, but the balancer reports it in sync; it probably runs in another container",
+    );
   } else {
     const cause = owners.map(describePortOwner).join("; ") || undefined;
-    running.fail("no HAProxy listens at its bind lines", {
+    running.fail("HAProxy is not listening on its bind addresses", {
       cause,
       remedy: formatStartRemedy(context),
     });
@@ -217,28 +228,24 @@ async function checkWithoutSocket(context: ProcessCheckContext): Promise<void> {
  */
 function checkServerHealth(
   row: Readonly<Record<(typeof statColumns)[number], string>>,
-): FindingList {
+): readonly Finding[] {
   const { last_chk: detail, pxname, status, svname } = row;
-  const findings = new FindingCollector(
-    "backend",
-    `server ${pxname}/${svname}, as HAProxy checks it`,
-  );
-  if (/^(MAINT|DRAIN)/.test(status)) return findings.skip(`it is ${status}: it was taken out`);
+  const findings = new FindingCollector("backend", `HAProxy health check of ${pxname}/${svname}`);
+  if (/^(MAINT|DRAIN)/.test(status))
+    return findings.skip(`the server is out of rotation (${status})`);
   if (!status.startsWith("DOWN")) return [];
   const check = row.check_status.replace(/^\* /, "");
-  const summary = `it is DOWN: ${detail === "" ? check : `${check}, ${detail}`}`;
+  const summary = `the server is DOWN: ${detail === "" ? check : `${check}, ${detail}`}`;
   if (!/^L[67]/.test(check)) return findings.skip(summary);
   if (check === "L7STS") {
     return findings.fail(summary, {
-      cause: "the service answers the request of the check with a status that counts as failed",
-      remedy:
-        "correct the path: option httpchk GET /PATH, with one that the service answers with 200",
+      cause: "the service responds to the health check with an error status",
+      remedy: 'set "option httpchk GET /PATH" to a path that returns 200',
     });
   }
   return findings.fail(summary, {
-    cause: "the service accepts connections, but does not answer the check as it should",
-    remedy:
-      "a service that speaks no HTTP needs no option httpchk: remove it, a connection is checked then",
+    cause: "the service accepts connections but does not send a valid response to the health check",
+    remedy: 'if the service does not use HTTP, remove "option httpchk" to use a TCP check instead',
   });
 }
 
@@ -256,7 +263,7 @@ interface PortOwner extends SocketOwner {
 }
 
 function describePortOwner({ name, pid, port }: PortOwner): string {
-  return `port ${port} is held by ${name}, process ${pid}`;
+  return `port ${port} is in use by ${name} (PID ${pid})`;
 }
 
 /**
@@ -277,21 +284,22 @@ async function findPortOwners({ binds }: ParsedConfig): Promise<readonly PortOwn
 
 async function describeListener(parsed: ParsedConfig): Promise<string> {
   const owners = (await findPortOwners(parsed)) ?? [];
-  if (owners[0] === undefined) return "nobody listens at its bind lines: it is not running";
+  if (owners[0] === undefined)
+    return "HAProxy is not running: nothing is listening on its bind addresses";
   const proxy = owners.find(isHaproxyProcess);
   if (proxy === undefined) return describePortOwner(owners[0]);
   const [, ...args] = (await readProcessArgs(proxy.pid)) ?? [];
   const [file] = parseHaproxyArgs(args).configurations;
-  const fileNote = file === undefined ? "" : `, with ${file}`;
-  return `HAProxy runs as process ${proxy.pid}${fileNote}, but not with this socket`;
+  const fileNote = file === undefined ? "" : ` with ${file}`;
+  return `HAProxy is running (PID ${proxy.pid})${fileNote} but does not use this socket`;
 }
 
 function formatSocketRemedy(path: string): string {
-  return `add to the section global: stats socket ${path} mode 600 level admin`;
+  return `add to the global section: stats socket ${path} mode 600 level admin`;
 }
 
 function formatStartRemedy({ file, proxy: { masterSocket, pidFile } }: ProxyCheckContext): string {
   const master = masterSocket === undefined ? "" : ` -S ${masterSocket},mode,600`;
   const pid = pidFile === undefined ? "" : ` -p ${pidFile}`;
-  return `start it: haproxy -W -D -f ${file}${master}${pid}   (or: systemctl start haproxy)`;
+  return `start HAProxy: haproxy -W -D -f ${file}${master}${pid}   (or: systemctl start haproxy)`;
 }

@@ -1,6 +1,6 @@
 import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
 import type { ConfigServer } from "../lb/haproxy/config-servers.js";
-import type { FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
 
 /** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
 export interface ProxyCheckContext {
@@ -41,6 +41,6 @@ export interface ProxyInspection {
   /** Throws `OperatorError` if the file has no managed block for one of the pools. */
   validateMarkers(): void;
   /** Checks that the proxy is running and has loaded the current file. */
-  checkProcess(binary: string | undefined): Promise<FindingList>;
+  checkProcess(binary: string | undefined): Promise<readonly Finding[]>;
   readonly groups: readonly ServerGroup[];
 }

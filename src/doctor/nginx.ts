@@ -9,7 +9,8 @@ import {
   type NginxInstallation,
 } from "../lb/nginx/installation.js";
 import { parseUpstreams } from "../lb/nginx/lines.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 
 export async function inspectNginx(
@@ -34,21 +35,24 @@ export async function inspectNginx(
     },
     groups: parseUpstreams(text).map((upstream) => ({
       ...upstream,
-      emptyDescription: "no server that is not down",
+      emptyDescription: "no enabled servers",
     })),
   };
 }
 
-async function checkNginxProcess({ mainFile, master }: NginxInstallation): Promise<FindingList> {
-  const findings = new FindingCollector("proxy-process", "nginx's process");
+async function checkNginxProcess({
+  mainFile,
+  master,
+}: NginxInstallation): Promise<readonly Finding[]> {
+  const findings = new FindingCollector("proxy-process", "nginx process");
   const text =
     typeof master === "number" ? `${master}` : await readFile(master, "utf8").catch(() => "");
   const pid = Number(text.trim());
   const processes = pid > 0 ? await findNginxProcesses(pid) : undefined;
-  if (processes !== undefined) return findings.ok(`it runs, as process ${pid}`);
+  if (processes !== undefined) return findings.ok(`running (PID ${pid})`);
   const problem = text
-    ? `process ${text.trim()} of ${master} is none of nginx`
-    : `there is no pid file ${master}`;
-  const remedy = `start it: nginx -c ${mainFile}   (or: systemctl start nginx)`;
+    ? `PID ${text.trim()} (from ${master}) is not an nginx process`
+    : `the PID file ${master} does not exist`;
+  const remedy = `start nginx: nginx -c ${mainFile}   (or: systemctl start nginx)`;
   return findings.fail(`nginx is not running: ${problem}`, { remedy });
 }

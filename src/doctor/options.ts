@@ -1,7 +1,7 @@
 import type { OperatorError } from "../base/errors.js";
 import type { LbConfig } from "../lb/config/config.js";
 import type { Environment } from "../system/process-group.js";
-import type { FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
 import type { HostPort } from "./ports.js";
 import type { SeedDeps } from "./seeds.js";
@@ -25,7 +25,7 @@ export interface DoctorOptions {
 }
 
 export interface DoctorReport {
-  readonly findings: FindingList;
+  readonly findings: readonly Finding[];
   /** Titles of the checks that timed out and therefore have no findings. */
   readonly cutOff: readonly string[];
 }
@@ -33,7 +33,10 @@ export interface DoctorReport {
 /**
  * A group of checks that runs concurrently with the others. The title is reported if it times out.
  */
-export type CheckTask = readonly [title: string, findings: FindingList | Promise<FindingList>];
+export type CheckTask = readonly [
+  title: string,
+  findings: readonly Finding[] | Promise<readonly Finding[]>,
+];
 
 /** A configuration error, with the facts that determine the suggested fix. */
 export interface ConfigProblem {

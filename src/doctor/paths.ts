@@ -26,10 +26,12 @@ export function explainMissingPath(path: string, hints: readonly string[] = []):
     missing = directory;
     directory = dirname(directory);
   }
-  if (missing !== undefined) return `there is no folder ${missing} either`;
-  if (getPathKind(directory) !== "folder") return `${directory} is no folder`;
+  if (missing !== undefined) return `the directory ${missing} does not exist`;
+  if (getPathKind(directory) !== "folder") return `${directory} is not a directory`;
   const similar = findSimilarPath(path, hints);
-  return similar === undefined ? `the folder ${directory} is there` : `there is ${similar} instead`;
+  return similar === undefined
+    ? `the directory ${directory} exists but has no entry with that name`
+    : `a similar file exists: ${similar}`;
 }
 
 /**
@@ -118,27 +120,29 @@ export function checkReadableFile(
   const kind = getPathKind(file);
   if (kind === "file") {
     if (canAccess(file, constants.R_OK)) return true;
-    findings.fail("this user may not read it", {
-      remedy: [`ls -l ${quotePath(file)}`, "run this as the agent's user, or as root"],
+    findings.fail("not readable by the current user", {
+      remedy: [`ls -l ${quotePath(file)}`, "run doctor as the agent's user or as root"],
     });
     return false;
   }
   if (kind === "folder") {
-    findings.fail("is a folder, not a file", {
-      cause: "a container makes a folder of a mount whose source is not there",
-      remedy: `rmdir ${quotePath(file)}, and put the file there`,
+    findings.fail("expected a file but found a directory", {
+      cause: "Docker creates a directory when the source of a bind mount does not exist",
+      remedy: `remove the directory (rmdir ${quotePath(file)}) and create the file`,
     });
     return false;
   }
   const similar = findSimilarPath(file);
   const createRemedy =
     sample === undefined
-      ? `put the file there`
-      : `to begin with: install -D ${quoteBundledPath(sample)} ${quotePath(file)}`;
-  findings.fail("there is no such file", {
+      ? "create the file"
+      : `start from the sample: install -D ${quoteBundledPath(sample)} ${quotePath(file)}`;
+  findings.fail("file does not exist", {
     cause: explainMissingPath(file),
     remedy:
-      similar === undefined ? createRemedy : `if ${similar} is meant, name that; ${createRemedy}`,
+      similar === undefined
+        ? createRemedy
+        : `if you meant ${similar}, use that path; otherwise, ${createRemedy}`,
   });
   return false;
 }
@@ -151,14 +155,14 @@ export function checkWritableDirectory(
 ): void {
   const kind = getPathKind(directory);
   if (kind === "missing") {
-    findings.fail(`there is no folder ${directory}, ${purpose}`, {
+    findings.fail(`the directory ${directory} does not exist (${purpose})`, {
       remedy: `mkdir -p ${quotePath(directory)}`,
     });
-  } else if (kind !== "folder") findings.fail(`${directory} is no folder, ${purpose}`);
+  } else if (kind !== "folder") findings.fail(`${directory} is not a directory (${purpose})`);
   else if (!canAccess(directory, constants.W_OK)) {
-    findings.fail(`this user may not write into ${directory}, ${purpose}`, {
-      cause: "a file is replaced as a whole, by a new one in the same folder",
-      remedy: `chown $(id -un) ${quotePath(directory)}, or run the agent as the folder's owner`,
+    findings.fail(`the directory ${directory} is not writable by the current user (${purpose})`, {
+      cause: "files are replaced atomically, which needs write access to their directory",
+      remedy: `run the agent as the directory's owner, or run: chown $(id -un) ${quotePath(directory)}`,
     });
   }
 }

@@ -12,7 +12,8 @@ import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js"
 import type { TopicName, Topics } from "../observe/topics.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectResponses, queryMembers } from "../rpc/query-members.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector, onHost } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedResponse {
@@ -89,8 +90,8 @@ export class PeerClient {
    * Asks a member whether one of its ports has a listener. Returns undefined if it does not
    * respond.
    */
-  async queryPortState(node: string, queryPortState: number): Promise<PortState | undefined> {
-    const responses = await this.#queryReach({ port: queryPortState }, [node]);
+  async queryPortState(node: string, port: number): Promise<PortState | undefined> {
+    const responses = await this.#queryReach({ port }, [node]);
     return responses.get(node)?.response.port ?? undefined;
   }
 
@@ -152,17 +153,29 @@ export class ApplicationProblemCache {
    * Returns the member's problems as findings, with remedies to run on that member. Returns none if
    * they were already reported.
    */
-  async reportOnce(node: string): Promise<FindingList> {
+  async reportOnce(node: string): Promise<readonly Finding[]> {
     const problems = await this.getProblems(node);
     if (this.#reported.has(node)) return [];
     this.#reported.add(node);
     return problems.flatMap(({ about, cause, found, remedy }) =>
       new FindingCollector("application", `${node}: ${about}`).fail(found, {
         cause: cause ?? undefined,
-        remedy: remedy.map((line) => (/^or[ ,]/.test(line) ? line : `on ${node}: ${line}`)),
+        remedy: remedy.map((line) => onHost(node, line)),
       }),
     );
   }
+}
+
+const reachDescriptions: Record<Reachability["tcp"], string> = {
+  answers: "reachable",
+  refused: "connection refused",
+  unreachable: "host unreachable",
+  silent: "timed out",
+  mute: "connected, but no reply",
+};
+
+export function describeReachResult(result: Reachability["tcp"]): string {
+  return reachDescriptions[result];
 }
 
 function createQuery(nodes: readonly string[], name: string) {

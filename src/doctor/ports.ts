@@ -7,7 +7,8 @@ import {
   readListeningSockets,
   tryListen,
 } from "../system/listening-sockets.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 
 export interface HostPort {
   readonly host: string;
@@ -21,48 +22,56 @@ const addressFlags = { gossip: "-bind", RPC: "-rpc-addr" };
 export async function checkPortsAvailable(
   purpose: keyof typeof addressFlags,
   { host, port }: HostPort,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   if (port === 0) return [];
-  const findings = new FindingCollector("ports", `${purpose} at ${formatHostPort(host, port)}`);
+  const findings = new FindingCollector(
+    "ports",
+    `${purpose} address ${formatHostPort(host, port)}`,
+  );
   const binding = { host, port, flag: addressFlags[purpose], findings };
   const tcp = await tryListen({ host, port });
   if (tcp !== undefined) await reportListenError(binding, "TCP", tcp);
-  if (purpose === "RPC") return findings.okIfNoProblems("TCP is free");
+  if (purpose === "RPC") return findings.okIfNoProblems("the TCP port is available");
   const udp = tcp === "EADDRNOTAVAIL" ? undefined : await tryBindUdp(host, port);
   if (udp !== undefined) await reportListenError(binding, "UDP", udp);
-  return findings.okIfNoProblems("TCP and UDP are free");
+  return findings.okIfNoProblems("the TCP and UDP ports are available");
 }
 
 async function reportListenError(
   { findings, flag, host, port }: HostPort & { flag: string; findings: FindingCollector },
   protocol: "TCP" | "UDP",
   code: string,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   switch (code) {
     case "EADDRINUSE": {
       const holder = protocol === "TCP" ? await describePortOwner(host, port) : undefined;
-      return findings.fail(`${protocol} port ${port} is taken${holder ? ` by ${holder}` : ""}`, {
-        cause: "two programs cannot listen at one address and port",
-        remedy: [
-          holder === undefined
-            ? `see who has it: ss -l${protocol === "TCP" ? "t" : "u"}np 'sport = :${port}'`
-            : `stop ${holder}, if it is an old agent`,
-          `or give this one another port: ${flag} ${formatHostPort(host, port + 1)}`,
-        ],
-      });
+      return findings.fail(
+        `${protocol} port ${port} is already in use${holder ? ` by ${holder}` : ""}`,
+        {
+          cause: "another process is bound to the same address and port",
+          remedy: [
+            holder === undefined
+              ? `find the process: ss -l${protocol === "TCP" ? "t" : "u"}np 'sport = :${port}'`
+              : `stop ${holder} if it is an old agent`,
+            `or use a different port: ${flag} ${formatHostPort(host, port + 1)}`,
+          ],
+        },
+      );
     }
     case "EADDRNOTAVAIL":
-      return findings.fail(`${host} is no address of this machine`, {
-        cause: `it has: ${listLocalIps().join(", ")}`,
-        remedy: `${flag} with one of those; what others are to be told, behind address translation, is -advertise`,
+      return findings.fail(`${host} is not an address of this host`, {
+        cause: `the local addresses are ${listLocalIps().join(", ")}`,
+        remedy: `set ${flag} to a local address; behind NAT, set the public address with -advertise`,
       });
     case "EACCES":
-      return findings.fail(`this user may not use ${protocol} port ${port}`, {
-        cause: "ports below 1024 are for root",
-        remedy: `${flag} ${formatHostPort(host, port + 7_000)}, or: setcap cap_net_bind_service=+ep $(readlink -f $(command -v node))`,
+      return findings.fail(`permission denied for ${protocol} port ${port}`, {
+        cause: "ports below 1024 require root or CAP_NET_BIND_SERVICE",
+        remedy:
+          `use ${flag} ${formatHostPort(host, port + 7_000)}, or run: setcap cap_net_bind_service=+ep ` +
+          "$(readlink -f $(command -v node))",
       });
     default:
-      return findings.fail(`${protocol} port ${port} cannot be used: ${code}`);
+      return findings.fail(`cannot bind ${protocol} port ${port}: ${code}`);
   }
 }
 
@@ -72,7 +81,7 @@ async function describePortOwner(host: string, port: number): Promise<string | u
     host === "0.0.0.0" || host === "::" ? listeners : filterListenersByIp(listeners, host);
   const socket = candidates.find((candidate) => candidate.port === port);
   const owner = socket === undefined ? undefined : await findSocketOwner(socket);
-  return owner === undefined ? undefined : `${owner.name}, process ${owner.pid}`;
+  return owner === undefined ? undefined : `${owner.name} (PID ${owner.pid})`;
 }
 
 export function listLocalIps(): readonly string[] {

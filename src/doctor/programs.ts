@@ -51,30 +51,36 @@ export function findProxyProgram(
   path: string,
   findings: FindingCollector,
 ): string | undefined {
-  const found = findInPath(binary, path);
-  if (found !== undefined) return found;
+  const resolved = findInPath(binary, path);
+  if (resolved !== undefined) return resolved;
   if (binary.includes("/")) {
     const cause =
-      getPathKind(binary) === "missing" ? explainMissingPath(binary) : "it is not executable";
-    findings.fail(`there is no program ${binary}`, {
+      getPathKind(binary) === "missing" ? explainMissingPath(binary) : "the file is not executable";
+    findings.fail(`cannot execute ${binary}`, {
       cause,
       remedy: [
-        `give the path of the program as "binary" of the balancer`,
-        `chmod +x ${quotePath(binary)}, if that is it`,
+        'set the balancer\'s "binary" to the path of the executable',
+        `or, if the path is correct: chmod +x ${quotePath(binary)}`,
       ],
     });
     return undefined;
   }
   const systemPath = findInPath(binary, systemSearchPath);
   if (systemPath !== undefined) {
-    findings.warn(`${binary} is at ${systemPath}, but not in the PATH of the agent (${path})`, {
-      remedy: `start the agent with PATH=$PATH:${dirname(systemPath)}, or give "binary": "${systemPath}"`,
-    });
+    findings.warn(
+      `${binary} is installed at ${systemPath} but is not in the agent's PATH (${path})`,
+      {
+        remedy: `start the agent with PATH=$PATH:${dirname(systemPath)}, or set "binary": "${systemPath}"`,
+      },
+    );
     return systemPath;
   }
-  findings.fail(`there is no program ${binary} on this machine`, {
-    cause: "without it the configuration is neither checked nor served",
-    remedy: [formatInstallRemedy(binary), `or, if it is elsewhere, give its path as "binary"`],
+  findings.fail(`${binary} is not installed`, {
+    cause: "the executable is needed to validate the configuration and serve traffic",
+    remedy: [
+      formatInstallRemedy(binary),
+      'or, if it is installed elsewhere, set "binary" to its path',
+    ],
   });
   return undefined;
 }

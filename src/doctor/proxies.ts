@@ -18,11 +18,12 @@ import { sharesRootDirectory } from "../system/processes.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { AgentConnection } from "./agent-connection.js";
 import { checkBalancers, checkReportedStatus } from "./balancers.js";
+import type { Finding } from "./finding.js";
 import {
   FindingCollector,
   type FindingDetails,
-  type FindingList,
   formatNameList,
+  onHost,
   quoteOperand,
   quotePath,
 } from "./finding.js";
@@ -49,13 +50,13 @@ interface ProxyTaskContext extends DoctorOptions, CommandEnv {
 export function* createProxyTasks(context: ProxyTaskContext): Generator<CheckTask> {
   const lbFile = context.connection?.setup?.lbFile ?? null;
   const deps = createServerDeps(context);
-  const warnings = new FindingCollector("config", "configuration of the load balancer");
+  const warnings = new FindingCollector("config", "load balancer configuration");
   const warn = (warning: string): void => void warnings.warn(warning.replace(/^Warning: /, ""));
   const lb =
     context.plan.lb ??
     (lbFile === null ? undefined : catchOperatorError(() => readLbConfig(lbFile, warn)));
-  if (warnings.hasProblems) yield ["the load balancer's file", Promise.resolve(warnings.all)];
-  if (lb !== undefined) yield ["the load balancer", checkLbConfig(lb, context, deps)];
+  if (warnings.hasProblems) yield ["load balancer configuration", Promise.resolve(warnings.all)];
+  if (lb !== undefined) yield ["load balancer", checkLbConfig(lb, context, deps)];
   const balancers = lb instanceof Error ? undefined : lb?.balancers;
   for (const file of new Set([
     ...context.proxyConfigs,
@@ -70,16 +71,16 @@ async function checkLbConfig(
   config: LbConfig | Error,
   context: ProxyTaskContext,
   deps: ServerDeps,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { connection, path } = context;
   const { members = [], peers, self = "", setup } = connection ?? {};
   const hasBalancers = members.find(({ name }) => name === self)?.tags.has(balancerTag);
   const agentStatuses = hasBalancers && peers ? await peers.queryBalancerStatus() : [];
   if (config instanceof Error) {
-    const findings = new FindingCollector("config", "configuration of the load balancer");
+    const findings = new FindingCollector("config", "load balancer configuration");
     if (agentStatuses.length === 0) return findings.fail(config.message);
     // The file may be unreadable only because the agent runs on another machine.
-    findings.skip(`the agent has read it, which cannot be done here: ${config.message}`);
+    findings.skip(`loaded by the agent, but not readable from here: ${config.message}`);
     return findings.addAll(agentStatuses.flatMap(checkReportedStatus));
   }
   const health = { isolated: false, awareness: 0 };
@@ -156,22 +157,22 @@ async function checkExternalProxy(
   context: ProxyTaskContext,
   deps: ServerDeps,
   hasLb: boolean,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { connection, handlerEnv, handlers, path } = context;
   const kind = detectProxyKind(file) === "nginx" ? "nginx" : "haproxy";
-  const findings = new FindingCollector("handler", `who keeps ${file}`);
+  const findings = new FindingCollector("handler", `management of ${file}`);
   const isMembershipFilter = (filter: string): boolean => /^(\*|member-|state|retry)/.test(filter);
   const handler = handlers.find(({ filters }) => filters.some(isMembershipFilter))?.script;
   if (connection !== undefined && !hasLb && handler === undefined) {
     const summary =
-      "the agent has neither a handler of member events nor a load balancer: nobody writes servers into it";
-    const remedy = `start it with: -event-handler '*=${quoteBundledPath(`handlers/${kind}.sh`)}', or better with: -lb FILE`;
+      "nothing updates this file: the agent has no membership event handler and no load balancer";
+    const remedy = `start the agent with -lb FILE (recommended) or with -event-handler '*=${quoteBundledPath(`handlers/${kind}.sh`)}'`;
     findings.fail(summary, { remedy });
   }
   const emptyCause =
     handler === undefined
-      ? "nobody has written any into it"
-      : `the handler has written none: ${handler}`;
+      ? "no handler is configured to add servers"
+      : `the handler has not added any servers: ${handler}`;
   const masterSocket = handlerEnv.HAPROXY_MASTER_SOCKET;
   const pidFile = kind === "nginx" ? handlerEnv.NGINX_PID_FILE : handlerEnv.HAPROXY_PID_FILE;
   const proxy = { kind, binary: kind, masterSocket, pidFile } as const;
@@ -201,7 +202,7 @@ async function checkListedMembers(
   file: string,
   context: ProxyTaskContext,
   handler?: string,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { connection, handlerEnv } = context;
   const findings = new FindingCollector("pool-members", `members in ${file}`);
   if (connection === undefined) return [];
@@ -218,39 +219,49 @@ async function checkListedMembers(
     (member) => !isListed(member) && getMemberState(member.tags) === "ready",
   );
   if (missing.length > 0) {
-    const summary = `alive with role=${role}, but not in the file: ${formatNameList(missing, 8)}`;
+    const summary = `live members with role=${role} are missing from the file: ${formatNameList(missing, 8)}`;
     findings.fail(summary, explainUnlisted(context, handler));
   }
   if (expected.length === 0) {
     const roleTags = new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`));
     const roles = [...roleTags].join(", ");
-    findings.fail(`no member that is alive has the tag role=${role}`, {
-      cause: roles === "" ? "the agent knows no other member that is alive" : `they have: ${roles}`,
-      remedy: `on each web server: gossipd tags -set role=${shellQuoteIfNeeded(role)}`,
+    findings.fail(`no live member has the tag role=${role}`, {
+      cause: roles === "" ? "the agent has no live peers" : `live members have ${roles}`,
+      remedy: onHost("each web server", `gossipd tags -set role=${shellQuoteIfNeeded(role)}`),
     });
   }
   const stale = inFile.filter(({ status }) => status === "failed" || status === "left");
   if (stale.length > 0) {
     const names = stale.slice(0, 8).map(({ name, status }) => `${name} (${status})`);
-    findings.warn(`in the file, but not alive: ${names.join(", ")}`, {
-      remedy: handler === undefined ? [] : "gossipd handlers log shows why they were not taken out",
+    findings.warn(`the file lists members that are not alive: ${names.join(", ")}`, {
+      remedy:
+        handler === undefined
+          ? []
+          : "find out why the handler did not remove them: gossipd handlers log",
     });
   }
-  return findings.okIfNoProblems(`all ${expected.length} with role=${role} are in it`);
+  return findings.okIfNoProblems(`lists every member with role=${role} (${expected.length})`);
 }
 
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {
   if (handler === undefined) {
     const remedy = `start the agent with: -event-handler '*=${quoteBundledPath("handlers/haproxy.sh")}'`;
-    return { cause: "the agent has no event handler that would write them", remedy };
+    return { cause: "the agent has no event handler to add them", remedy };
   }
   const { host, port } = context.target;
   // Serf agents do not support `handlers rerun`.
   const rerun = context.connection?.handlerStates
-    ? `run it again: gossipd handlers rerun ${quoteOperand(handler)}`
-    : `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} sh -c ${quoteOperand(handler)}`;
-  const remedy = ["gossipd handlers, and gossipd handlers log, show its runs", rerun];
-  return { cause: "the handler was not run for them, failed, or writes another file", remedy };
+    ? `run the handler again: gossipd handlers rerun ${quoteOperand(handler)}`
+    : `run the handler manually: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} ` +
+      `sh -c ${quoteOperand(handler)}`;
+  const remedy = [
+    "inspect the handler's runs with gossipd handlers and gossipd handlers log",
+    rerun,
+  ];
+  return {
+    cause: "the handler did not run for these members, failed, or writes to a different file",
+    remedy,
+  };
 }
 
 function findMostCommonRole(members: readonly Member[]): string | undefined {

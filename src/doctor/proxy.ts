@@ -1,6 +1,8 @@
 import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
+import { pluralize } from "../base/phrases.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
@@ -31,7 +33,7 @@ const proxyKinds = {
     status: 502,
     validateFlags: "-t -c",
     linePattern: /:(\d+)\D*$/,
-    fixVerb: "look at",
+    fixVerb: "check",
   },
 } as const;
 
@@ -39,7 +41,7 @@ const proxyKinds = {
 export async function checkProxy(
   context: ProxyCheckContext,
   deps: ServerDeps,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { file, path, proxy } = context;
   const { inspect, sample, title } = proxyKinds[proxy.kind];
   const config = new FindingCollector("proxy-config", file);
@@ -49,7 +51,7 @@ export async function checkProxy(
   const program = new FindingCollector("proxy-program", title);
   const binaryName = proxy.binary ?? inspection.program ?? proxy.kind;
   const binary = findProxyProgram(binaryName, path, program);
-  program.okIfNoProblems(`is at ${binary}`);
+  program.okIfNoProblems(`found at ${binary}`);
   if (!isReadable) return [...program.all, ...config.all];
   if (binary !== undefined) {
     const validationError = await inspection.validateConfig(binary).catch(asOperatorError);
@@ -60,7 +62,7 @@ export async function checkProxy(
       );
   }
   checkMarkers(inspection, text, context, config);
-  config.okIfNoProblems(`${title} accepts it`);
+  config.okIfNoProblems(`valid ${title} configuration`);
   const running = await inspection.checkProcess(binary);
   const groups = await checkServerGroups(inspection, context, deps);
   return [...program.all, ...config.all, ...running, ...groups];
@@ -70,7 +72,7 @@ async function checkServerGroups(
   { groups }: ProxyInspection,
   { emptyCause, file, proxy }: ProxyCheckContext,
   deps: ServerDeps,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { group, status, title } = proxyKinds[proxy.kind];
   const targets = groups.flatMap(({ name, servers }) =>
     servers.map((server) => ({
@@ -81,7 +83,7 @@ async function checkServerGroups(
   );
   const results = await checkServers(targets, deps);
   const remaining = [...results];
-  const prefix = `${title} answers ${status}, since`;
+  const prefix = `${title} returns ${status} because`;
   const pools = groups.flatMap(({ emptyDescription, name, remedy = [], servers }) => {
     const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
     const total = servers.length;
@@ -90,14 +92,18 @@ async function checkServerGroups(
     const groupResults = remaining.splice(0, total);
     const up = groupResults.filter(([first]) => first?.result === "ok").length;
     const untried =
-      groupResults.length < total ? `; ${total - groupResults.length} were not tried` : "";
-    if (up > 0) return pool.ok(`${up} of ${total} servers accept connections${untried}`);
-    if (untried) return pool.skip(`the file has too many servers to try all${untried}`);
+      groupResults.length < total ? `; ${total - groupResults.length} not checked` : "";
+    if (up > 0)
+      return pool.ok(`${up} of ${pluralize(total, "server")} accepting connections${untried}`);
+    if (untried) return pool.skip(`too many servers to check them all${untried}`);
     const failures = groupResults.map((findings) =>
       findings.find(({ result }) => result === "fail"),
     );
     const cause = [...new Set(failures.flatMap((failure) => failure?.found ?? []))].join("; ");
-    return pool.fail(`${prefix} none of its ${total} servers accepts connections`, { cause });
+    return pool.fail(
+      `${prefix} ${total === 1 ? "its only server does not accept" : `none of its ${total} servers accepts`} connections`,
+      { cause },
+    );
   });
   return [...results.flat(), ...pools];
 }
@@ -114,12 +120,15 @@ function explainValidationError(
   const line = text.split("\n")[lineNumber - 1]?.trim();
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
-      ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
-      : `until that is right ${title} starts with nothing, and a running one keeps what it had`;
+      ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
+      : `${title} cannot start or reload with an invalid configuration; a running process keeps its previous one`;
   const change = line ? [`${fixVerb} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
   return {
     cause,
-    remedy: [...change, `then: ${binary} ${validateFlags} ${proxy.mainFile || file}`],
+    remedy: [
+      ...change,
+      `then validate the file: ${binary} ${validateFlags} ${proxy.mainFile || file}`,
+    ],
   };
 }
 
@@ -133,10 +142,10 @@ function checkMarkers(
   const markerError = pools.length > 0 && catchOperatorError(inspection.validateMarkers);
   if (markerError instanceof Error) {
     findings.fail(markerError.message, {
-      cause: "without markers gossipd does not know which lines are its own",
+      cause: "gossipd only edits the managed block between its markers",
       remedy: pools.map(
         (pool) =>
-          `add to the ${group}: "# gossipd begin ${pool}" and below it "# gossipd end ${pool}"`,
+          `add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" to the ${group}`,
       ),
     });
   }
@@ -145,8 +154,8 @@ function checkMarkers(
     text.match(new RegExp(`^[ \\t]*# gossipd ${word}\\b`, "gm"))?.length ?? 0;
   const [begins, ends] = [countMarkers("begin"), countMarkers("end")];
   if (begins === ends) return;
-  findings.fail(`has ${begins} lines "# gossipd begin" and ${ends} "# gossipd end"`, {
-    cause: "the handler refuses to write a file in which it cannot tell its own lines",
-    remedy: `put one "# gossipd begin" and below it one "# gossipd end" into the ${group}`,
+  findings.fail(`unbalanced markers: ${begins} "# gossipd begin" and ${ends} "# gossipd end"`, {
+    cause: "the handler does not update a file unless it can identify the managed block",
+    remedy: `keep exactly one "# gossipd begin" line, followed by one "# gossipd end" line, in the ${group}`,
   });
 }

@@ -5,7 +5,7 @@ import { type AgentConnection, checkAgent, connectToAgent } from "./agent-connec
 import { checkApplication } from "./application.js";
 import { checkCluster } from "./cluster.js";
 import { checkDnsResolution } from "./dns.js";
-import { type Finding, FindingCollector, type FindingList, quotePath } from "./finding.js";
+import { type Finding, FindingCollector, quotePath } from "./finding.js";
 import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers.js";
 import {
   type AgentConfigSummary,
@@ -29,8 +29,8 @@ export async function runChecks(options: DoctorOptions): Promise<DoctorReport> {
   const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
     const tasks: CheckTask[] = [
-      ["the configuration", checkAgentConfig(options.plan)],
-      ["the agent", checkAgent(options, connectResult)],
+      ["agent configuration", checkAgentConfig(options.plan)],
+      ["agent", checkAgent(options, connectResult)],
       ...createCheckTasks(options, connection),
     ];
     const { cutOff, findings } = await collectFindings(tasks, options.timeout);
@@ -41,7 +41,7 @@ export async function runChecks(options: DoctorOptions): Promise<DoctorReport> {
 }
 
 const clientCommandPattern =
-  /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info)\b/g;
+  /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info|tags|reachability)\b/g;
 
 /**
  * Adds `-rpc-addr` to the commands in a remedy if the agent is not at the default address, so that
@@ -51,7 +51,9 @@ function addRpcAddrToRemedy(finding: Finding, { target: { host, port } }: Doctor
   if (host === defaultRpcAddress.host && port === defaultRpcAddress.port) return finding;
   const flag = `-rpc-addr=${formatHostPort(host, port)}`;
   const remedy = finding.remedy.map((line) =>
-    line.startsWith("on ") ? line : line.replaceAll(clientCommandPattern, `gossipd $1 ${flag}`),
+    finding.hostSteps?.has(line)
+      ? line
+      : line.replaceAll(clientCommandPattern, `gossipd $1 ${flag}`),
   );
   return { ...finding, remedy };
 }
@@ -67,9 +69,7 @@ async function collectFindings(
     const [title, result] = task;
     // If the agent disappears during the run, fail only this task.
     const reportError = (error: unknown) =>
-      new FindingCollector("agent", title).fail(
-        `could not be looked at: ${asOperatorError(error).message}`,
-      );
+      new FindingCollector("agent", title).fail(`check failed: ${asOperatorError(error).message}`);
     findings.push(...(await Promise.resolve(result).catch(reportError)));
     pending.delete(task);
   });
@@ -91,7 +91,7 @@ function* createCheckTasks(
   if (application !== undefined) {
     const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
     const path = setup?.environment.PATH ?? systemSearchPath;
-    yield ["the application", checkApplication(application, path, portTag)];
+    yield ["application", checkApplication(application, path, portTag)];
   }
   for (const command of services) {
     yield [`service ${command}`, checkService(command, { path: ownPath, cwd }, startServices)];
@@ -99,15 +99,15 @@ function* createCheckTasks(
   for (const handler of handlers)
     yield [`handler ${handler.script}`, checkHandler(handler, commandEnv)];
   yield [
-    "runs of handlers",
+    "handler runs",
     handlerStates?.flatMap((state) => checkHandlerRuns(state, Date.now())) ?? [],
   ];
   if (connection === undefined && plan.isConfigured) {
     if (plan.gossip !== undefined)
-      yield ["ports of gossip", checkPortsAvailable("gossip", plan.gossip)];
-    yield ["port of the RPC", checkPortsAvailable("RPC", plan.rpc ?? defaultRpcAddress)];
+      yield ["gossip ports", checkPortsAvailable("gossip", plan.gossip)];
+    yield ["RPC port", checkPortsAvailable("RPC", plan.rpc ?? defaultRpcAddress)];
   }
-  if (plan.seeds.length > 0) yield ["members to join", checkSeeds(plan.seeds, plan)];
+  if (plan.seeds.length > 0) yield ["seeds", checkSeeds(plan.seeds, plan)];
   if (connection !== undefined) yield* createClusterTasks(connection);
   const variables = { ...env, ...setup?.environment };
   yield* createProxyTasks({
@@ -137,10 +137,10 @@ function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> 
   const { agent, self, setup } = connection;
   // An agent whose host has changed address is unreachable anyway, so do not blame the network.
   const isRelevant = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
-  yield ["the cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
+  yield ["cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
   if (setup === undefined) return;
   const resolution = agent.askIfSupported("resolve", { name: `${self}.node` });
-  yield ["names in DNS", resolution.then(checkDnsResolution)];
+  yield ["DNS resolution", resolution.then(checkDnsResolution)];
 }
 
 function checkAgentConfig({
@@ -148,15 +148,15 @@ function checkAgentConfig({
   isConfigured,
   warnings,
   withFlags,
-}: AgentConfigSummary): FindingList {
-  const findings = new FindingCollector("config", "configuration of the agent");
+}: AgentConfigSummary): readonly Finding[] {
+  const findings = new FindingCollector("config", "agent configuration");
   const show = withFlags("gossipd config show");
   for (const problem of errors) {
     findings.fail(problem.line, { remedy: suggestConfigRemedy(problem, show) });
   }
   for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
-  if (isConfigured || findings.hasProblems) return findings.okIfNoProblems("is valid");
-  return findings.skip("none was given: -config-file or flags of the agent");
+  if (isConfigured || findings.hasProblems) return findings.okIfNoProblems("valid");
+  return findings.skip("not checked (pass -config-file or agent flags to check it)");
 }
 
 /**
@@ -167,9 +167,11 @@ function suggestConfigRemedy(
   showCommand: string,
 ): readonly string[] {
   return [
-    ...(isKeyError ? ["a key that is one: gossipd keygen, the same on all members"] : []),
+    ...(isKeyError
+      ? ["generate a valid key with gossipd keygen, and use the same key on all members"]
+      : []),
     file === undefined
-      ? `correct it; where each value comes from: ${showCommand}`
-      : `correct it in ${file}, then: gossipd config check -config-file ${quotePath(file)}`,
+      ? `correct the value; to see where it is set, run: ${showCommand}`
+      : `correct the value in ${file}, then run: gossipd config check -config-file ${quotePath(file)}`,
   ];
 }

@@ -3,12 +3,8 @@ import { basename, dirname, isAbsolute } from "node:path";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, getPathKind, isExecutable, trySyscall } from "../system/paths.js";
-import {
-  escapeLeadingDash,
-  type FindingCollector,
-  type FindingList,
-  quotePath,
-} from "./finding.js";
+import type { Finding } from "./finding.js";
+import { escapeLeadingDash, type FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.js";
 import { readElfInterpreter } from "./programs.js";
 
@@ -32,48 +28,54 @@ const syntaxCheckTimeout = 3_000;
  * Checks that a file can be executed and, for a script, that its interpreter exists and can parse
  * it.
  */
-export async function checkExecutable(context: ProgramCheckContext): Promise<FindingList> {
+export async function checkExecutable(context: ProgramCheckContext): Promise<readonly Finding[]> {
   const { file, findings, interpreter } = context;
   const kind = getPathKind(file);
   if (kind === "missing") {
     const remedy = suggestMissingFileRemedy(file);
-    return findings.fail("there is no such file", { cause: explainMissingPath(file), remedy });
+    return findings.fail("file does not exist", { cause: explainMissingPath(file), remedy });
   }
-  if (kind === "folder") return findings.fail("is no file but a folder");
-  if (kind === "other") return findings.fail("is no file but a device or socket");
+  if (kind === "folder") return findings.fail("expected a file but found a directory");
+  if (kind === "other") return findings.fail("expected a file but found a device or socket");
   if (interpreter === undefined && !isExecutable(file)) {
-    const cause = "the system runs only files with that permission";
-    findings.fail("is not executable", { cause, remedy: `chmod +x ${quotePath(file)}` });
+    const cause = "the execute permission is not set";
+    findings.fail("not executable", { cause, remedy: `chmod +x ${quotePath(file)}` });
   }
   const bytes = readFileHead(file);
   const loader = readElfInterpreter(bytes);
   if (loader !== undefined && getPathKind(loader) === "missing") {
-    findings.fail(`cannot be started here: it needs ${loader}`, {
-      cause:
-        "it was built for another C library (as glibc and musl, Debian and Alpine), which this system does not have",
-      remedy: "build it in an image of the same base as the one it runs in, or link it statically",
+    findings.fail(`cannot be executed: the dynamic loader ${loader} is missing`, {
+      cause: "it was built for a different C library (glibc on Debian, musl on Alpine)",
+      remedy: "build it on the same base image that it runs on, or link it statically",
     });
   }
   const isBinary = loader !== undefined || bytes.includes(0);
   return isBinary ? findings.all : checkScript(context, bytes.toString("utf8"));
 }
 
-async function checkScript(context: ProgramCheckContext, text: string): Promise<FindingList> {
+async function checkScript(
+  context: ProgramCheckContext,
+  text: string,
+): Promise<readonly Finding[]> {
   const { file, findings } = context;
-  if (text.trim() === "") return findings.fail("is empty: nothing happens when it is run");
+  if (text.trim() === "") return findings.fail("the file is empty");
   // Windows editors can add a BOM or carriage returns, which the kernel treats as part of the
   // shebang line.
   if (text.startsWith("\ufeff")) {
-    return findings.fail("begins with a byte order mark, so that its first line is not seen", {
+    return findings.fail("the file starts with a byte order mark, which breaks the shebang line", {
       remedy: `sed -i '1s/^\\xEF\\xBB\\xBF//' ${quotePath(file)}`,
     });
   }
   const crlfIndex = text.split("\n").findIndex((line) => line.endsWith("\r"));
   if (crlfIndex >= 0) {
-    return findings.fail(`has Windows line endings (CRLF), first in line ${crlfIndex + 1}`, {
-      cause: "the carriage return becomes a part of the interpreter's name and of every last word",
-      remedy: `sed -i 's/\\r$//' ${quotePath(file)}`,
-    });
+    return findings.fail(
+      `the file has Windows line endings (CRLF), starting at line ${crlfIndex + 1}`,
+      {
+        cause:
+          "the carriage return is read as part of the interpreter path and of the last word on each line",
+        remedy: `sed -i 's/\\r$//' ${quotePath(file)}`,
+      },
+    );
   }
   const interpreter = context.interpreter ?? resolveInterpreter(context, text);
   if (interpreter === undefined || !shells.has(basename(interpreter))) return findings.all;
@@ -91,15 +93,17 @@ function suggestMissingFileRemedy(file: string): readonly string[] {
   if (nearby !== undefined) {
     return [
       `${mkdirPrefix}cp ${quotePath(nearby)} ${quoted}`,
-      `or write the path where it is: ${nearby}`,
+      `or use the existing file: ${nearby}`,
     ];
   }
   const similar = findSimilarPath(file);
   if (similar !== undefined)
-    return [`if ${similar} is meant, write that path, or: mv ${quotePath(similar)} ${quoted}`];
+    return [
+      `if you meant ${similar}, use that path or rename it: mv ${quotePath(similar)} ${quoted}`,
+    ];
   return [
-    `put it there; in a Dockerfile: COPY ${basename(file)} ${quoted}`,
-    `or write the path where it is: find / -name ${shellQuoteIfNeeded(basename(file))}`,
+    `create the file (in a Dockerfile: COPY ${basename(file)} ${quoted})`,
+    `or locate it and correct the path: find / -name ${shellQuoteIfNeeded(basename(file))}`,
   ];
 }
 
@@ -116,16 +120,16 @@ function resolveInterpreter(
   }
   const [, program = "", , argument = ""] = shebang;
   const isEnv = basename(program) === "env";
-  const found = isEnv ? findInPath(argument, path) : program;
-  if (found !== undefined && isExecutable(found)) return found;
+  const resolved = isEnv ? findInPath(argument, path) : program;
+  if (resolved !== undefined && isExecutable(resolved)) return resolved;
   const name = basename(isEnv ? argument : program);
   const alternative = findInPath(name, path);
-  const summary = `its first line asks for ${isEnv ? `${argument} in the PATH` : program}, which is not there`;
+  const summary = `the interpreter in the shebang line, ${isEnv ? argument : program}, was not found${isEnv ? " in PATH" : ""}`;
   findings.fail(summary, {
-    cause: "the system then says that the script itself was not found (exit status 126 or 127)",
+    cause: 'a missing interpreter makes the script fail with "not found" (exit status 126 or 127)',
     remedy: alternative
       ? `change line 1 of ${file} to: #!${alternative}`
-      : `install ${name}, or change line 1 of ${file} to an interpreter that is there: #!/bin/sh`,
+      : `install ${name}, or change line 1 of ${file} to an installed interpreter such as #!/bin/sh`,
   });
   return undefined;
 }
@@ -136,7 +140,7 @@ async function checkShellScript(
   context: ProgramCheckContext,
   text: string,
   shell: string,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { file, findings, interpreter, path } = context;
   // `/bin/sh` is usually a symlink to the real shell.
   const shellName = basename(trySyscall(() => realpathSync(shell)) ?? shell);
@@ -145,12 +149,12 @@ async function checkShellScript(
   const useBash =
     interpreter === undefined
       ? `change line 1 of ${file} to: #!${findInPath("bash", path) ?? "/bin/bash"}`
-      : `in the handler write bash in place of ${interpreter}`;
+      : `replace ${interpreter} with bash in the handler`;
   if (bashism !== undefined) {
     return findings.fail(
-      `line ${bashism.line} is for bash, but ${shellName} reads it: ${bashism.text}`,
+      `line ${bashism.line} uses bash syntax, but the script is run by ${shellName}: ${bashism.text}`,
       {
-        cause: `${bashism.what} is not in ${shellName}, which /bin/sh is here`,
+        cause: `${shellName} does not support ${bashism.feature}`,
         remedy: findInPath("bash", path) === undefined ? `install bash, then ${useBash}` : useBash,
       },
     );
@@ -160,7 +164,7 @@ async function checkShellScript(
   if (result.code !== undefined && result.code !== 0) {
     const message = result.output.trim().split("\n")[0] ?? "";
     const remedy = argv.map(shellQuoteIfNeeded).join(" ");
-    return findings.fail(`${shellName} cannot read it: ${message}`, { remedy });
+    return findings.fail(`${shellName} reports a syntax error: ${message}`, { remedy });
   }
   checkRequiredTools(context, text);
   checkOutputDirectories(context, text);
@@ -169,28 +173,30 @@ async function checkShellScript(
 
 /** Syntax that a POSIX shell does not support. `ash` marks the forms that BusyBox ash accepts. */
 const bashisms = [
-  { form: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, what: "[[", ash: true },
-  { form: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, what: "an array" },
-  { form: /\bread\s+(?:-\w+\s+)*-a\b/, what: "read -a" },
-  { form: /<<</, what: "<<<" },
+  { pattern: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, feature: "[[", ash: true },
+  { pattern: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, feature: "arrays" },
+  { pattern: /\bread\s+(?:-\w+\s+)*-a\b/, feature: "read -a" },
+  { pattern: /<<</, feature: "<<<" },
   {
-    form: /(?:^|\s)(?:declare|typeset|shopt|mapfile|readarray|pushd|popd)\s/,
-    what: "this command",
+    pattern: /(?:^|\s)(?:declare|typeset|shopt|mapfile|readarray|pushd|popd)\s/,
+    feature: "this command",
   },
-  { form: /^\s*function\s+\w+/, what: "function", ash: true },
-  { form: /^\s*source\s/, what: "source", ash: true },
-  { form: /\$\{[A-Za-z_]\w*(?:\/|:\d)/, what: "this form of expansion", ash: true },
-  { form: /\$\{[A-Za-z_]\w*[\^,]/, what: "this form of expansion" },
-  { form: /<\(/, what: "<()" },
-  { form: /\$\{[A-Za-z_]\w*\[/, what: "an array" },
+  { pattern: /^\s*function\s+\w+/, feature: "function", ash: true },
+  { pattern: /^\s*source\s/, feature: "source", ash: true },
+  { pattern: /\$\{[A-Za-z_]\w*(?:\/|:\d)/, feature: "this parameter expansion", ash: true },
+  { pattern: /\$\{[A-Za-z_]\w*[\^,]/, feature: "this parameter expansion" },
+  { pattern: /<\(/, feature: "<()" },
+  { pattern: /\$\{[A-Za-z_]\w*\[/, feature: "arrays" },
 ];
 
 /** Returns the first line that uses a bashism that `shell` does not support. */
 function findBashism(text: string, shell: string) {
   const isAsh = shell === "busybox" || shell === "ash";
   for (const { code, line } of extractCodeLines(text)) {
-    const what = bashisms.find(({ ash, form }) => form.test(code) && !(isAsh && ash))?.what;
-    if (what !== undefined) return { line, text: code.trim().slice(0, 80), what };
+    const feature = bashisms.find(
+      ({ ash, pattern }) => pattern.test(code) && !(isAsh && ash),
+    )?.feature;
+    if (feature !== undefined) return { line, text: code.trim().slice(0, 80), feature };
   }
   return undefined;
 }
@@ -238,8 +244,8 @@ function checkRequiredTools({ findings, path }: ProgramCheckContext, text: strin
       const isGuarded = new RegExp(`command -v ${tool}|which ${tool}|type ${tool}`).test(text);
       if (seen.has(tool) || isGuarded || findInPath(tool, path) !== undefined) continue;
       seen.add(tool);
-      const remedy = `install ${tool}, or write its whole path in the script (PATH is ${path})`;
-      findings.fail(`line ${line} calls ${tool}, which is not in its PATH`, { remedy });
+      const remedy = `install ${tool}, or use its absolute path in the script (PATH is ${path})`;
+      findings.fail(`line ${line} calls ${tool}, which was not found in PATH`, { remedy });
     }
   }
 }
@@ -256,7 +262,7 @@ function checkOutputDirectories({ findings }: ProgramCheckContext, text: string)
       if (created.some((path) => directory.startsWith(path.replace(/\/+$/, "")))) continue;
       seen.add(directory);
       const remedy = `mkdir -p ${quotePath(directory)}`;
-      findings.fail(`line ${line} writes into ${directory}, and there is no such folder`, {
+      findings.fail(`line ${line} writes to the directory ${directory}, which does not exist`, {
         remedy,
       });
     }

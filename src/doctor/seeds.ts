@@ -1,6 +1,8 @@
 import { type Address, formatAddress, formatIp } from "../base/address.js";
 import type { Reachability } from "../observe/reachability.js";
-import { downgradeToWarning, FindingCollector, type FindingList, quoteOperand } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { downgradeToWarning, FindingCollector, onHost, quoteOperand } from "./finding.js";
+import { describeReachResult } from "./peer-client.js";
 
 export interface SeedDeps {
   /** Resolves a seed to its addresses, or to an error message. */
@@ -15,7 +17,10 @@ export interface SeedDeps {
 }
 
 /** Checks that the seeds are reachable and would accept this agent. */
-export async function checkSeeds(seeds: readonly string[], deps: SeedDeps): Promise<FindingList> {
+export async function checkSeeds(
+  seeds: readonly string[],
+  deps: SeedDeps,
+): Promise<readonly Finding[]> {
   const sample = [...new Set(seeds)].slice(0, 16);
   const findings = (await Promise.all(sample.map((seed) => checkSeed(seed, deps)))).flat();
   // One reachable seed is enough to join, so the other failures are only warnings.
@@ -24,15 +29,15 @@ export async function checkSeeds(seeds: readonly string[], deps: SeedDeps): Prom
     : findings;
 }
 
-async function checkSeed(seed: string, deps: SeedDeps): Promise<FindingList> {
-  const findings = new FindingCollector("seeds", `member to join ${seed}`);
+async function checkSeed(seed: string, deps: SeedDeps): Promise<readonly Finding[]> {
+  const findings = new FindingCollector("seeds", `seed ${seed}`);
   const addresses = await deps.resolveSeed(seed);
   if (typeof addresses === "string") {
     return findings.fail(addresses, {
-      cause: "the name is not in DNS nor in /etc/hosts, or not yet",
+      cause: "the name is not in DNS or /etc/hosts",
       remedy: [
         `getent hosts ${quoteOperand(seed.replace(/^.*\//, "").replace(/:\d+$/, ""))}`,
-        "or give its address in place of the name",
+        "or use an IP address instead of the name",
       ],
     });
   }
@@ -44,34 +49,34 @@ async function checkSeedAddress(
   target: Address,
   deps: SeedDeps,
   findings: FindingCollector,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const reach = await deps.probe(target, false);
   const [address, port] = [formatAddress(target), target.port];
-  const subject = `member to join at ${address}`;
+  const subject = `seed at ${address}`;
   switch (reach.tcp) {
     case "answers":
       if (reach.udp === "answers")
-        return findings.ok(`an agent answers at ${address}, over TCP and UDP`);
-      return findings.forSubject(subject, "reach").fail("answers over TCP, but not over UDP", {
-        cause: "a firewall lets only TCP through; gossip and pings are UDP",
-        remedy: `on both machines: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+        return findings.ok(`an agent responds at ${address} over TCP and UDP`);
+      return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
+        cause: "a firewall is probably blocking UDP, which gossip and probes use",
+        remedy: onHost("both hosts", `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`),
       });
     case "mute":
       return reportKeyMismatch(target, deps, findings.forSubject(subject, "keys"));
     case "refused":
-      return findings.fail(`nothing listens at ${address}`, {
-        cause: "no agent runs there, or it listens on another address or port",
+      return findings.fail(`connection to ${address} refused`, {
+        cause: "no agent is running there, or it listens on a different address or port",
         remedy: [
-          `start an agent there, with -bind or -advertise of that address`,
-          `on that machine: ss -ltnp 'sport = :${port}'`,
+          "start an agent on that host with this address in -bind or -advertise",
+          onHost("that host", `ss -ltnp 'sport = :${port}'`),
         ],
       });
     default:
-      return findings.fail(`${address} does not answer (${reach.tcp})`, {
-        cause: "the machine is off, the address is wrong, or a firewall drops what comes",
+      return findings.fail(`${address} does not respond (${describeReachResult(reach.tcp)})`, {
+        cause: "the host is down, the address is wrong, or a firewall is dropping packets",
         remedy: [
           `nc -vz ${formatIp(target.ip)} ${port}`,
-          `let TCP and UDP port ${port} through, in both directions`,
+          `allow TCP and UDP port ${port} in both directions`,
         ],
       });
   }
@@ -81,19 +86,22 @@ async function reportKeyMismatch(
   address: Address,
   deps: SeedDeps,
   findings: FindingCollector,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
-    return findings.fail("does not encrypt, but this agent does", {
-      cause: "members understand each other only with the same keys, or all without",
-      remedy: "start all agents with the same -encrypt KEY or keyring_file, or this one without",
+    return findings.fail("the seed does not use encryption, but this agent does", {
+      cause: "all members must share a key, or all must run without encryption",
+      remedy:
+        "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this one",
     });
   }
-  const reason = deps.encrypted ? "its keys are others" : "it encrypts, and this one does not";
-  return findings.fail(`takes the connection, but does not understand this agent: ${reason}`, {
-    cause: "or what listens there is no agent",
+  const reason = deps.encrypted
+    ? "it probably uses a different encryption key"
+    : "it probably requires encryption";
+  return findings.fail(`accepts connections but does not respond to this agent: ${reason}`, {
+    cause: "the encryption settings differ, or the port belongs to another program",
     remedy: [
-      "give this agent the key of the cluster: -encrypt KEY, as in the configuration of that one",
-      ...(deps.encrypted ? ["on a member: gossipd keys -list"] : []),
+      "start this agent with the key from the seed's configuration: -encrypt KEY",
+      ...(deps.encrypted ? [onHost("a cluster member", "gossipd keys -list")] : []),
     ],
   });
 }

@@ -10,7 +10,8 @@ import {
   readListeningSockets,
 } from "../system/listening-sockets.js";
 import { raceTimeout } from "../system/timers.js";
-import { FindingCollector, type FindingList, quoteOperand } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector, onHost, quoteOperand } from "./finding.js";
 import type { ApplicationProblemCache, PeerClient } from "./peer-client.js";
 import { listLocalIps } from "./ports.js";
 
@@ -62,8 +63,8 @@ const closeDetectionDelay = 60;
 export async function checkServers(
   servers: readonly ConfiguredServer[],
   deps: ServerDeps,
-): Promise<readonly FindingList[]> {
-  const results: FindingList[] = [];
+): Promise<readonly (readonly Finding[])[]> {
+  const results: (readonly Finding[])[] = [];
   const listeners = await readListeningSockets();
   const shared = { ...deps, listeners, configuredPorts: new Set(servers.map(({ port }) => port)) };
   const selected = servers.slice(0, maxCheckedServers);
@@ -91,7 +92,7 @@ interface ServerCheckContext extends SharedServerContext, ConfiguredServer {
 async function checkServer(
   server: ConfiguredServer,
   shared: SharedServerContext,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { host, name, port, location } = server;
   const findings = new FindingCollector(
     "backend",
@@ -99,9 +100,9 @@ async function checkServer(
   );
   const ip = canonicalIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
-    return findings.fail(`the name ${host} is not known`, {
-      cause: "HAProxy looks names up when it starts, and refuses to start without",
-      remedy: `write the address in ${location}; gossipd members shows it`,
+    return findings.fail(`cannot resolve ${host}`, {
+      cause: "the proxy resolves host names at start-up and fails to start if one does not resolve",
+      remedy: `use an IP address in ${location}; to list member addresses, run: gossipd members`,
     });
   }
   const dialResult = port === 0 ? "refused" : await dial(ip, port);
@@ -120,55 +121,57 @@ function findMemberAt(ip: string, { members }: ServerDeps): ServerOwner | undefi
 async function reportDialResult(
   dialResult: DialResult,
   context: ServerCheckContext,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { findings, host, ip, owner, port } = context;
-  const ownerNote = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
+  const ownerNote = owner === undefined ? "" : ` (member ${owner.name}, status ${owner.status})`;
   switch (dialResult) {
     case "answers":
       return findings.ok("accepts connections");
     case "refused":
       return reportRefused(context);
     case "closed":
-      return findings.warn("accepts connections and cuts them at once", {
-        cause: "the service may speak another protocol there (TLS?), or want something first",
+      return findings.warn("accepts connections but closes them immediately", {
+        cause: "the service may expect a different protocol on this port, such as TLS",
       });
     case "silent":
-      return findings.fail("does not answer: packets to it get lost", {
-        cause: `a firewall drops them, the address is another machine's, or the machine is gone${ownerNote}`,
+      return findings.fail("connection timed out", {
+        cause: `a firewall is dropping packets, the address is wrong, or the host is down${ownerNote}`,
         remedy: [
           ...(owner?.status === "failed"
-            ? [`start ${owner.name} again, or: gossipd force-leave ${quoteOperand(owner.name)}`]
+            ? [
+                `restart ${owner.name}, or remove it: gossipd force-leave ${quoteOperand(owner.name)}`,
+              ]
             : []),
-          `let TCP port ${port} through on ${owner?.name ?? host}; check: nc -vz ${quoteOperand(host)} ${port}`,
+          `allow TCP port ${port} on ${owner?.name ?? host}, then test with: nc -vz ${quoteOperand(host)} ${port}`,
         ],
       });
     case "unreachable":
-      return findings.fail("there is no way to it from here", {
-        cause: `no route to its network, or a firewall refuses${ownerNote}`,
+      return findings.fail("host unreachable", {
+        cause: `there is no route to the host, or a firewall is rejecting connections${ownerNote}`,
         remedy: `ip route get ${ip}`,
       });
   }
 }
 
-async function reportRefused(context: ServerCheckContext): Promise<FindingList> {
+async function reportRefused(context: ServerCheckContext): Promise<readonly Finding[]> {
   const { applications, findings, ip, configuredPorts, listeners, owner, port } = context;
   const node = owner?.status === "alive" ? owner.name : undefined;
   if (node !== undefined && (await applications.getProblems(node)).length > 0) {
-    const cause = `the application of ${node} is at fault, which is told by its agent`;
+    const cause = `the agent on ${node} reports a problem with its application`;
     findings.fail(formatNotListening(port), { cause });
     return findings.addAll(await applications.reportOnce(node));
   }
   if (isLocalIp(ip) && listeners !== undefined) return reportLocalRefused(context, listeners);
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
-  if (state?.listens === "loopback") {
-    const summary = `connection refused: on ${node} the service listens on port ${port} of 127.0.0.1 alone`;
-    return findings.fail(summary, { remedy: `on ${node} have it listen on 0.0.0.0 or ${ip}` });
+  if (node !== undefined && state?.listens === "loopback") {
+    const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
+    return findings.fail(summary, { remedy: onHost(node, `bind the service to 0.0.0.0 or ${ip}`) });
   }
   if (state?.listens === "yes") {
-    const summary = `connection refused, though ${node} says that something listens on port ${port}`;
+    const summary = `connection refused, although ${node} reports a listener on port ${port}`;
     return findings.fail(summary, {
-      cause: "a firewall refuses, or the address leads to another machine",
-      remedy: `let TCP port ${port} through on ${node}: iptables -S, nft list ruleset`,
+      cause: "a firewall is rejecting connections, or the address belongs to another host",
+      remedy: `allow TCP port ${port} on ${node}; list the firewall rules with iptables -S or nft list ruleset`,
     });
   }
   const otherPorts = (state?.others ?? []).filter(
@@ -182,15 +185,15 @@ async function reportRefused(context: ServerCheckContext): Promise<FindingList> 
 async function reportLocalRefused(
   context: ServerCheckContext,
   listeners: readonly ListeningSocket[],
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const { findings, ip, configuredPorts, reservedPorts } = context;
   const atAddress = filterListenersByIp(listeners, ip);
   const misbound = listeners.find(
     (socket) => socket.port === context.port && !atAddress.includes(socket),
   );
   if (misbound !== undefined) {
-    const summary = `connection refused: the service listens on port ${context.port} of ${misbound.ip} alone`;
-    const remedy = `have it listen on ${ip} or 0.0.0.0, or give ${misbound.ip} as its address`;
+    const summary = `connection refused: the service listens on port ${context.port} on ${misbound.ip} only`;
+    const remedy = `bind the service to ${ip} or 0.0.0.0, or use ${misbound.ip} as the server's address`;
     return findings.fail(summary, { remedy });
   }
   const candidates = atAddress.filter(
@@ -211,7 +214,7 @@ async function reportLocalRefused(
     ({ owningProcess }) => !/^(haproxy|nginx|sshd|systemd)/.test(owningProcess?.name ?? ""),
   );
   const shown = open.map(({ owningProcess, port }) =>
-    owningProcess ? `${port} (${owningProcess.name}, process ${owningProcess.pid})` : String(port),
+    owningProcess ? `${port} (${owningProcess.name}, PID ${owningProcess.pid})` : String(port),
   );
   // Wildcard listeners are common, so suggest one only if its process is known.
   const likely = open
@@ -228,34 +231,35 @@ function reportClosedPort(
   context: ServerCheckContext,
   open: readonly string[],
   likely: readonly number[],
-): FindingList {
+): readonly Finding[] {
   const { findings, owner, port, location } = context;
-  const onHost = owner === undefined ? "there" : `on ${owner.name}`;
-  const start = `start the service ${onHost}, and look at what it says when it ends at once`;
-  const search = `to find a missing program, file or folder, ${onHost}: gossipd doctor -service 'THE COMMAND LINE THAT STARTS IT'`;
+  const onServer = owner === undefined ? "on that host" : `on ${owner.name}`;
+  const start = `start the service ${onServer}, and check its output if it exits`;
+  const search = `to check for missing programs, files or directories, run ${onServer}: gossipd doctor -service 'START COMMAND'`;
   if (likely.length === 1) {
     const likelyPort = String(likely[0]);
+    const condition = `if the service uses port ${likelyPort}`;
     const change =
       owner?.tags.get("port") === String(port)
-        ? `${onHost}: gossipd tags -set port=${likelyPort}`
-        : `change ${location}: port ${likelyPort} in place of ${port}`;
+        ? onHost(owner.name, `${condition}, run: gossipd tags -set port=${likelyPort}`)
+        : `${condition}, change port ${port} to ${likelyPort} in ${location}`;
     const shown = open.find((description) => description.startsWith(likelyPort)) ?? likelyPort;
     return findings.fail(formatNotListening(port), {
-      cause: `the port may be wrong: ${shown} is open ${onHost}, and ${port} is not`,
-      remedy: [`if that is the service, ${change}`, `else ${start}`, search],
+      cause: `the port may be wrong: ${shown} is open ${onServer}, but ${port} is not`,
+      remedy: [change, `otherwise, ${start}`, search],
     });
   }
-  let cause = "the service is not running, or ended when it was started";
+  let cause = "the service is not running, or exited after starting";
   if (owner !== undefined && owner.status !== "alive") {
-    cause = `member ${owner.name} is ${owner.status}: its agent does not run either`;
+    cause = `the agent on ${owner.name} is not running either (status ${owner.status})`;
   } else if (open.length > 0) {
-    cause = `the service is not running, or on another port; open ${onHost}: ${open.join(", ")}`;
+    cause = `the service is not running or uses a different port; open ports ${onServer}: ${open.join(", ")}`;
   }
   return findings.fail(formatNotListening(port), { cause, remedy: [start, search] });
 }
 
 function formatNotListening(port: number): string {
-  return `connection refused: nothing listens on port ${port} there`;
+  return `connection refused: nothing is listening on port ${port}`;
 }
 
 /** Opens a TCP connection without sending data and classifies the result. */

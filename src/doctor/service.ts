@@ -4,7 +4,8 @@ import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { getPortState, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
-import { FindingCollector, type FindingList, quotePath } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";
 import { type CommandEnv, findProgram } from "./programs.js";
 import { checkExecutable } from "./script.js";
@@ -24,7 +25,7 @@ export async function checkService(command: string, commandEnv: CommandEnv, shou
   const findings = new FindingCollector("service", `service ${command}`);
   const { words: args } = parseFirstCommand(command);
   const [program = "", ...rest] = args;
-  if (program === "") return findings.skip("only a shell can tell what it runs");
+  if (program === "") return findings.skip("not checked: the command depends on shell expansion");
   await checkCommandLine(args, commandEnv, findings);
   const listens = await checkServicePort(
     findConfiguredPort(rest, findConfigFiles(rest, commandEnv.cwd)),
@@ -32,7 +33,7 @@ export async function checkService(command: string, commandEnv: CommandEnv, shou
   );
   if (shouldStart && !listens) await checkTrialRun(command, commandEnv.cwd, findings);
   if (findings.all.length > 0) return findings.all;
-  return findings.ok("its program, and the files and folders that it names, are there");
+  return findings.ok("the program and all referenced files and directories exist");
 }
 
 /** Checks that the program exists, along with the paths named in its arguments and config files. */
@@ -45,15 +46,15 @@ export async function checkCommandLine(
   if (program.includes("/")) {
     await checkExecutable({ file: resolvePathIn(cwd, program), path, findings: programFindings });
   } else if (findProgram(program, path) === undefined) {
-    const remedy = `install ${program}, or write its whole path (PATH is ${path})`;
-    programFindings.fail("there is no such program in the PATH", { remedy });
+    const remedy = `install ${program}, or use its absolute path (PATH is ${path})`;
+    programFindings.fail("not found in PATH", { remedy });
   }
   const runsFile =
     interpreterPattern.test(basename(program)) && !rest.some((arg) => /^-[cem]$/.test(arg));
   const script = rest.find((arg) => !arg.startsWith("-"));
   if (runsFile && script !== undefined && getPathKind(resolvePathIn(cwd, script)) === "missing") {
     const cause = explainMissingPath(resolvePathIn(cwd, script));
-    programFindings.fail(`there is no file ${script}, which ${program} is to run`, { cause });
+    programFindings.fail(`the script ${script} does not exist`, { cause });
   }
   for (const named of findPathArguments(rest, cwd)) checkPathArgument(named, rest, findings);
   for (const config of findConfigFiles(rest, cwd)) checkPathsInConfig(config, findings);
@@ -114,29 +115,29 @@ function checkPathArgument(
   const quoted = quotePath(path);
   if (expected === "new") {
     if (getPathKind(dirname(path)) !== "folder") {
-      findings.fail(`the folder ${dirname(path)} is missing, in which the service is to write`, {
+      findings.fail(`the parent directory ${dirname(path)} does not exist`, {
         remedy: `mkdir -p ${quotePath(dirname(path))}`,
       });
     }
   } else if (kind === "missing" && expected === "folder") {
-    findings.fail("there is no such folder", { remedy: `mkdir -p ${quoted}` });
+    findings.fail("directory does not exist", { remedy: `mkdir -p ${quoted}` });
   } else if (kind === "missing") {
     const similar = findSimilarPath(path, hints);
     const remedy = similar
-      ? [`cp ${quotePath(similar)} ${quoted}`, "or name the one that is there"]
-      : `mkdir -p ${quotePath(dirname(path))}, and put the file there`;
-    findings.fail("there is no such file", { cause: explainMissingPath(path, hints), remedy });
+      ? [`cp ${quotePath(similar)} ${quoted}`, "or change the path to the existing file"]
+      : `create the directory (mkdir -p ${quotePath(dirname(path))}) and add the file`;
+    findings.fail("file does not exist", { cause: explainMissingPath(path, hints), remedy });
   } else if (kind === "folder" && expected === "file") {
-    findings.fail("is a folder, not a file", {
-      cause: "a container makes a folder of a mount whose source is not there",
-      remedy: `remove the folder (rmdir ${quoted}) and put the file there`,
+    findings.fail("expected a file but found a directory", {
+      cause: "Docker creates a directory when the source of a bind mount does not exist",
+      remedy: `remove the directory (rmdir ${quoted}) and create the file`,
     });
   } else if (kind === "file" && expected === "folder") {
-    findings.fail("is a file, not a folder");
+    findings.fail("expected a directory but found a file");
   } else if (expected === "folder" && !canAccess(path, constants.W_OK)) {
-    findings.fail("may not be written by this user", { remedy: `chown $(id -u) ${quoted}` });
+    findings.fail("not writable by the current user", { remedy: `chown $(id -u) ${quoted}` });
   } else if (kind === "file" && !canAccess(path, constants.R_OK)) {
-    findings.fail("may not be read by this user", { remedy: `chmod a+r ${quoted}` });
+    findings.fail("not readable by the current user", { remedy: `chmod a+r ${quoted}` });
   }
 }
 
@@ -157,15 +158,15 @@ function checkPathsInConfig(config: string, parent: FindingCollector): void {
     const findings = parent.forSubject(`${config}, line ${index + 1}: ${key}`);
     if (fileKeyPattern.test(key)) {
       if (tlsIsOff) continue;
-      findings.fail(`there is no file ${path}`, {
+      findings.fail(`file ${path} does not exist`, {
         cause: explainMissingPath(path),
-        remedy: `put the file there, or change line ${index + 1} of ${config}`,
+        remedy: `create the file, or correct line ${index + 1} of ${config}`,
       });
     } else {
       const directory =
         directoryKeyPattern.test(key) && extname(path) === "" ? path : dirname(path);
       if (getPathKind(directory) !== "missing") continue;
-      findings.fail(`there is no folder ${directory}`, {
+      findings.fail(`directory ${directory} does not exist`, {
         remedy: `mkdir -p ${quotePath(directory)}`,
       });
     }
@@ -197,16 +198,16 @@ async function checkServicePort(
   if (port === undefined) return false;
   const listeners = await readListeningSockets();
   const { listens, others } = getPortState(listeners, port);
-  if (listens === "yes") findings.ok(`listens on port ${port}`);
+  if (listens === "yes") findings.ok(`listening on port ${port}`);
   if (listens === "loopback") {
-    findings.warn(`listens on port ${port} of 127.0.0.1 alone: no other machine reaches it`, {
-      remedy: "have it listen on 0.0.0.0, or on the address that the balancer has",
+    findings.warn(`listening on port ${port} on loopback only, so other hosts cannot reach it`, {
+      remedy: "bind the service to 0.0.0.0 or to the address that the load balancer uses",
     });
   }
   if (listens === "no") {
-    findings.fail(`nothing listens on port ${port}`, {
-      cause: others.length === 0 ? undefined : `ports that are open here: ${others.join(", ")}`,
-      remedy: "start it, with -try to see what it says",
+    findings.fail(`nothing is listening on port ${port}`, {
+      cause: others.length === 0 ? undefined : `open ports on this host: ${others.join(", ")}`,
+      remedy: "start the service, or run doctor again with -try to see its output",
     });
   }
   return listens === "yes" || listens === "loopback";
@@ -216,15 +217,15 @@ async function checkTrialRun(
   command: string,
   cwd: string,
   findings: FindingCollector,
-): Promise<FindingList> {
+): Promise<readonly Finding[]> {
   const limits = { timeout: trialRunTimeout, cwd };
   const { code, output, signal, timedOut } = await runProgram(["/bin/sh", "-c", command], limits);
   const lastLines = output.trim().split("\n").slice(-3).join(" | ");
-  const cause = lastLines === "" ? undefined : `it says: ${lastLines}`;
+  const cause = lastLines === "" ? undefined : `last output: ${lastLines}`;
   if (timedOut) {
-    const summary = "was started to try it, kept running, and was ended again";
-    return findings.warn(summary, { cause, remedy: `start it: ${command}` });
+    const summary = "started successfully in a trial run and was stopped again";
+    return findings.warn(summary, { cause, remedy: `start the service: ${command}` });
   }
   const exit = code === undefined ? signal : `status ${code}`;
-  return findings.fail(`was started to try it and ended at once, with ${exit}`, { cause });
+  return findings.fail(`exited during a trial run with ${exit}`, { cause });
 }

@@ -7,7 +7,8 @@ import { runProgram } from "../lb/run-program.js";
 import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
-import { FindingCollector, type FindingList } from "./finding.js";
+import type { Finding } from "./finding.js";
+import { FindingCollector, formatNameList, onHost } from "./finding.js";
 import { checkReadableFile } from "./paths.js";
 import { findProgram, formatInstallRemedy } from "./programs.js";
 
@@ -17,12 +18,12 @@ export function checkVirtualIp(
   path: string,
   view: ClusterView | undefined,
   status: LbStatus | undefined,
-): FindingList {
+): readonly Finding[] {
   if (config === undefined) return [];
   const ip = stripPrefixLength(config);
-  const findings = new FindingCollector("virtual-ip", `address ${config.address}`);
+  const findings = new FindingCollector("virtual-ip", `virtual IP ${config.address}`);
   if (findProgram("ip", path) === undefined) {
-    findings.fail("there is no program ip to put it on an interface", {
+    findings.fail("the ip command, which is needed to assign the address, was not found", {
       remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
     });
   }
@@ -30,25 +31,26 @@ export function checkVirtualIp(
   if (local !== undefined && local.trouble !== null) {
     findings.fail(local.trouble, {
       remedy:
-        "run the agent as root or with CAP_NET_ADMIN (a container: --cap-add NET_ADMIN), and see: ip addr",
+        "run the agent as root or with CAP_NET_ADMIN (in Docker: --cap-add NET_ADMIN), then check with: ip addr",
     });
   }
   if (local !== undefined && local.interface === null) {
-    findings.fail(`no interface here has a network with ${ip} in it`, {
-      remedy: 'name one: "interface" of virtual_ip, and see: ip addr',
+    findings.fail(`no local interface is on a network that contains ${ip}`, {
+      remedy: "set virtual_ip.interface to one of the interfaces listed by: ip addr",
     });
   }
   if (local?.cutOff === true) {
-    findings.fail("is not taken here: fewer than half of the members are seen from here", {
-      remedy:
-        "if those who are missed will not come back: gossipd force-leave NODE, for each of them",
+    findings.fail("not claimed by this node, which can reach fewer than half of the members", {
+      remedy: "remove each member that is permanently gone: gossipd force-leave NODE",
     });
   } else if (local?.state === "unfit" && local.trouble === null) {
-    findings.warn(`could not be taken here: ${local.reason}`, { remedy: "gossipd lb status" });
+    findings.warn(`this node is not eligible to hold it: ${local.reason}`, {
+      remedy: "gossipd lb status",
+    });
   }
   if (view !== undefined) checkVirtualIpClaims(ip, view, local?.reason, findings);
   return findings.okIfNoProblems(
-    local === undefined ? "one member has it" : `${local.holder} has it`,
+    local === undefined ? "held by one member" : `held by ${local.holder}`,
   );
 }
 
@@ -60,22 +62,22 @@ function checkVirtualIpClaims(
 ): void {
   const claims = members.flatMap(({ name, status, tags }) => {
     const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
-    return claim?.address === ip ? [{ name, stand: claim.state }] : [];
+    return claim?.address === ip ? [{ name, state: claim.state }] : [];
   });
-  const holders = claims.filter(({ stand }) => stand === "holds" || stand === "yields");
+  const holders = claims.filter(({ state }) => state === "holds" || state === "yields");
   if (holders.length === 0) {
-    findings.fail(`no member has it${reason === undefined ? "" : `: ${reason}`}`, {
-      remedy: "gossipd lb status on each balancer says why not",
+    findings.fail(`not held by any member${reason === undefined ? "" : `: ${reason}`}`, {
+      remedy: onHost("each load balancer", "gossipd lb status"),
     });
   }
   if (holders.length > 1) {
-    findings.fail(`${holders.map(({ name }) => name).join(" and ")} both say that they have it`, {
-      cause: "they cannot hear each other, or it is just moving",
+    findings.fail(`claimed by more than one member: ${formatNameList(holders)}`, {
+      cause: "these members cannot reach each other, or a failover is in progress",
       remedy: "gossipd reachability",
     });
   }
   if (claims.length === 1 && holders[0]?.name === self) {
-    findings.warn("nobody else could take it", {
+    findings.warn("no standby is available for failover", {
       remedy: `start a second balancer with the same "virtual_ip"`,
     });
   }
@@ -87,7 +89,7 @@ const validationTimeout = 10_000;
 /**
  * Checks a keepalived config for problems that would prevent failover when the local proxy dies.
  */
-export async function checkKeepalived(file: string, path: string): Promise<FindingList> {
+export async function checkKeepalived(file: string, path: string): Promise<readonly Finding[]> {
   const findings = new FindingCollector("keepalived", file);
   if (!checkReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
   const text = await readTextAnyEncoding(file);
@@ -97,7 +99,7 @@ export async function checkKeepalived(file: string, path: string): Promise<Findi
     if (/^vrrp_instance\b/.test(block.title)) checkVrrpInstance(block, file, findings);
     if (/^(vrrp_)?track_file\b/.test(block.title)) checkTrackFile(block, findings);
   }
-  return findings.okIfNoProblems("nothing in it keeps the address from moving");
+  return findings.okIfNoProblems("no failover problems found");
 }
 
 async function validateKeepalivedConfig(
@@ -108,7 +110,7 @@ async function validateKeepalivedConfig(
   const program = findProgram("keepalived", path);
   if (program === undefined) {
     const remedy = formatInstallRemedy("keepalived");
-    findings.fail("there is no program keepalived on this machine", { remedy });
+    findings.fail("keepalived is not installed", { remedy });
     return;
   }
   const argv = [program, "-t", "-f", file];
@@ -117,12 +119,15 @@ async function validateKeepalivedConfig(
   const [line, ...more] = output.split("\n").filter((text) => text.trim() !== "");
   // keepalived still runs the scripts, so this is only a warning.
   if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
-    findings.warn("its scripts are run without a look at who may change them", {
-      remedy: `add to global_defs of ${file}: script_user root, and in the next line enable_script_security`,
-    });
+    findings.warn(
+      "script security is disabled, so keepalived does not check who can modify its scripts",
+      {
+        remedy: `add the lines "script_user root" and "enable_script_security" to global_defs in ${file}`,
+      },
+    );
     return;
   }
-  findings.fail(`keepalived refuses it: ${failure}`, {
+  findings.fail(`keepalived rejects the configuration: ${failure}`, {
     remedy: argv.map(shellQuoteIfNeeded).join(" "),
   });
 }
@@ -168,26 +173,29 @@ function checkVrrpScript(
     ? getPathKind(program) === "file"
     : findProgram(program, path) !== undefined;
   if (program !== "" && !exists) {
-    findings.fail(`${title} runs ${program}, which is not there`, {
-      cause: "a check that cannot be run fails always",
+    findings.fail(`${title} runs ${program}, which was not found`, {
+      cause: "a check script that cannot be executed always fails",
       remedy: `install ${program}, or correct the script of ${title} in ${file}`,
     });
   }
   if (weight > 0) {
-    findings.fail(`${title} has weight ${weight}: the address never moves when its check fails`, {
+    findings.fail(`${title} has weight ${weight}, so a failed check does not trigger a failover`, {
       cause:
-        "a weight above 0 is added while the check succeeds, and nothing is taken away when it fails",
-      remedy: `remove the line "weight ${weight}" below line ${line} of ${file}: without one the failure counts at once`,
+        "a positive weight raises the priority while the check passes, but never puts the instance in the FAULT state",
+      remedy:
+        `remove "weight ${weight}" from the block at line ${line} of ${file}, so that a failed ` +
+        "check triggers a failover immediately",
     });
   } else if (weight < 0) {
-    findings.warn(`${title} has weight ${weight}: the address moves only after 4 to 5 s`, {
-      remedy: `remove the line "weight ${weight}" below line ${line} of ${file}: without one it takes 1.5 s`,
+    findings.warn(`${title} has weight ${weight}, so failover takes 4 to 5 seconds`, {
+      remedy: `remove "weight ${weight}" from the block at line ${line} of ${file} to reduce this to about 1.5 seconds`,
     });
   }
   if (/\b(killall|pkill|kill)\s+-0\b/.test(command)) {
-    const summary = `${title} asks with kill -0, which takes a zombie and a proxy that hangs for a living one`;
+    const summary = `${title} uses kill -0, which also succeeds for a hung or zombie process`;
     findings.warn(summary, {
-      remedy: `script "/etc/gossipd/check-haproxy.sh" as in handlers/lb/check-haproxy.sh, which asks HAProxy itself`,
+      remedy:
+        'install handlers/lb/check-haproxy.sh, which queries HAProxy, and use: script "/etc/gossipd/check-haproxy.sh"',
     });
   }
 }
@@ -200,22 +208,25 @@ function checkVrrpInstance(
   const name = /^\s*interface\s+(\S+)/m.exec(body)?.[1];
   const known = Object.keys(networkInterfaces());
   if (name !== undefined && !known.includes(name)) {
-    findings.fail(`${title} uses the interface ${name}, which is not there`, {
+    findings.fail(`${title} uses the interface ${name}, which does not exist`, {
       remedy: `change "interface ${name}" in ${file} to one of: ${known.join(", ")}`,
     });
   }
   if (!/\btrack_(script|file|process)\b/.test(body)) {
-    findings.fail(`${title} tracks nothing: the address stays when the proxy dies`, {
-      remedy: `add to it: track_script { NAME OF A vrrp_script }`,
-    });
+    findings.fail(
+      `${title} does not track the proxy, so the virtual IP does not fail over when the proxy stops`,
+      {
+        remedy: 'add "track_script { NAME }" to the instance, where NAME is a vrrp_script',
+      },
+    );
   }
 }
 
 function checkTrackFile({ body, title }: KeepalivedBlock, findings: FindingCollector): void {
   const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
   if (path === undefined || getPathKind(path) === "file") return;
-  findings.warn(`${title} reads ${path}, which is not there`, {
-    cause: "gossipd makes it when it is named as track_file of its load balancer",
-    remedy: `set "track_file": "${path}" in the load balancer's configuration`,
+  findings.warn(`${title} reads ${path}, which does not exist`, {
+    cause: "gossipd creates this file only if it is configured as track_file",
+    remedy: `set "track_file": "${path}" in the load balancer configuration`,
   });
 }

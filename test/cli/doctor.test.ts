@@ -20,12 +20,12 @@ async function runDoctorAt(address: string): Promise<string> {
 
 test("doctor strips the quotes that a Docker env file leaves around SERF_RPC_ADDR", async () => {
   const address = `127.0.0.1:${await startNonAgentServer()}`;
-  expect(await runDoctorAt(`"${address}"`)).toContain(`agent at ${address}: it is not running`);
+  expect(await runDoctorAt(`"${address}"`)).toContain(`agent at ${address}: not running`);
 });
 
 test("doctor prints an IPv6 agent address in brackets", async () => {
   const address = `[::ffff:127.0.0.1]:${await startNonAgentServer()}`;
-  expect(await runDoctorAt(address)).toContain(`agent at ${address}: it is not running`);
+  expect(await runDoctorAt(address)).toContain(`agent at ${address}: not running`);
 });
 
 test.for([

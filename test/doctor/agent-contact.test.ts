@@ -22,9 +22,7 @@ async function diagnose(target: DoctorOptions["target"]) {
 test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {
   refuseConnections();
   const [finding] = await diagnose({ host: "auth-1", port: 7373, authKey: "" });
-  expect(finding?.found).toBe(
-    "it is not running: dial tcp auth-1:7373: connect: connection refused",
-  );
+  expect(finding?.found).toBe("not running: dial tcp auth-1:7373: connect: connection refused");
   expect(finding?.remedy.join()).not.toContain("-rpc-auth");
 });
 

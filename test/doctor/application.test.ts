@@ -40,15 +40,15 @@ test("reports a missing program first, followed by the exit status and the next 
   const dir = new TestDirectory();
   const found = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
   expect(summarizeFindings(found)).toEqual([
-    "fail: there is no such file",
-    "warn: does not run: exit status 1, started again 3 times so far; it is started again in 4 s",
+    "fail: file does not exist",
+    "warn: not running: exit status 1, restarted 3 times; it will be restarted in 4s",
   ]);
 });
 
 test("reports an exit as a failure when no prerequisite is missing", async () => {
   const found = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
-  expect(found).toContain("does not run: ended by SIGKILL");
-  expect(found).toContain("took more memory than it may");
+  expect(found).toContain("not running: ended by SIGKILL");
+  expect(found).toContain("exceeding its memory limit");
   expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it is not started again");
 });
 
@@ -81,27 +81,29 @@ test("reports a port mismatch with the config line or argument that causes it", 
   };
   const found = formatProblems(await runCheck(state, expectedPort));
   expect(found).toContain(
-    `listens on port ${port}, but its check -check-tcp 127.0.0.1:${expectedPort} and the tag port=${expectedPort} of its member want ${expectedPort}`,
+    `listening on port ${port}, but the health check -check-tcp 127.0.0.1:${expectedPort} and the member's tag port=${expectedPort} expect port ${expectedPort}`,
   );
-  expect(found).toContain(`line 2 of ${config} says listen_port: ${port}`);
+  expect(found).toContain(`line 2 of ${config} contains "listen_port: ${port}"`);
   expect(found).toContain(`sed -i '2s/${port}/${expectedPort}/' ${config}`);
   expect(found).toContain(`kill ${child.pid}`);
   const withoutRestart = formatProblems(await runCheck({ ...state, restart: "no" }, expectedPort));
   expect(withoutRestart).not.toContain(`kill ${child.pid}`);
   const portInArgs = { ...state, command: ["/bin/sleep", "--port", String(port)] };
   expect(formatProblems(await runCheck(portInArgs, expectedPort))).toContain(
-    `its command line says --port ${port}\nwrite ${expectedPort} there, in place of ${port}`,
+    `the command line contains "--port ${port}"\nchange ${port} to ${expectedPort} in the command line`,
   );
 });
 
 test("reports an application that listens only on 127.0.0.1 or on no port", async () => {
   const { child, port } = await spawnListener("127.0.0.1");
   const running = { phase: "running" as const, pid: child.pid ?? null };
-  expect(formatProblems(await runCheck(running, port))).toContain("127.0.0.1 alone");
+  expect(formatProblems(await runCheck(running, port))).toContain("on loopback only");
   const sleeper = spawn("/bin/sleep", ["60"]);
   onTestFinished(() => void sleeper.kill());
   const nowhere = await runCheck({ phase: "running", pid: sleeper.pid ?? null }, 80);
-  expect(formatProblems(nowhere)).toContain("runs, but listens on no port; the tag port=80");
+  expect(formatProblems(nowhere)).toContain(
+    "running but not listening on any port; the member's tag port=80",
+  );
 });
 
 test("reports a failing health check with its error and skips one that has not run yet", async () => {
@@ -110,10 +112,10 @@ test("reports a failing health check with its error and skips one that has not r
   const http = { kind: "http" as const, target: `http://127.0.0.1:${port}/health` };
   const complaint = `${http.target}: status 500`;
   expect(formatProblems(await runCheck({ ...running, checks: [http], complaint }))).toContain(
-    `runs, but is not ready: ${complaint}`,
+    `running but not ready: ${complaint}`,
   );
   expect(summarizeFindings(await runCheck({ ...running, checks: [tcpCheck(port)] }))).toEqual([
-    `skipped: runs, and -check-tcp 127.0.0.1:${port} has not been tried yet`,
+    `skipped: running; -check-tcp 127.0.0.1:${port} has not been checked yet`,
   ]);
 });
 
@@ -124,7 +126,7 @@ test("downgrades a missing path to a warning while the application is ready", as
     { phase: "running", pid: child.pid ?? null, command, isReady: true },
     port,
   );
-  expect(summarizeFindings(found)).toEqual(["warn: there is no such folder", "ok: runs"]);
+  expect(summarizeFindings(found)).toEqual(["warn: directory does not exist", "ok: running"]);
 });
 
 test.for([

@@ -47,16 +47,27 @@ async function runCheck(
 test("trusts an in-sync agent about a proxy that doctor cannot access", async () => {
   const found = await runCheck([inSyncStatus], false);
   expect(found).not.toMatch(/^(fail|warn)/m);
-  expect(found).toContain("the agent says that it is well");
+  expect(found).toContain("healthy, according to the agent");
 });
 
 test.for([
-  { said: "nothing", answers: [], isOurs: false },
-  { said: "that it waits", answers: [{ ...inSyncStatus, applied: null }], isOurs: false },
-  { said: "that it is served, and may no more than we", answers: [inSyncStatus], isOurs: true },
-])("reports a missing proxy when the agent reports $said", async ({ answers, isOurs }) => {
-  expect(await runCheck(answers, isOurs)).toMatch(/^fail.*there is no program/m);
-});
+  { reported: "nothing", answers: [], hasAgentAccess: false },
+  {
+    reported: "a pending change",
+    answers: [{ ...inSyncStatus, applied: null }],
+    hasAgentAccess: false,
+  },
+  {
+    reported: "in sync and doctor has the same access",
+    answers: [inSyncStatus],
+    hasAgentAccess: true,
+  },
+])(
+  "reports a missing proxy when the agent reports $reported",
+  async ({ answers, hasAgentAccess }) => {
+    expect(await runCheck(answers, hasAgentAccess)).toMatch(/^fail.*cannot execute/m);
+  },
+);
 
 test("suggests starting an agent with the actual -lb file", async () => {
   expect(await runCheck([], false)).toMatch(/gossipd agent -lb \/\S+\/lb\.json,/);

@@ -119,9 +119,7 @@ test("prefixes ./ to a file name that looks like a flag in remedies", () => {
 
 test("reports no problems when all members respond", async () => {
   expect(formatProblems(await runCheck())).toBe("");
-  expect(summarizeFindings(await runCheck())).toContain(
-    "ok: those of others agree with ours (asked of 1)",
-  );
+  expect(summarizeFindings(await runCheck())).toContain("ok: synchronised with 1 peer");
 });
 
 test.for([
@@ -137,22 +135,22 @@ test.for([
       }),
     }),
   );
-  expect(found).toMatch(new RegExp(`that of web1 is (59|60)\\.\\d s ${says} ours`));
+  expect(found).toMatch(new RegExp(`the clock on web1 is (59|60)\\.\\ds ${says} the local clock`));
   expect(found).toContain("timedatectl");
 });
 
 test("warns when a peer sees a different number of alive members", async () => {
   expect(formatProblems(await runCheck({ response: createReachResponse({ alive: 5 }) }))).toContain(
-    "sees 2 members that are alive, web1 sees 5",
+    "sees 2 live members, but web1 sees 5",
   );
 });
 
 test.for([
-  [{ tcp: "answers", udp: "silent" }, "UDP to 127.0.0.1:7946 does not get through from web1"],
-  [{ tcp: "refused", udp: "answers" }, "TCP to 127.0.0.1:7946 does not get through from web1"],
+  [{ tcp: "answers", udp: "silent" }, "127.0.0.1:7946 is unreachable over UDP from web1"],
+  [{ tcp: "refused", udp: "answers" }, "127.0.0.1:7946 is unreachable over TCP from web1"],
   [
     { tcp: "silent", udp: "silent" },
-    "nobody reaches self at 127.0.0.1:7946, the address that it advertises",
+    "no peer can reach self at its advertised address 127.0.0.1:7946",
   ],
 ] as const)("reports inbound connectivity problems for %j", async ([results, expected]) => {
   expect(
@@ -178,14 +176,14 @@ test("ignores malformed reach responses", async () => {
 
 test("distinguishes a split cluster, blocked UDP and a stopped agent for a failed member", async () => {
   const failed = { status: "failed" } as const;
-  expect(formatProblems(await runCheck(failed))).toContain("the cluster is in two parts");
+  expect(formatProblems(await runCheck(failed))).toContain("the cluster is partitioned");
   const tcp = { ...reachable, udp: "silent" as const };
   expect(formatProblems(await runCheck({ ...failed, reach: tcp }))).toContain(
-    "answers over TCP, but not over UDP",
+    "reachable over TCP but not over UDP",
   );
   const ended = { ...reachable, tcp: "refused" as const, udp: "refused" as const };
   expect(formatProblems(await runCheck({ ...failed, reach: ended }))).toContain(
-    "its agent has ended without leaving",
+    "its agent stopped without leaving",
   );
 });
 
@@ -199,7 +197,7 @@ test("reports a changed address instead of a firewall when a failed member sends
   } as const;
   const back = { kind: "appeared", node: "web1", address: "10.0.0.1:1", incarnation: 3 } as const;
   const found = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
-  expect(found).toContain("is taken for failed, since it is at 10.0.0.2:1");
+  expect(found).toContain("marked as failed; its packets come from 10.0.0.2:1");
   expect(found).not.toContain("firewall");
   const later = formatProblems(
     await runCheck({ status: "failed", reach, events: [strayed, back] }),
@@ -211,10 +209,12 @@ test("probes 64 failed members concurrently and lists the rest", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
   const reach: Reachability = { ...reachable, tcp: "refused", udp: "refused" };
   const found = await runCheck({ alone: true, failedNames: names, reach, minConcurrentProbes: 64 });
-  const probed = found.filter(({ found: summary }) => summary.includes("no agent listens there"));
+  const probed = found.filter(({ found: summary }) =>
+    summary.includes("not responding (connection refused)"),
+  );
   expect(probed).toHaveLength(64);
   expect(formatProblems(found)).toContain(
-    "6 more are taken for failed: web64, web65, web66, web67, web68, web69",
+    "6 more members marked as failed: web64, web65, web66, web67, web68, web69",
   );
 });
 
@@ -229,12 +229,14 @@ test("counts partially installed keys without printing them", async () => {
     ]),
   };
   const found = await runCheck({ encrypted: true, keys: partial });
-  expect(formatProblems(found)).toContain("of 2 keys 1 is not on all 2 members");
+  expect(formatProblems(found)).toContain("1 of 2 keys is not installed on all 2 members");
   expect(JSON.stringify(found)).not.toContain(key);
 });
 
 test("fails for a lone agent with seeds and only warns for one without", async () => {
-  expect(summarizeFindings(await runCheck({ alone: true }))).toContain("warn: the agent is alone");
+  expect(summarizeFindings(await runCheck({ alone: true }))).toContain(
+    "warn: the agent has no live peers",
+  );
   const found = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
-  expect(found).toContain("is alone, though it is to join seed.internal");
+  expect(found).toContain("has not joined any of its seeds: seed.internal");
 });

@@ -16,15 +16,15 @@ const resolution: Resolution = {
 test("passes when the system resolver returns the member's address", async () => {
   const lookup = async (): Promise<string[]> => ["10.0.0.1"];
   expect(summarizeFindings(await checkDnsResolution(resolution, lookup))).toEqual([
-    `ok: programs on this machine find ${name}`,
+    `ok: the system resolver resolves ${name}`,
   ]);
 });
 
 test("suggests resolver configuration when the lookup fails", async () => {
   const lookup = () => Promise.reject(new Error("ENOTFOUND"));
   const found = formatProblems(await checkDnsResolution(resolution, lookup));
-  expect(found).toContain(`programs on this machine do not find ${name}`);
-  expect(found).toContain("does not ask there for my.cluster");
+  expect(found).toContain(`the system resolver cannot resolve ${name}`);
+  expect(found).toContain("does not forward my.cluster");
   expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
   expect(found).toContain("server=/my.cluster/127.0.0.1#8600");
 });

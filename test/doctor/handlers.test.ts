@@ -40,12 +40,12 @@ describe("checkHandler", () => {
       "h.sh",
       '#!/bin/sh\nset -eu\nwhile read -r name; do echo "$name"; done\n',
     );
-    expect(summarizeFindings(await runCheck(script))).toEqual(["ok: can be run"]);
-    expect(summarizeFindings(await runCheck(`sh ${script} x`))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck(script))).toEqual(["ok: executable"]);
+    expect(summarizeFindings(await runCheck(`sh ${script} x`))).toEqual(["ok: executable"]);
     expect(summarizeFindings(await runCheck("cat >> /tmp/log"))).toEqual([
-      "ok: begins with something that can be run",
+      "ok: the first command is executable",
     ]);
-    expect(summarizeFindings(await runCheck("echo x"))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck("echo x"))).toEqual(["ok: executable"]);
   });
 
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
@@ -55,7 +55,7 @@ describe("checkHandler", () => {
       tools.writeFile("socat", "#!/bin/sh\n");
       const path = `${process.env.PATH}:/usr/sbin:${tools.path}`;
       const found = await runCheck(handlersDir + name, "/", path);
-      expect(summarizeFindings(found)).toEqual(["ok: can be run"]);
+      expect(summarizeFindings(found)).toEqual(["ok: executable"]);
     },
   );
 
@@ -63,18 +63,18 @@ describe("checkHandler", () => {
     const dir = new TestDirectory();
     const existing = dir.writeFile("haproxy.sh", "#!/bin/sh\necho\n");
     const found = await runCheck(existing.replace("haproxy.sh", "haprxy.sh"));
-    expect(summarizeFindings(found)).toEqual(["fail: there is no such file"]);
-    expect(formatProblems(found)).toContain(`there is ${existing}`);
+    expect(summarizeFindings(found)).toEqual(["fail: file does not exist"]);
+    expect(formatProblems(found)).toContain(`a similar file exists: ${existing}`);
     const deeper = await runCheck(`${dir.path}/no/where/x.sh`);
-    expect(formatProblems(deeper)).toContain(`there is no folder ${dir.path}/no either`);
+    expect(formatProblems(deeper)).toContain(`the directory ${dir.path}/no does not exist`);
   });
 
   test("suggests chmod +x for a script that is not executable", async () => {
     const script = new TestDirectory().writeFile("h.sh", "#!/bin/sh\necho\n", 0o644);
     const found = await runCheck(script);
-    expect(summarizeFindings(found)).toEqual(["fail: is not executable"]);
+    expect(summarizeFindings(found)).toEqual(["fail: not executable"]);
     expect(formatProblems(found)).toContain(`chmod +x ${script}`);
-    expect(summarizeFindings(await runCheck(`sh ${script}`))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck(`sh ${script}`))).toEqual(["ok: executable"]);
   });
 
   test("reports CRLF line endings and a byte-order mark", async () => {
@@ -86,8 +86,8 @@ describe("checkHandler", () => {
   });
 
   test.for([
-    ["#!/opt/nowhere/bash\necho\n", "/opt/nowhere/bash, which is not there", "#!/"],
-    ["#!/usr/bin/env fishy\necho\n", "fishy in the PATH, which is not there", "install fishy"],
+    ["#!/opt/nowhere/bash\necho\n", "/opt/nowhere/bash, was not found", "#!/"],
+    ["#!/usr/bin/env fishy\necho\n", "fishy, was not found in PATH", "install fishy"],
   ])("reports the missing interpreter of %j", async ([text, found, remedy]) => {
     const script = new TestDirectory().writeFile("h.sh", text as string);
     expect(formatProblems(await runCheck(script))).toContain(found);
@@ -102,19 +102,19 @@ describe("checkHandler", () => {
     ["#!/bin/sh\n# [[ in a comment\nawk '[[ x'\ndeclare -A map\n", 4],
   ] as const)("reports the bashism in the /bin/sh script %j", async ([text, line]) => {
     const found = await runCheck(new TestDirectory().writeFile("h.sh", text));
-    expect(formatProblems(found)).toMatch(new RegExp(`line ${line} is for bash`));
+    expect(formatProblems(found)).toMatch(new RegExp(`line ${line} uses bash syntax`));
     expect(formatProblems(found)).toMatch(/change line 1 of .* to: #!.*bash/);
     const withBash = await runCheck(
       new TestDirectory().writeFile("h.sh", text.replace("/bin/sh", "/bin/bash")),
     );
-    expect(formatProblems(withBash)).not.toContain("is for bash");
+    expect(formatProblems(withBash)).not.toContain("uses bash syntax");
   });
 
   test("reports a syntax error with the shell's message", async () => {
     const found = await runCheck(
       new TestDirectory().writeFile("h.sh", "#!/bin/sh\nif true; then\necho\n"),
     );
-    expect(formatProblems(found)).toMatch(/cannot read it: .*(unexpected|fi)/);
+    expect(formatProblems(found)).toMatch(/reports a syntax error: .*(unexpected|fi)/);
   });
 
   test("reports a missing tool and a missing output directory", async () => {
@@ -134,10 +134,8 @@ describe("checkHandler", () => {
   test("resolves a relative path against the agent's working directory", async () => {
     const dir = new TestDirectory();
     dir.writeFile("h.sh", "#!/bin/sh\necho\n");
-    expect(summarizeFindings(await runCheck("./h.sh", dir.path))).toEqual(["ok: can be run"]);
-    expect(summarizeFindings(await runCheck("sh h.sh", "/"))[0]).toBe(
-      "fail: there is no such file",
-    );
+    expect(summarizeFindings(await runCheck("./h.sh", dir.path))).toEqual(["ok: executable"]);
+    expect(summarizeFindings(await runCheck("sh h.sh", "/"))[0]).toBe("fail: file does not exist");
     expect(formatProblems(await runCheck("h.sh", dir.path))).toContain(`${dir.path}/h.sh`);
   });
 });
@@ -181,10 +179,10 @@ const withFailedRun = (fields: Partial<HandlerRun>): HandlerState => ({
 describe("checkHandlerRuns", () => {
   test("passes a successful handler and skips one that has not run", () => {
     expect(summarizeFindings(checkHandlerRuns(state, now))).toEqual([
-      "ok: 1 runs, the last one ended well",
+      "ok: 1 run; the last one succeeded",
     ]);
     expect(summarizeFindings(checkHandlerRuns({ ...state, lastRun: null }, now))).toEqual([
-      "skipped: it has not been run yet",
+      "skipped: not run yet",
     ]);
   });
 
@@ -197,16 +195,13 @@ describe("checkHandlerRuns", () => {
       { failure: "exit status 126", exitStatus: 126, output: "sh: /a/b.sh: Permission denied" },
       ["not executable", "ls -l /a/b.sh"],
     ],
-    [
-      { failure: "exit status 2", exitStatus: 2, output: "Syntax error" },
-      ["the shell cannot read it"],
-    ],
+    [{ failure: "exit status 2", exitStatus: 2, output: "Syntax error" }, ["shell syntax error"]],
     [
       { output: "haproxy.sh: no file /etc/x" },
-      ["it says: haproxy.sh: no file /etc/x", "handlers rerun"],
+      ["last output: haproxy.sh: no file /etc/x", "handlers rerun"],
     ],
-    [{ result: "timed out", tookMillis: 60_000 }, ["longer than handler_timeout"]],
-    [{ result: "interrupted" }, ["under way when the agent ended"]],
+    [{ result: "timed out", tookMillis: 60_000 }, ["exceeded handler_timeout"]],
+    [{ result: "interrupted" }, ["interrupted when the agent stopped"]],
   ] as const)("explains the failed run %j", ([fields, expected]) => {
     const text = formatProblems(checkHandlerRuns(withFailedRun(fields), now));
     for (const part of expected) expect(text).toContain(part);
@@ -214,12 +209,12 @@ describe("checkHandlerRuns", () => {
 
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
-    expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has not ended for 1m");
+    expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has been in progress for 1m");
     const slow = { ...state, times: { sumMillis: 9_000, buckets: [] } };
     expect(formatProblems(checkHandlerRuns(slow, now))).toContain("9s on average");
     const seen = { present: 1, gone: ["old"], unknown: ["web2"] };
     expect(formatProblems(checkHandlerRuns({ ...state, seen }, now))).toContain(
-      "web2 joined, old is gone",
+      "web2 joined, old left or failed",
     );
   });
 });

@@ -25,7 +25,7 @@ test("passes for free ports and releases them afterwards", async () => {
   const port = 7_946;
   for (const _ of [1, 2]) {
     expect(summarizeFindings(await checkPortsAvailable("gossip", { host, port }))).toEqual([
-      "ok: TCP and UDP are free",
+      "ok: the TCP and UDP ports are available",
     ]);
   }
 });
@@ -33,7 +33,7 @@ test("passes for free ports and releases them afterwards", async () => {
 test("names the process that holds a TCP port", async () => {
   const port = await listen();
   const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
-  expect(found).toContain(`TCP port ${port} is taken by node`);
+  expect(found).toContain(`TCP port ${port} is already in use by node`);
   expect(found).toContain(`process ${process.pid}`);
   expect(found).toContain(`-bind ${host}:${port + 1}`);
 });
@@ -44,7 +44,7 @@ test("reports a port that is in use for UDP only", async () => {
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
   const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
-  expect(found).toContain(`UDP port ${port} is taken`);
+  expect(found).toContain(`UDP port ${port} is already in use`);
   expect(found).not.toContain("TCP port");
 });
 
@@ -52,7 +52,7 @@ test("lists the local addresses when the bind address is not local", async () =>
   const found = formatProblems(
     await checkPortsAvailable("gossip", { host: "192.0.2.7", port: 7_946 }),
   );
-  expect(found).toContain("192.0.2.7 is no address of this machine");
+  expect(found).toContain("192.0.2.7 is not an address of this host");
   expect(found).toContain("127.0.0.1");
 });
 
@@ -74,7 +74,7 @@ function createDeps(keyring?: Keyring): SeedDeps {
 test("passes for a seed that responds over TCP and UDP", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
   expect(summarizeFindings(await checkSeeds([seed], createDeps()))).toEqual([
-    `ok: an agent answers at ${seed}, over TCP and UDP`,
+    `ok: an agent responds at ${seed} over TCP and UDP`,
   ]);
 });
 
@@ -84,9 +84,9 @@ test("reports an unresolvable seed, a closed port and a listener that is not an 
     "getent hosts nowhere",
   );
   const refused = formatProblems(await checkSeeds(["127.31.7.10:9"], createDeps()));
-  expect(refused).toContain("nothing listens at 127.31.7.10:9");
+  expect(refused).toContain("connection to 127.31.7.10:9 refused");
   const nonAgent = formatProblems(await checkSeeds([`${host}:${port}`], createDeps()));
-  expect(nonAgent).toContain("or what listens there is no agent");
+  expect(nonAgent).toContain("or the port belongs to another program");
 });
 
 test("downgrades unreachable seeds to warnings when one seed responds", async () => {
@@ -101,13 +101,13 @@ test("distinguishes mismatched keys from encryption on only one side", async () 
     (await startMember("b", "127.0.0.1", { keyring: createKeyring(1) })).address,
   );
   expect(formatProblems(await checkSeeds([encryptedSeed], createDeps(createKeyring(2))))).toContain(
-    "its keys are others",
+    "uses a different encryption key",
   );
   expect(formatProblems(await checkSeeds([encryptedSeed], createDeps()))).toContain(
-    "it encrypts, and this one does not",
+    "requires encryption",
   );
   expect(formatProblems(await checkSeeds([plaintextSeed], createDeps(createKeyring(2))))).toContain(
-    "does not encrypt, but this agent does",
+    "does not use encryption, but this agent does",
   );
   expect(formatProblems(await checkSeeds([encryptedSeed], createDeps(createKeyring(1))))).toBe("");
 });

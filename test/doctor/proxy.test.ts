@@ -24,8 +24,8 @@ test("does not count untested servers as healthy in a large pool", async () => {
     },
   );
   expect(summarizeFindings(findings.filter(({ check }) => check === "pool"))).toEqual([
-    "ok: 250 of 250 servers accept connections",
-    "ok: 6 of 10 servers accept connections; 4 were not tried",
-    "skipped: the file has too many servers to try all; 3 were not tried",
+    "ok: 250 of 250 servers accepting connections",
+    "ok: 6 of 10 servers accepting connections; 4 not checked",
+    "skipped: too many servers to check them all; 3 not checked",
   ]);
 });

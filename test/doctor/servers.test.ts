@@ -51,12 +51,12 @@ test("passes a server that accepts connections", async () => {
 
 test("warns about a server that closes connections immediately", async () => {
   const port = await listen(createServer((socket) => socket.end()));
-  expect(formatProblems(await runCheck(ip, port))).toContain("cuts them at once");
+  expect(formatProblems(await runCheck(ip, port))).toContain("closes them immediately");
 });
 
 test("reports a closed port as a service that is not running", async () => {
   const found = formatProblems(await runCheck(ip, closedPort, withWeb1()));
-  expect(found).toContain("connection refused: nothing listens");
+  expect(found).toContain("connection refused: nothing is listening");
   expect(found).toContain("start the service on web1");
   expect(found).toContain("on web1: gossipd doctor -service");
 });
@@ -65,7 +65,7 @@ test("suggests another open port at the same address", async () => {
   const [wrong, right] = [closedPort, await listen(createServer())];
   const fromConfig = formatProblems(await runCheck(ip, wrong));
   expect(fromConfig).toContain(`the port may be wrong: ${right} (node`);
-  expect(fromConfig).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
+  expect(fromConfig).toContain(`change port ${wrong} to ${right} in line 9 of x.cfg`);
   const fromTag = formatProblems(
     await runCheck(ip, wrong, withWeb1({ tags: new Map([["port", String(wrong)]]) })),
   );
@@ -79,7 +79,7 @@ test("suggests another open port at the same address", async () => {
 test("reports a service that listens only on 127.0.0.1", async () => {
   const port = await listen(createServer(), "127.0.0.1");
   expect(formatProblems(await runCheck(ip, port))).toContain(
-    `listens on port ${port} of 127.0.0.1 alone`,
+    `listens on port ${port} on 127.0.0.1 only`,
   );
 });
 
@@ -87,19 +87,19 @@ test("reports an unresolvable host name with its config line", async () => {
   // The label is too long for a DNS query, so the lookup fails locally.
   const name = `${"x".repeat(64)}.invalid`;
   const found = formatProblems(await runCheck(name, 80));
-  expect(found).toContain(`the name ${name} is not known`);
+  expect(found).toContain(`cannot resolve ${name}`);
   expect(found).toContain("in line 9 of x.cfg");
 });
 
 test("mentions that the server's member has failed", async () => {
   const found = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
-  expect(found).toContain("member web1 is failed: its agent does not run either");
+  expect(found).toContain("the agent on web1 is not running either (status failed)");
 });
 
 test("reports a member's application problems once, instead of generic advice", async () => {
   const problem = {
     about: "program /opt/x",
-    found: "there is no such file",
+    found: "file does not exist",
     cause: null,
     remedy: ["cp /opt/y /opt/x"],
   };
@@ -108,9 +108,7 @@ test("reports a member's application problems once, instead of generic advice", 
   });
   const deps = { ...withWeb1(), applications };
   const found = formatProblems(await runCheck(ip, closedPort, deps));
-  expect(found).toContain(
-    "web1: program /opt/x\nthere is no such file\n\non web1: cp /opt/y /opt/x",
-  );
+  expect(found).toContain("web1: program /opt/x\nfile does not exist\n\non web1: cp /opt/y /opt/x");
   expect(found).not.toContain("doctor -service");
   expect(formatProblems(await runCheck(ip, closedPort, deps))).not.toContain("/opt/x");
 });

@@ -27,8 +27,8 @@ test("reports every missing path of a service with a remedy", async () => {
       dir,
     ),
   );
-  expect(found).toContain(`program ${path}/bin/cache_server\nthere is no such file`);
-  expect(found).toContain(`there is no folder ${path}/bin either`);
+  expect(found).toContain(`program ${path}/bin/cache_server\nfile does not exist`);
+  expect(found).toContain(`the directory ${path}/bin does not exist`);
   expect(found).toContain(`cp ${similar} ${path}/config/cache_config.yaml`);
   expect(found).toContain(`mkdir -p ${path}/data`);
   expect(found).toContain(`mkdir -p ${path}/logs`);
@@ -39,7 +39,7 @@ test("ignores the options after an HAProxy socket path", async () => {
   const program = dir.writeFile("bin/haproxy", "#!/bin/sh\nexec sleep 9\n");
   const socket = dir.writeFile("master.sock", "");
   const found = await runCheck(`${program} -W -db -S ${socket},mode,600,level,admin`, dir);
-  expect(formatProblems(found)).not.toContain("there is no such file");
+  expect(formatProblems(found)).not.toContain("file does not exist");
 });
 
 test("finds a misplaced program elsewhere in the same tree", async () => {
@@ -59,7 +59,7 @@ test("passes a service whose files exist and whose port is open", async () => {
     `${program} --config ${config} --port ${port} --data-dir ${data}`,
     dir,
   );
-  expect(summarizeFindings(found)).toEqual([`ok: listens on port ${port}`]);
+  expect(summarizeFindings(found)).toEqual([`ok: listening on port ${port}`]);
 });
 
 test.for([
@@ -69,7 +69,7 @@ test.for([
     name: "without its interpreter",
     mode: 0o755,
     text: "#!/opt/none/python3\n",
-    says: "not there",
+    says: "was not found",
   },
   { name: "empty", mode: 0o755, text: "", says: "is empty" },
 ])("reports a program that is $name", async ({ mode, says, text }) => {
@@ -89,7 +89,7 @@ test("reports a binary built for another C library", async () => {
   elf.writeBigUInt64LE(30n, 96);
   elf.write("/lib/ld-musl-nowhere.so.1\0", 128, "latin1");
   const found = formatProblems(await runCheck(dir.writeFile("server", elf), dir));
-  expect(found).toContain("it needs /lib/ld-musl-nowhere.so.1");
+  expect(found).toContain("the dynamic loader /lib/ld-musl-nowhere.so.1 is missing");
 });
 
 test("checks paths in a config file, and certificates only when TLS is enabled", async () => {
@@ -99,8 +99,10 @@ test("checks paths in a config file, and certificates only when TLS is enabled",
     `storage:\n  data_directory: "${dir.path}/data"\nenable_ssl: ${tls}\nssl_cert_file: ${dir.path}/c.crt\n`;
   const config = dir.writeFile("a.yaml", text(true), 0o644);
   const found = formatProblems(await runCheck(`${server} -c ${config}`, dir));
-  expect(found).toContain(`${config}, line 2: data_directory\nthere is no folder ${dir.path}/data`);
-  expect(found).toContain(`there is no file ${dir.path}/c.crt`);
+  expect(found).toContain(
+    `${config}, line 2: data_directory\ndirectory ${dir.path}/data does not exist`,
+  );
+  expect(found).toContain(`file ${dir.path}/c.crt does not exist`);
   dir.writeFile("a.yaml", text(false), 0o644);
   expect(formatProblems(await runCheck(`${server} -c ${config}`, dir))).not.toContain("c.crt");
 });
@@ -110,7 +112,7 @@ test("reports a directory where a file is expected", async () => {
   const server = dir.writeFile("server", "#!/bin/sh\necho\n");
   const config = dir.mkdir("app.yaml");
   expect(formatProblems(await runCheck(`${server} --config=${config}`, dir))).toContain(
-    "is a folder",
+    "expected a file but found a directory",
   );
 });
 
@@ -120,7 +122,7 @@ test("reports a closed port and lists the open ones", async () => {
   const config = dir.writeFile("a.yaml", "network:\n  listen_port: 9\n", 0o644);
   const openPort = await listen();
   const found = formatProblems(await runCheck(`${server} --config ${config}`, dir));
-  expect(found).toContain("nothing listens on port 9");
+  expect(found).toContain("nothing is listening on port 9");
   expect(found).toContain(String(openPort));
 });
 
@@ -128,11 +130,13 @@ test("reports the exit status and output of a trial run", async () => {
   const dir = new TestDirectory();
   const server = dir.writeFile("server", "#!/bin/sh\necho cannot bind: in use >&2\nexit 3\n");
   const found = formatProblems(await runCheck(server, dir, true));
-  expect(found).toContain("ended at once, with status 3\nit says: cannot bind: in use");
+  expect(found).toContain(
+    "exited during a trial run with status 3\nlast output: cannot bind: in use",
+  );
 });
 
 test("reports an unexpanded shell variable as a missing program", async () => {
   expect(summarizeFindings(await runCheck("$SERVER --x", new TestDirectory()))).toEqual([
-    "fail: there is no such program in the PATH",
+    "fail: not found in PATH",
   ]);
 });

@@ -104,7 +104,7 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
   }
 
   test("reports no problems on a healthy network", async () => {
-    const reached = `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`;
+    const reached = `${hosts[0].ip}:7946 is reachable over TCP and UDP (checked from 2 peers)`;
     await eventually("both peers confirm the address and nothing is wrong", async () => {
       const { code, findings } = await runDoctorOnHost();
       return code === 0 && findings.some(({ found }) => found === reached);
@@ -115,7 +115,7 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
     for (const from of [hosts[0], hosts[2]]) {
       dropPackets({ from, to: hosts[1], protocol: "udp", port: 7_946 });
     }
-    const result = await waitForFinding(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
+    const result = await waitForFinding(`m1 at ${hosts[1].ip}:7946: unreachable over UDP`);
     expect(result.code).toBe(1);
   });
 
@@ -124,16 +124,16 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
       dropPackets({ from, to: hosts[0], protocol: "udp", port: 7_946 });
     }
     const result = await waitForFinding(
-      "none of m1, m2 is heard, though they answer when they are asked directly",
+      "no acknowledgement from m1, m2, although direct probes succeed",
     );
     expect(formatFindings(result)).toContain(
-      "UDP packets to the gossip port of this machine do not arrive",
+      "a firewall on this host is probably dropping UDP packets",
     );
   });
 
   test("names a single peer whose UDP packets do not arrive", async () => {
     dropPackets({ from: hosts[2], to: hosts[0], protocol: "udp", port: 7_946 });
-    await waitForFinding("no confirmation from m2");
+    await waitForFinding("no acknowledgement from m2");
   });
 
   test("distinguishes a remote service that is stopped, on another port, bound to loopback or firewalled", async () => {
@@ -144,15 +144,17 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
     webs.push(await WebProcess.start({ name: "m1", ip: address, port: 8081, within }));
     const wrongPort = formatFindings(await runDoctorOnHost(writeProxyConfig(8080)));
     expect(wrongPort).toContain("the port may be wrong: 8081 is open on m1, and 8080 is not");
-    expect(wrongPort).toContain("on m1: gossipd tags -set port=8081");
+    expect(wrongPort).toContain(
+      "on m1: if the service uses port 8081, run: gossipd tags -set port=8081",
+    );
     webs.push(await WebProcess.start({ name: "m1", ip: "127.0.0.1", port: 8082, within }));
     const loopbackOnly = formatFindings(await runDoctorOnHost(writeProxyConfig(8082)));
-    expect(loopbackOnly).toContain("on m1 the service listens on port 8082 of 127.0.0.1 alone");
+    expect(loopbackOnly).toContain("the service on m1 listens on port 8082 on loopback only");
     dropPackets({ from: hosts[0], to: hosts[1], protocol: "tcp", port: 8081 });
     const firewalled = await runDoctorOnHost(writeProxyConfig(8081));
-    expect(formatFindings(firewalled)).toContain("does not answer: packets to it get lost");
-    expect(formatFindings(firewalled)).toContain("let TCP port 8081 through on m1");
-    expect(listFailures(firewalled).at(-1)).toMatch(/^pool: .*HAProxy answers 503/);
+    expect(formatFindings(firewalled)).toContain("connection timed out");
+    expect(formatFindings(firewalled)).toContain("allow TCP port 8081 on m1");
+    expect(listFailures(firewalled).at(-1)).toMatch(/^pool: .*HAProxy returns 503/);
   });
 
   test("reports a partition when a failed member still responds", async () => {
@@ -165,7 +167,7 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
     } finally {
       endIsolation();
     }
-    const result = await waitForFinding("is taken for failed, but an agent answers there");
+    const result = await waitForFinding("marked as failed, but an agent responds at that address");
     expect(formatFindings(result)).toContain(
       `gossipd join -rpc-addr=${hosts[0].ip}:7373 ${hosts[2].ip}:7946`,
     );
@@ -176,6 +178,8 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
     cleanups.push(() => agents[2]?.thaw());
     await waitForMemberStatuses(agents.slice(0, 1), { m2: "failed" });
     const stopped = formatFindings(await runDoctorOnHost());
-    expect(stopped).toMatch(/member m2 at \S+\nis taken for failed, and does not answer \(mute\)/);
+    expect(stopped).toMatch(
+      /member m2 at \S+\nmarked as failed and not responding \(connected, but no reply\)/,
+    );
   });
 });

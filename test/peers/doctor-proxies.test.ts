@@ -85,13 +85,13 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
 
   test("explains an empty pool when no member has the role tag or a port", async () => {
     const none = await diagnoseRunning();
-    expect(listFailures(none).join("\n")).toContain('no member matches "members": "role=web"');
+    expect(listFailures(none).join("\n")).toContain('no member matches the selector "role=web"');
     expect(formatFindings(none)).toContain("web1 has role=cache");
     expect(formatFindings(none)).toContain("gossipd tags -set role=web");
-    expect(listFailures(none).at(-1)).toMatch(/^pool: backend web .*HAProxy answers 503/);
+    expect(listFailures(none).at(-1)).toMatch(/^pool: backend web .*HAProxy returns 503/);
     await web1.cli(["tags", "-set", "role=web"]);
     await eventually("the tag is known", async () =>
-      formatFindings(await diagnoseRunning()).includes("member web1 becomes no server"),
+      formatFindings(await diagnoseRunning()).includes("member web1 was rejected"),
     );
     expect(formatFindings(await diagnoseRunning())).toContain("gossipd tags -set port=PORT");
     await web1.cli(["tags", "-set", `port=${web.port}`]);
@@ -116,14 +116,19 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     await haproxy.child.stop();
     try {
       const stopped = await diagnoseRunning();
-      expect(listFailures(stopped).join("\n")).toMatch(/proxy-process: .*HAProxy does not answer/);
+      expect(listFailures(stopped).join("\n")).toMatch(
+        /proxy-process: .*HAProxy is not responding/,
+      );
       expect(formatFindings(stopped)).toContain(
-        `start it: haproxy -W -D -f ${haproxy.layout.config}`,
+        `start HAProxy: haproxy -W -D -f ${haproxy.layout.config}`,
       );
     } finally {
       await haproxy.run();
     }
-    await eventually("all is well again", async () => (await diagnoseRunning()).code === 0);
+    await eventually(
+      "doctor reports no problems",
+      async () => (await diagnoseRunning()).code === 0,
+    );
   });
 
   test("names the host whose service is not listening", async () => {
@@ -137,22 +142,25 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     } finally {
       web = await WebProcess.start({ name: "web1", ip: ip(2), port: web.port });
     }
-    await eventually("all is well again", async () => (await diagnoseRunning()).code === 0);
+    await eventually(
+      "doctor reports no problems",
+      async () => (await diagnoseRunning()).code === 0,
+    );
   });
 
   test("reports a missing binary, config, template, state directory or markers before startup", async () => {
     const program = await diagnoseBeforeStart(balancer({ binary: "/opt/nowhere/haproxy" }));
     expect(listFailures(program)[0]).toBe(
-      "proxy-program: HAProxy: there is no program /opt/nowhere/haproxy",
+      "proxy-program: HAProxy: cannot execute /opt/nowhere/haproxy",
     );
     const file = join(directory, "none.cfg");
     expect(listFailures(await diagnoseBeforeStart(balancer({ config: file })))[0]).toBe(
-      `proxy-config: ${file}: there is no such file`,
+      `proxy-config: ${file}: file does not exist`,
     );
     const template = join(directory, "none.liquid");
     const templated = await diagnoseBeforeStart(balancer({ template }));
     expect(listFailures(templated).join("\n")).toContain(
-      `template ${template}: there is no such file`,
+      `template ${template}: file does not exist`,
     );
     const missingStateDir = await diagnoseBeforeStart({
       ...balancer(),
@@ -169,7 +177,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   test("suggests gossipd ready when the last member is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
     await eventually("it is drained", async () =>
-      formatFindings(await diagnoseRunning()).includes("web1 is draining"),
+      formatFindings(await diagnoseRunning()).includes("web1 (draining)"),
     );
     expect(formatFindings(await diagnoseRunning())).toContain(
       `gossipd ready -rpc-addr=${lb.rpc} web1`,
@@ -215,10 +223,10 @@ http {
     await web.child.kill();
     const down = proxyFailures(await runDoctor(flags));
     expect(down[0]).toMatch(/^backend: server web\/\S+ at .*connection refused/);
-    expect(down.at(-1)).toMatch(/^pool: upstream web .*nginx answers 502/);
+    expect(down.at(-1)).toMatch(/^pool: upstream web .*nginx returns 502/);
     await nginx.child.stop();
     expect(proxyFailures(await runDoctor(flags)).join("\n")).toContain(
-      "proxy-process: nginx's process: nginx is not running",
+      "proxy-process: nginx process: nginx is not running",
     );
     writeFileSync(nginx.layout.config, text(web.port)(nginx.layout).replace("listen", "lissten"));
     const refused = proxyFailures(await runDoctor(flags));
@@ -263,25 +271,27 @@ describe.skipIf(missing.length > 0)("doctor with keepalived", () => {
     const findings = await diagnoseConfig(
       script("weight 2", "/usr/bin/killall -0 haproxy") + tracked,
     );
-    expect(findings).toContain("vrrp_script check_haproxy has weight 2: the address never moves");
-    expect(findings).toContain('remove the line "weight 2"');
+    expect(findings).toContain(
+      "vrrp_script check_haproxy has weight 2, so a failed check does not trigger a failover",
+    );
+    expect(findings).toContain('remove "weight 2"');
     expect(findings).toContain("kill -0");
     const slow = await diagnoseConfig(script("weight -20", "/bin/true") + tracked);
-    expect(slow).toContain("has weight -20: the address moves only after 4 to 5 s");
+    expect(slow).toContain("has weight -20, so failover takes 4 to 5 seconds");
     const validConfig = script("", "/bin/true") + tracked;
-    expect(await diagnoseConfig(validConfig)).toContain("add to global_defs");
+    expect(await diagnoseConfig(validConfig)).toContain("to global_defs in");
     expect(await diagnoseConfig(globalDefs + validConfig)).not.toContain("keepalived.conf");
     expect(
       await diagnoseConfig(globalDefs + validConfig.replace("priority", "priorrity")),
-    ).toContain("keepalived refuses it");
+    ).toContain("keepalived rejects the configuration");
   });
 
-  test("reports a missing interface, a missing script and an instance that tracks nothing", async () => {
+  test("reports a missing interface, a missing script and an instance that does not track the proxy", async () => {
     const findings = await diagnoseConfig(
       script("", "/opt/nowhere/check.sh") + instance("eth99", ""),
     );
-    expect(findings).toContain("runs /opt/nowhere/check.sh, which is not there");
+    expect(findings).toContain("runs /opt/nowhere/check.sh, which was not found");
     expect(findings).toMatch(/change "interface eth99" in \S+ to one of: /);
-    expect(findings).toContain("VI_1 tracks nothing");
+    expect(findings).toContain("VI_1 does not track the proxy");
   });
 });

@@ -179,40 +179,43 @@ backend cache
     test.for([
       {
         name: "whose program is missing",
-        spoil: (directory: string) =>
+        breakService: (directory: string) =>
           renameSync(`${directory}/bin/server.cjs`, `${directory}/bin/other`),
-        first: /^service: program .*bin\/server\.cjs: there is no such file$/,
+        first: /^service: program .*bin\/server\.cjs: file does not exist$/,
         remedy: "bin/server.cjs",
       },
       {
         name: "whose program is not executable",
-        spoil: (directory: string) => chmodSync(`${directory}/bin/server.cjs`, 0o644),
-        first: /^service: program .*: is not executable$|^service: service .*: is not executable$/,
+        breakService: (directory: string) => chmodSync(`${directory}/bin/server.cjs`, 0o644),
+        first: /^service: program .*: not executable$|^service: service .*: not executable$/,
         remedy: "chmod +x",
       },
       {
         name: "whose configuration is missing",
-        spoil: (directory: string) =>
+        breakService: (directory: string) =>
           renameSync(`${directory}/config/cache.yaml`, `${directory}/config/node1.yaml`),
-        first: /^service: --config .*cache\.yaml: there is no such file$/,
+        first: /^service: --config .*cache\.yaml: file does not exist$/,
         remedy: "config/node1.yaml",
       },
       {
-        name: "whose folder is missing",
-        spoil: (directory: string) => rmSync(`${directory}/data`, { recursive: true }),
-        first: /^service: --data-dir .*data: there is no such folder$/,
+        name: "whose directory is missing",
+        breakService: (directory: string) => rmSync(`${directory}/data`, { recursive: true }),
+        first: /^service: --data-dir .*data: directory does not exist$/,
         remedy: "mkdir -p",
       },
-    ])("reports services $name before the resulting 503", async ({ first, remedy, spoil }) => {
-      const flags = await startServices(spoil);
-      const result = await runDoctor([...rpcFlags(), ...flags]);
-      expect(result.code).toBe(1);
-      expect(listFailures(result)[0]).toMatch(first);
-      expect(result.findings[0]?.remedy.join("\n")).toContain(remedy);
-      expect(listFailures(result).at(-1)).toMatch(
-        /^pool: backend cache of .*: HAProxy answers 503/,
-      );
-    });
+    ])(
+      "reports services $name before the resulting 503",
+      async ({ first, remedy, breakService }) => {
+        const flags = await startServices(breakService);
+        const result = await runDoctor([...rpcFlags(), ...flags]);
+        expect(result.code).toBe(1);
+        expect(listFailures(result)[0]).toMatch(first);
+        expect(result.findings[0]?.remedy.join("\n")).toContain(remedy);
+        expect(listFailures(result).at(-1)).toMatch(
+          /^pool: backend cache of .*: HAProxy returns 503/,
+        );
+      },
+    );
 
     test("suggests a nearby open port when a service does not listen on its tagged port", async () => {
       await startServices(() => {}, 1);
@@ -222,7 +225,7 @@ backend cache
       expect(first?.about).toBe(`server cache/cache1 at ${ip(host)}:${port}`);
       expect(first?.cause).toContain(`the port may be wrong: ${port + 1} (`);
       expect(first?.remedy[0]).toBe(
-        `if that is the service, on cache1: gossipd tags -set port=${port + 1}`,
+        `on cache1: if the service uses port ${port + 1}, run: gossipd tags -set port=${port + 1}`,
       );
       expect(second?.about).toContain("cache/cache2");
     });
@@ -230,9 +233,11 @@ backend cache
     test("starts the report with the 503 and its remedies when all services are down", async () => {
       const text = await runDoctorText(rpcFlags());
       expect(text).toMatch(
-        /^backend cache of \S+: HAProxy answers 503, since none of its 2 servers accepts connections\n/,
+        /^backend cache of \S+: HAProxy returns 503 because none of its 2 servers accepts connections\n/,
       );
-      expect(text).toMatch(/1\. server cache\/cache1 at \S+: connection refused: nothing listens/);
+      expect(text).toMatch(
+        /1\. server cache\/cache1 at \S+: connection refused: nothing is listening/,
+      );
       expect(text).toContain("Fix:   start the service on cache1");
       expect(text).toContain("gossipd doctor -service");
     });
@@ -249,7 +254,7 @@ backend cache
         `${defaultsSection}backend cache\n    server cache1 ${ip(11)}:${port}\n`,
       );
       expect(formatFindings(await runDoctor([...rpcFlags(), `-proxy-config=${config}`]))).toContain(
-        `listens on port ${port} of 127.0.0.1 alone`,
+        `listens on port ${port} on 127.0.0.1 only`,
       );
     });
 
@@ -266,10 +271,10 @@ backend cache
       writeFileSync(config, text);
       const result = await runDoctor(rpcFlags());
       expect(listFailures(result).join("\n")).toMatch(
-        /reload: .*cache\/other is in the file alone; cache\/cache1 is in the process alone/,
+        /reload: .*cache\/other is on disk but not loaded; cache\/cache1 is loaded but not on disk/,
       );
       expect(formatFindings(result)).toContain(
-        "alive with role=cache, but not in the file: cache1, cache2",
+        "live members with role=cache are missing from the file: cache1, cache2",
       );
       expect(formatFindings(result)).toContain(`gossipd handlers log -rpc-addr=${lb.rpc}`);
       expect(formatFindings(result)).toContain(
@@ -288,14 +293,14 @@ backend cache
         /^proxy-config: .*HAProxy refuses .*unknown keyword 'bindd'/,
       );
       expect(formatFindings(refused)).toContain(`change line 4 of ${config}: bindd *:80`);
-      expect(listFailures(gone)[0]).toBe(`proxy-config: ${config}: there is no such file`);
+      expect(listFailures(gone)[0]).toBe(`proxy-config: ${config}: file does not exist`);
     });
 
     test("reports an agent without a handler and an agent whose handler fails", async () => {
       const none = await start("none", 20, [`-join=${lb.gossip}`]);
       const proxy = `-proxy-config=${haproxy.layout.config}`;
       expect(formatFindings(await runDoctor([`-rpc-addr=${none.rpc}`, proxy]))).toContain(
-        "nobody writes servers into it",
+        "nothing updates this file",
       );
       const script = join(directory, "broken.sh");
       writeFileSync(
@@ -309,7 +314,7 @@ backend cache
       ]);
       await eventually("its journal has a run that failed", async () => {
         const result = await runDoctor([`-rpc-addr=${broken.rpc}`, proxy]);
-        return formatFindings(result).includes("a program or file that it names was not found");
+        return formatFindings(result).includes("a command or file was not found");
       });
       await Promise.all([none, broken].map((agent) => agent.cli(["leave"])));
     });
@@ -328,13 +333,13 @@ backend cache
         `-proxy-config=${haproxy.layout.config}`,
       ]);
       expect(listFailures(result)).toContain(
-        `handler: handler *=${directory}/none.sh: there is no such file`,
+        `handler: handler *=${directory}/none.sh: file does not exist`,
       );
       expect(result.findings.map(({ found }) => found)).toContain(
-        "it runs, as member serf (one of Serf's, or an older gossipd)",
+        "running as member serf (Serf or an older gossipd)",
       );
       expect(result.findings.map(({ found }) => found)).toContain(
-        `${agent.gossip} is reached over TCP and UDP (asked of 3)`,
+        `${agent.gossip} is reachable over TCP and UDP (checked from 3 peers)`,
       );
       await agent.end();
     });
@@ -343,10 +348,10 @@ backend cache
       const token = join(directory, "token.json");
       writeFileSync(token, '{"rpc_auth": "secret"}');
       const gone = await runDoctor([`-rpc-addr=${ip(99)}:7373`]);
-      expect(listFailures(gone)[0]).toMatch(/^agent: .*it is not running: /);
+      expect(listFailures(gone)[0]).toMatch(/^agent: .*not running: /);
       const guarded = await start("guarded", 22, [`-config-file=${token}`]);
       const refused = await runDoctor([`-rpc-addr=${guarded.rpc}`]);
-      expect(listFailures(refused)[0]).toMatch(/^agent: .*it refuses us/);
+      expect(listFailures(refused)[0]).toMatch(/^agent: .*authentication failed/);
       const authorized = await runDoctor([`-rpc-addr=${guarded.rpc}`, "-rpc-auth=secret"]);
       expect(listFailures(authorized)).toEqual([]);
       expect(JSON.stringify(authorized)).not.toContain("secret");

@@ -203,7 +203,8 @@ function sortFindings(findings: readonly Finding[]): readonly Finding[] {
 export function formatDoctorJson(report: DoctorReport): string {
   const { cutOff, findings } = report;
   const verdict = getVerdict(report);
-  return `${toJson({ verdict, cutOff, findings: sortFindings(findings) })}\n`;
+  const entries = sortFindings(findings).map(({ hostSteps: _, ...finding }) => finding);
+  return `${toJson({ verdict, cutOff, findings: entries })}\n`;
 }
 
 /**
