@@ -43,9 +43,9 @@ const bundledPage = new URL("../page/page.html", import.meta.url);
  * would waste memory.
  */
 const pageRoute = get("/", "page", {
-  summary: "A page that shows all this, live",
+  summary: "Show the live dashboard",
   successResponse: responseSpec(
-    "One file; nothing else is fetched but /v1.",
+    "A self-contained HTML page that only calls the /v1 API.",
     stringSchema,
     "text/html",
   ),
@@ -64,8 +64,8 @@ export const routes: readonly Route[] = [
   ...readRoutes,
   ...writeRoutes,
   get("/v1/openapi.json", "openapi", {
-    summary: "This document",
-    successResponse: responseSpec("OpenAPI 3.1.", { type: "object" }),
+    summary: "Get the OpenAPI document",
+    successResponse: responseSpec("An OpenAPI 3.1 document.", { type: "object" }),
     async handler(c): Promise<Response> {
       const { buildOpenApiDocument } = await lazyImport(() => import("./openapi.js"));
       return json(c, buildOpenApiDocument(routes));
@@ -88,7 +88,7 @@ export function createRequestHandler({
   const limitBody = bodyLimit({
     maxSize: limits.bodyBytes,
     onError: () => {
-      throw new HttpError(413, `the body is larger than ${limits.bodyBytes} bytes`);
+      throw new HttpError(413, `the request body exceeds ${limits.bodyBytes} bytes`);
     },
   });
   for (const { handler, method, parameters, path } of routes) {
@@ -104,12 +104,12 @@ export function createRequestHandler({
     const methods = pathRoutes.map(({ method }) => method);
     app.all(path, (c) => {
       c.env.outgoing.setHeader("allow", methods.includes("GET") ? ["HEAD", ...methods] : methods);
-      throw new HttpError(405, `${path} takes ${methods.join(" and ")} only`);
+      throw new HttpError(405, `${path} only supports ${methods.join(" and ")}`);
     });
   }
   app.notFound(() => {
-    const hint = "See /v1/openapi.json for all there is.";
-    throw new HttpError(404, "there is nothing at this path", hint);
+    const hint = "See /v1/openapi.json for the available endpoints.";
+    throw new HttpError(404, "no such endpoint", hint);
   });
   app.onError((error, c) => {
     const { body, status } = toHttpError(error, host);
@@ -131,7 +131,7 @@ export function createRequestHandler({
 function toHttpError(error: unknown, { log }: HttpHost): HttpError {
   if (error instanceof HttpError) return error;
   if (error instanceof RequestError) {
-    return new HttpError(400, "the Host header or the target of the request is none");
+    return new HttpError(400, "invalid Host header or request target");
   }
   if (error instanceof OperatorError) return new HttpError(400, error.message);
   // An invariant violation must stop the agent. Rethrow it asynchronously, because here it would
@@ -142,14 +142,18 @@ function toHttpError(error: unknown, { log }: HttpHost): HttpError {
     });
   }
   log.error({ reason: errorMessage(error) }, "http request failed");
-  return new HttpError(500, "the agent failed to answer", "Its log says why.");
+  return new HttpError(500, "internal server error", "See the agent's log for details.");
 }
 
 function readPage(file: URL): string {
   try {
     return readFileSync(file, "utf8");
   } catch {
-    throw new HttpError(404, "the page is not part of this installation", "See /v1/openapi.json.");
+    throw new HttpError(
+      404,
+      "the dashboard is not included in this installation",
+      "See /v1/openapi.json.",
+    );
   }
 }
 

@@ -58,7 +58,7 @@ export class EventStreams {
    */
   open(response: ServerResponse, { reset, seq }: ResumePoint): void {
     if (this.#streams.size >= this.#limits.streams) {
-      throw new HttpError(503, `there are ${this.#limits.streams} event streams already`);
+      throw new HttpError(503, `too many event streams (limit ${this.#limits.streams})`);
     }
     const stream: Stream = { response, seq, stalledSince: undefined };
     this.#streams.add(stream);

@@ -21,13 +21,14 @@ export function rejectForeignRequest({ connection, incoming, site }: HttpExchang
   if (!connection.isTrusted && !isAllowedHost(incoming, site.host.allowedHosts)) {
     throw new HttpError(
       403,
-      "the name in the Host header is not one of this machine",
-      "Use localhost or the address itself, or allow the name by http_hosts; a proxy in front has to send such a Host header.",
+      "the Host header is not an allowed host name",
+      "Use localhost or an IP address, or add the name to http_hosts. A reverse proxy must send " +
+        "an allowed Host header.",
     );
   }
   const { "sec-fetch-mode": mode, "sec-fetch-site": origin } = incoming.headers;
   if (origin === "cross-site" && mode !== "navigate") {
-    throw new HttpError(403, "pages of other sites are told nothing");
+    throw new HttpError(403, "cross-origin requests are not allowed");
   }
 }
 
@@ -35,7 +36,11 @@ export function rejectIfBacklogged({ site }: HttpExchange): void {
   let bytes = 0;
   for (const { unsentBytes } of site.connections.values()) bytes += unsentBytes;
   if (bytes <= site.limits.unsentBytes) return;
-  throw new HttpError(503, "clients have not taken what was sent to them", "Try again in a while.");
+  throw new HttpError(
+    503,
+    "too much response data is waiting for slow clients",
+    "Try again later.",
+  );
 }
 
 /**
@@ -45,7 +50,7 @@ export function rejectIfBacklogged({ site }: HttpExchange): void {
 export function requireToken({ connection, incoming, site }: HttpExchange, path: string): void {
   if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
   const client = connection.isTrusted ? "unix socket" : clientIp(incoming.socket);
-  site.host.log.info({ client, path }, "http client changes something");
+  site.host.log.info({ client, path }, "http write request");
 }
 
 function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {
@@ -53,20 +58,20 @@ function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string):
   if (verifyToken === undefined) {
     throw new HttpError(
       403,
-      "this agent has no http_token, so nothing can be changed over TCP",
-      "Set http_token in its configuration, or use a Unix socket: -http-addr unix:/PATH.",
+      "write requests over TCP are disabled because http_token is not set",
+      "Set http_token in the agent's configuration, or use a Unix socket: -http-addr unix:/PATH.",
     );
   }
   const [, bearer] = /^bearer +(\S+) *$/i.exec(authorization) ?? [];
   if (bearer === undefined) {
     throw new HttpError(
       401,
-      "a token is needed to change anything",
-      "Send the agent's http_token: Authorization: Bearer TOKEN.",
+      "write requests require a token",
+      "Send the agent's http_token in the header Authorization: Bearer TOKEN.",
     );
   }
   if (!verifyToken(bearer)) {
-    throw new HttpError(401, "the token is not that of this agent", "Compare it with http_token.");
+    throw new HttpError(401, "invalid token", "The token must match the agent's http_token.");
   }
 }
 

@@ -33,7 +33,7 @@ export const queryParam = {
     schema: withDescription(description, { ...integerSchema, minimum: 0 }),
     read([raw = ""], key) {
       if (/^\d{1,16}$/.test(raw) && isNonNegativeInteger(Number(raw))) return Number(raw);
-      throw invalidValueError(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+      throw invalidValueError(key, `an integer from 0 to ${Number.MAX_SAFE_INTEGER}`);
     },
   }),
   pairs: (description: string): Parameter<Readonly<Record<string, string>>> => ({
@@ -48,30 +48,30 @@ export const bodyField = {
     isRequired: true,
     read(raw = "", key) {
       if (isString(raw) && raw !== "") return raw;
-      throw invalidValueError(key, raw === "" ? "a text that is not empty" : "a text");
+      throw invalidValueError(key, raw === "" ? "a non-empty string" : "a string");
     },
   }),
   text: (description?: string) =>
-    optionalField(withDescription(description, stringSchema), "a text", isString),
+    optionalField(withDescription(description, stringSchema), "a string", isString),
   boolean: (description?: string) =>
     optionalField(withDescription(description, booleanSchema), "true or false", isBoolean),
   stringList: (description: string) =>
     optionalField(
       withDescription(description, arraySchema(stringSchema)),
-      "a list of texts",
+      "an array of strings",
       isStringArray,
     ),
   pairs: (description: string) =>
     optionalField(
       withDescription(description, stringMapSchema),
-      "an object of texts",
+      "an object with string values",
       isStringRecord,
     ),
   count(bounds: { readonly minimum: number; readonly maximum?: number }, description?: string) {
     const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
     return optionalField(
       withDescription(description, { ...integerSchema, ...bounds }),
-      `a whole number from ${minimum} to ${maximum}`,
+      `an integer from ${minimum} to ${maximum}`,
       (raw): raw is number => isNonNegativeInteger(raw) && raw >= minimum && raw <= maximum,
     );
   },
@@ -96,9 +96,9 @@ export function readParameters<Values>(
   for (const [name, raw] of query) {
     const key = known.find((candidate) => candidate === name);
     if (key === undefined)
-      throw new HttpError(400, "a parameter is not known", formatKnownKeysHint(known));
+      throw new HttpError(400, "unknown query parameter", formatKnownKeysHint(known));
     if (raw.length > 1 && table[key].schema.type !== "array") {
-      throw new HttpError(400, `${key} is given more than once`);
+      throw new HttpError(400, `${key} must not be repeated`);
     }
   }
   const values: Partial<Values> = {};
@@ -118,12 +118,12 @@ export async function readFields<Values>(
   table: FieldTable<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
   const body = parseJson(await readJsonText(c));
-  if (body === undefined) throw new HttpError(400, "the body is no JSON");
-  if (!isObject(body)) throw invalidValueError("the body", "an object of JSON");
+  if (body === undefined) throw new HttpError(400, "the request body is not valid JSON");
+  if (!isObject(body)) throw invalidValueError("the request body", "a JSON object");
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
     throw new HttpError(
       400,
-      "the body has a field that is not known",
+      "unknown field in the request body",
       formatKnownKeysHint(Object.keys(table)),
     );
   }
@@ -133,10 +133,14 @@ export async function readFields<Values>(
 export async function readJsonText(c: RouteContext): Promise<string> {
   const type = c.env.incoming.headers["content-type"] ?? "";
   if (!/^application\/json *(?:;|$)/i.test(type)) {
-    throw new HttpError(415, "the body has to be JSON", "Send Content-Type: application/json.");
+    throw new HttpError(
+      415,
+      "the request body must be JSON",
+      "Send Content-Type: application/json.",
+    );
   }
   const bytes = Buffer.from(await c.req.arrayBuffer());
-  if (!isUtf8(bytes)) throw new HttpError(400, "the body is no UTF-8");
+  if (!isUtf8(bytes)) throw new HttpError(400, "the request body is not valid UTF-8");
   return bytes.toString();
 }
 
@@ -164,9 +168,9 @@ function splitPair(pair: string, key: string): [string, string] {
 }
 
 function formatKnownKeysHint(known: readonly string[]): string {
-  return known.length === 0 ? "There are none here." : `Known: ${known.join(", ")}.`;
+  return known.length === 0 ? "This endpoint accepts none." : `Valid names: ${known.join(", ")}.`;
 }
 
 function invalidValueError(key: string, expectedType: string): HttpError {
-  return new HttpError(400, `${key} has to be ${expectedType}`);
+  return new HttpError(400, `${key} must be ${expectedType}`);
 }

@@ -26,16 +26,19 @@ import { eventFields, queryFields, rerunFields } from "./write-routes.js";
 const info = {
   title: "gossipd",
   version: "1",
-  summary: "What an agent knows of its cluster, and what it can be told to do.",
+  summary: "Inspect and control a gossipd agent and its cluster.",
   description:
-    "Served at the addresses of `-http-addr`. What is read needs no token; what changes anything needs the agent's `http_token` as a bearer, or a Unix socket. Times are ISO 8601 in UTC; durations are in milliseconds. Fields may be added. Every GET can be a HEAD.",
+    "The API is served on the `-http-addr` addresses. Read requests need no authentication. " +
+    "Write requests need the agent's `http_token` as a bearer token, unless they use a Unix " +
+    "socket. Times are ISO 8601 in UTC, and durations are in milliseconds. Later versions " +
+    "may add fields. Every GET endpoint also supports HEAD.",
   license: { name: "MIT", identifier: "MIT" },
 };
 
 const token = {
   type: "http",
   scheme: "bearer",
-  description: "The agent's `http_token`. Over a Unix socket none is needed.",
+  description: "The agent's `http_token`. Not required over a Unix socket.",
 };
 
 /** Builds the OpenAPI document for `routes`. */
@@ -88,14 +91,17 @@ function buildErrorResponses({ parameters, path, requestSchema }: Route): Schema
   const add = (status: number, description: string): void => {
     responses[status] = responseSpec(description, schemaRef("Error"));
   };
-  add(403, "Not over TCP without a token, from another site, or by this name.");
-  if (parameters || requestSchema) add(400, "A parameter or the body is not as it has to be.");
+  add(
+    403,
+    "The Host or Origin header is not allowed, or a write was sent over TCP and no `http_token` is configured.",
+  );
+  if (parameters || requestSchema) add(400, "A parameter or the request body is invalid.");
   if (requestSchema) {
-    add(401, "The token is missing or wrong.");
-    add(413, "The body is too large.");
-    add(415, "The body is no JSON.");
+    add(401, "The token is missing or invalid.");
+    add(413, "The request body is too large.");
+    add(415, "The Content-Type is not application/json.");
   }
-  if (!healthCheckPaths.includes(path)) add(503, "Too much is under way; try again.");
+  if (!healthCheckPaths.includes(path)) add(503, "The agent is busy. Try again later.");
   return responses;
 }
 
@@ -113,23 +119,26 @@ const recordOrNull = (fields: Record<string, Schema>) => nullable(objectSchema(f
 const integers = (...names: string[]) =>
   objectSchema(Object.fromEntries(names.map((name) => [name, integerSchema])));
 
-const program = withDescription("The program that is run, without its arguments.", stringSchema);
+const program = withDescription("The executable, without its arguments.", stringSchema);
 const runOrNull = nullable(schemaRef("HandlerRun"));
 const payload = {
-  payload: withDescription("Null if it is no UTF-8.", nullable(stringSchema)),
+  payload: withDescription("Null if the payload is not valid UTF-8.", nullable(stringSchema)),
   payloadBase64: stringSchema,
 };
 
 const schemas = {
-  Error: describedRecord("Every answer that is not what was asked for.", {
+  Error: describedRecord("The body of every error response.", {
     error: objectSchema({
-      code: withDescription("For programs.", enumSchema(...Object.values(httpErrorCodes))),
-      message: withDescription("What is wrong, one sentence for people.", stringSchema),
-      "hint?": withDescription("What to do about it.", stringSchema),
+      code: withDescription(
+        "Machine-readable error code.",
+        enumSchema(...Object.values(httpErrorCodes)),
+      ),
+      message: withDescription("Human-readable error message.", stringSchema),
+      "hint?": withDescription("Suggested fix.", stringSchema),
     }),
   }),
   VersionRange: integers("min", "max", "current"),
-  MemberInfo: describedRecord("A member as this agent sees it.", {
+  MemberInfo: describedRecord("A cluster member, as seen by this agent.", {
     name: stringSchema,
     address: withDescription("ip:port", stringSchema),
     ip: stringSchema,
@@ -139,102 +148,102 @@ const schemas = {
     protocol: schemaRef("VersionRange"),
     delegate: schemaRef("VersionRange"),
     rttMillis: withDescription(
-      "Round-trip time to this member as network coordinates estimate it; null if one of them is not known.",
+      "Round-trip time estimated from network coordinates. Null if either coordinate is unknown.",
       nullable(numberSchema),
     ),
     lastRttMillis: withDescription(
-      "Of the last ping that was acked in time.",
+      "Round-trip time of the last probe that was acknowledged in time.",
       nullable(numberSchema),
     ),
     lastAckedAt: nullable(dateTimeSchema),
-    lostProbes: withDescription(
-      "Probes that nobody answered, as far as the chronicle reaches back.",
-      integerSchema,
-    ),
+    lostProbes: withDescription("Number of unanswered probes in the event history.", integerSchema),
     suspectedBy: withDescription(
-      "Names of those who suspect it, the first one first; empty: nobody does.",
+      "Members that suspect this member, earliest first. Empty if it is not suspected.",
       arraySchema(stringSchema),
     ),
     suspectedSince: nullable(dateTimeSchema),
   }),
-  LoopDelays: describedRecord("How late timers came in the last minute, in milliseconds.", {
+  LoopDelays: describedRecord("Event loop delay over the last minute, in milliseconds.", {
     p50: numberSchema,
     p99: numberSchema,
     max: numberSchema,
   }),
   ResolvedPlace: objectSchema({
     ip: stringSchema,
-    port: withDescription("null: it has no SRV record.", nullable(integerSchema)),
+    port: withDescription("Null if there is no SRV record.", nullable(integerSchema)),
     weight: integerSchema,
-    target: withDescription("The name that has the address.", stringSchema),
+    target: withDescription("The host name that resolves to this address.", stringSchema),
   }),
-  Resolution: describedRecord("What a program gets that looks a name up.", {
-    name: withDescription("The whole name.", stringSchema),
+  Resolution: describedRecord("The result of a DNS lookup.", {
+    name: withDescription("The fully qualified name.", stringSchema),
     result: enumSchema("found", "empty", "unknown", "foreign"),
     places: arraySchema(schemaRef("ResolvedPlace")),
     some: withDescription(
-      "Of so many of them a client is told, by chance; null: of all.",
+      "Maximum number of records per response, chosen at random. Null if there is no limit.",
       nullable(integerSchema),
     ),
     members: withDescription(
-      "Every member of which was to be decided whether it belongs to the answer.",
+      "All members that were considered for the response.",
       arraySchema(
         objectSchema({
           name: stringSchema,
           place: nullable(schemaRef("ResolvedPlace")),
           reason: withDescription(
-            "Why it is in no answer, or what else there is to be said.",
+            "Why the member is excluded, or another note about it.",
             stringSchema,
           ),
         }),
       ),
     ),
     servers: withDescription(
-      "Where the agent answers DNS; empty: nowhere.",
+      "Addresses of the agent's DNS server. Empty if DNS is disabled.",
       arraySchema(stringSchema),
     ),
   }),
-  SelfInfo: describedRecord("The agent as it sees itself.", {
+  SelfInfo: describedRecord("The state of the local agent.", {
     name: stringSchema,
-    address: withDescription("ip:port that others are told.", stringSchema),
+    address: withDescription("The advertised address, as ip:port.", stringSchema),
     version: stringSchema,
     startedAt: dateTimeSchema,
     joined: withDescription(
-      "False while there is a seed to join, and no member has told of the others yet.",
+      "False if seeds are configured and no member list has been received yet.",
       booleanSchema,
     ),
     settled: withDescription(
-      "Joined, nobody is suspected, and for two seconds nothing has changed of what is known of the members.",
+      "True if the agent has joined, no member is suspected, and membership has not changed for two seconds.",
       booleanSchema,
     ),
     encrypted: booleanSchema,
-    health: withDescription("Lifeguard's score: 0 is healthy.", integerSchema),
-    isolated: withDescription("There should be others, and nobody at all is heard.", booleanSchema),
+    health: withDescription("Lifeguard local health score. 0 is healthy.", integerSchema),
+    isolated: withDescription(
+      "True if the agent expects peers but receives no packets from any of them.",
+      booleanSchema,
+    ),
     loopDelayMillis: schemaRef("LoopDelays"),
     rssBytes: integerSchema,
     members: integers("alive", "leaving", "left", "failed", "suspected"),
     balancers: arraySchema(stringSchema),
-    handlers: withDescription("Event handlers that are configured.", integerSchema),
+    handlers: withDescription("Configured event handlers.", integerSchema),
     profile: stringSchema,
     rpc: withDescription(
-      "Where it takes commands from its own machine, host:port; empty if it does not.",
+      "RPC address for local clients, as host:port. Empty if RPC is disabled.",
       stringSchema,
     ),
-    "dns?": withDescription("Where it answers DNS.", arraySchema(stringSchema)),
-    rpcAuth: withDescription("Commands need its `rpc_auth`.", booleanSchema),
+    "dns?": withDescription("Addresses of the agent's DNS server.", arraySchema(stringSchema)),
+    rpcAuth: withDescription("True if RPC requires the `rpc_auth` token.", booleanSchema),
   }),
   Deed: withDescription(
-    "One thing that the agent saw or did. All further fields depend on its kind.",
+    "An event that the agent observed or an action that it took. The other fields depend on `kind`.",
     {
       ...objectSchema({
         kind: enumSchema(...agentEventKinds),
-        "node?": withDescription("The member that it is about.", stringSchema),
+        "node?": withDescription("The member that the event refers to.", stringSchema),
       }),
       additionalProperties: true,
     },
   ),
   Entry: objectSchema({
-    seq: withDescription("Counts from 1 and grows by one.", integerSchema),
+    seq: withDescription("Sequence number, starting at 1.", integerSchema),
     at: dateTimeSchema,
     deed: schemaRef("Deed"),
   }),
@@ -248,27 +257,28 @@ const schemas = {
     ],
   }),
   MemberEvent: describedRecord(
-    "Event `member`: members joined, left, failed, changed or were forgotten. They are told as they are now.",
+    "The `member` event: members joined, left, failed, were updated or were reaped. Contains " +
+      "their current state.",
     {
       at: dateTimeSchema,
       event: enumSchema(...memberEvents),
       members: arraySchema(schemaRef("MemberInfo")),
     },
   ),
-  UserEvent: describedRecord("Event `user`.", {
+  UserEvent: describedRecord("The `user` event: a user event was received.", {
     at: dateTimeSchema,
     name: stringSchema,
     ltime: integerSchema,
     coalesce: booleanSchema,
     ...payload,
   }),
-  QueryEvent: describedRecord("Event `query`: a member asked the cluster.", {
+  QueryEvent: describedRecord("The `query` event: a member sent a query.", {
     at: dateTimeSchema,
     name: stringSchema,
     ltime: integerSchema,
   }),
   Reset: describedRecord(
-    "Event `reset`: the stream does not go on where it was told to; what was missed is to be asked for.",
+    "The `reset` event: the stream could not resume at the requested position. Fetch the current state again.",
     { why: enumSchema("restarted", "forgotten") },
   ),
   HandlerRun: objectSchema({
@@ -276,11 +286,14 @@ const schemas = {
     script: program,
     filters: arraySchema(stringSchema),
     event: stringSchema,
-    nodes: withDescription("The first of those that it was told of.", arraySchema(stringSchema)),
-    count: withDescription("How many it was told of.", integerSchema),
+    nodes: withDescription(
+      "The members passed to the handler. Long lists are truncated.",
+      arraySchema(stringSchema),
+    ),
+    count: withDescription("Total number of members passed to the handler.", integerSchema),
     startedAt: dateTimeSchema,
     tookMillis: withDescription(
-      "Null while it runs, and if it was interrupted.",
+      "Null if the run is in progress or was interrupted.",
       nullable(numberSchema),
     ),
     attempt: integerSchema,
@@ -288,7 +301,7 @@ const schemas = {
     result: enumSchema("running", "ok", "failed", "timed out", "stopped", "interrupted"),
     failure: nullable(stringSchema),
     exitStatus: nullable(integerSchema),
-    output: withDescription("The end of what it wrote.", stringSchema),
+    output: withDescription("The last part of the handler's output.", stringSchema),
   }),
   HandlerState: objectSchema({
     script: program,
@@ -311,7 +324,7 @@ const schemas = {
   Handlers: objectSchema({
     handlers: arraySchema(schemaRef("HandlerState")),
     journal: withDescription(
-      "The journal's file; null if runs are remembered only until the agent ends.",
+      "Path of the handler journal. Null if runs are kept only in memory.",
       nullable(stringSchema),
     ),
   }),
@@ -321,12 +334,12 @@ const schemas = {
     nodes: arraySchema(stringSchema),
     count: integerSchema,
     leftOut: withDescription(
-      "Members of the old run of which it holds no more.",
+      "Members of the original run to which the event no longer applies.",
       arraySchema(stringSchema),
     ),
-    run: withDescription("Null if it had not ended in the time that was given.", runOrNull),
+    run: withDescription("Null if the run did not finish within the wait time.", runOrNull),
   }),
-  Server: describedRecord("What is wanted and what is served, side by side.", {
+  Server: describedRecord("The desired and live state of the load balancers.", {
     node: stringSchema,
     ip: stringSchema,
     port: integerSchema,
@@ -403,7 +416,7 @@ const schemas = {
     self: stringSchema,
     joined: booleanSchema,
     virtualIp: withDescription(
-      "The address that moves between balancers; null if there is none.",
+      "The virtual IP, or null if none is configured.",
       recordOrNull({
         address: stringSchema,
         interface: nullable(stringSchema),
@@ -435,20 +448,23 @@ const schemas = {
     settled: booleanSchema,
     leaving: booleanSchema,
   }),
-  LbOrder: describedRecord("As `gossipd lb` gives them.", {
+  LbOrder: describedRecord("A load balancer command, as sent by `gossipd lb`.", {
     kind: enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
-    "balancer?": withDescription("Only this one; all without it.", stringSchema),
-    "pool?": withDescription("For accept.", stringSchema),
-    "node?": withDescription("For forgive, override and prefer.", stringSchema),
-    "admission?": withDescription("For override.", enumSchema(...adminStates, "none")),
-    "for?": withDescription("How long an override holds, as in 10m.", stringSchema),
+    "balancer?": withDescription("Name of the balancer. Defaults to all balancers.", stringSchema),
+    "pool?": withDescription("Used by `accept`.", stringSchema),
+    "node?": withDescription("Used by `forgive`, `override` and `prefer`.", stringSchema),
+    "admission?": withDescription("Used by `override`.", enumSchema(...adminStates, "none")),
+    "for?": withDescription("Duration of an override, such as 10m.", stringSchema),
   }),
   UserEventRequest: buildBodySchema(eventFields),
   QueryRequest: buildBodySchema(queryFields),
   QueryAnswers: objectSchema({
-    acks: withDescription("Members that have got it.", arraySchema(stringSchema)),
+    acks: withDescription("Members that acknowledged the query.", arraySchema(stringSchema)),
     responses: arraySchema(objectSchema({ from: stringSchema, ...payload })),
-    truncated: withDescription("There were more than fit.", booleanSchema),
+    truncated: withDescription(
+      "True if responses were dropped because of the size limit.",
+      booleanSchema,
+    ),
   }),
   RerunRequest: buildBodySchema(rerunFields),
 };

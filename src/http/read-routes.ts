@@ -6,7 +6,7 @@ import type { TopicName, Topics } from "../observe/topics.js";
 import { type ResumePoint, toHistoryEntryJson } from "./event-log.js";
 import { streamHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
-import { queryParam, readParameters } from "./inputs.js";
+import { queryParam } from "./inputs.js";
 import { get, json, notFoundResponse, type Route, type RouteContext, sendText } from "./route.js";
 import {
   arraySchema,
@@ -17,19 +17,19 @@ import {
   stringSchema,
 } from "./schema.js";
 
-const within = queryParam.count("Milliseconds before now.");
+const within = queryParam.count("How far back to search, in milliseconds.");
 
 /** Read-only routes, which require no token. */
 export const readRoutes: readonly Route[] = [
   get("/v1/members", "members", {
-    summary: "The members, sorted by name",
+    summary: "List members, sorted by name",
     parameters: {
-      name: queryParam.text("Regular expression that the whole name has to match."),
-      status: queryParam.text("Regular expression for the status."),
-      tag: queryParam.pairs("KEY=EXPRESSION; may be given more than once."),
+      name: queryParam.text("Regular expression that must match the whole name."),
+      status: queryParam.text("Regular expression that must match the status."),
+      tag: queryParam.pairs("Tag filter of the form KEY=REGEX. Can be repeated."),
     },
     successResponse: responseSpec(
-      "All that pass the filters.",
+      "The members that match the filters.",
       arraySchema(schemaRef("MemberInfo")),
     ),
     async handler(c, { tag: tags = {}, ...filter }) {
@@ -38,31 +38,40 @@ export const readRoutes: readonly Route[] = [
     },
   }),
   get("/v1/self", "self", {
-    summary: "This agent",
+    summary: "Get the local agent's state",
     parameters: {},
-    successResponse: responseSpec("How it does.", schemaRef("SelfInfo")),
+    successResponse: responseSpec("The agent's configuration and health.", schemaRef("SelfInfo")),
     handler: async (c) => json(c, await requestTopic(c, "self", {})),
   }),
   get("/v1/resolve", "resolve", {
-    summary: "What DNS answers of a name, and why",
+    summary: "Explain how a DNS name resolves",
     parameters: {
-      name: queryParam.text("Such as web, _web._tcp or db1.node; the domain may be missing."),
+      name: queryParam.text(
+        "Name to resolve, such as web, _web._tcp or db1.node. The domain is optional.",
+      ),
     },
-    successResponse: responseSpec("Whether or not the agent answers DNS.", schemaRef("Resolution")),
+    successResponse: responseSpec(
+      "The lookup result. Available even if the DNS server is disabled.",
+      schemaRef("Resolution"),
+    ),
     handler: async (c, { name = "" }) => json(c, await requestTopic(c, "resolve", { name })),
   }),
   get("/v1/events", "events", {
-    summary: "What happens, as it happens (server-sent events)",
+    summary: "Stream events (server-sent events)",
     parameters: {
       since: queryParam.text(
-        "Begin after the event with this id, or with what happened at this time (ISO 8601) or later; a `reset` comes first if not all of that is kept.",
+        "Resume after this event ID, or from this ISO 8601 time. A `reset` event is sent first " +
+          "if some events are no longer available.",
       ),
     },
     headers: {
-      "Last-Event-ID": "The id of the last event that was got; browsers send it by themselves.",
+      "Last-Event-ID": "ID of the last event received. Browsers send this header automatically.",
     },
     successResponse: responseSpec(
-      "Events `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, `deed` (all other entries of the chronicle) and `reset`, with an object of JSON as data; comments while nothing happens. A reader that comes back with Last-Event-ID gets what it missed, as far as that is kept.",
+      "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
+        "`deed` (any other event history entry) and `reset` events, each with a JSON object " +
+        "as data. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
+        "receives the events that it missed, if they are still buffered.",
       schemaRef("Event"),
       "text/event-stream",
     ),
@@ -74,14 +83,14 @@ export const readRoutes: readonly Route[] = [
     },
   }),
   get("/v1/chronicle", "chronicle", {
-    summary: "What this agent saw and did, oldest first",
+    summary: "List the agent's event history, oldest first",
     parameters: {
-      node: queryParam.text("Only what is about this member, or may be."),
+      node: queryParam.text("Return only entries that may concern this member."),
       within,
-      after: queryParam.count("Only entries after this one, by `seq`."),
+      after: queryParam.count("Return only entries with a higher `seq`."),
     },
     successResponse: responseSpec(
-      "As far as it is kept.",
+      "The matching entries that are still retained.",
       objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
     ),
     async handler(c, { after = 0, ...filter }) {
@@ -90,34 +99,33 @@ export const readRoutes: readonly Route[] = [
     },
   }),
   get("/v1/lb", "lb", {
-    summary: "What the load balancers should serve, and what they serve",
-    successResponse: responseSpec("As in `status.json`.", schemaRef("LbStatus")),
+    summary: "Get the desired and live state of the load balancers",
+    successResponse: responseSpec("The same content as `status.json`.", schemaRef("LbStatus")),
+    parameters: {},
     otherResponses: notFoundResponse,
     handler(c) {
-      // Rejects any query parameter, although the OpenAPI document lists no 400 for this route.
-      readParameters(c, {});
       return json(c, requireBalancer(c));
     },
   }),
   get("/v1/handlers", "handlers", {
-    summary: "How the event handlers fare",
+    summary: "List event handlers and their status",
     parameters: {},
-    successResponse: responseSpec("In the order of the configuration.", schemaRef("Handlers")),
+    successResponse: responseSpec("The handlers, in configuration order.", schemaRef("Handlers")),
     async handler(c) {
       const { handlers, journal } = await requestTopic(c, "handlers", {});
       return json(c, { handlers: handlers.map(redactHandlerState), journal });
     },
   }),
   get("/v1/handlers/log", "handlersLog", {
-    summary: "Runs of event handlers on record, oldest first",
+    summary: "List recorded handler runs, oldest first",
     parameters: {
-      script: queryParam.text("Only of this one."),
-      node: queryParam.text("Only those that were told of this member, or may have been."),
+      script: queryParam.text("Return only runs of this handler."),
+      node: queryParam.text("Return only runs that may have included this member."),
       within,
-      limit: queryParam.count("The last so many of those."),
+      limit: queryParam.count("Maximum number of runs to return, counting from the most recent."),
     },
     successResponse: responseSpec(
-      "Those that are meant.",
+      "The matching runs.",
       objectSchema({ runs: arraySchema(schemaRef("HandlerRun")) }),
     ),
     async handler(c, filter) {
@@ -126,18 +134,17 @@ export const readRoutes: readonly Route[] = [
     },
   }),
   get("/healthz", "healthz", {
-    summary: "Whether the agent runs",
+    summary: "Check that the agent is running",
     successResponse: responseSpec(
-      "It does.",
+      "The agent is running.",
       objectSchema({ ok: { ...booleanSchema, const: true } }),
     ),
     handler: (c) => json(c, { ok: true }),
   }),
   get("/readyz", "readyz", {
-    summary:
-      "Whether the agent is a member that has joined, sees a settled cluster, and is not leaving",
-    successResponse: responseSpec("It is.", schemaRef("Readiness")),
-    otherResponses: { 503: responseSpec("It is not, or not yet.", schemaRef("Readiness")) },
+    summary: "Check that the agent has joined, membership is stable and the agent is not leaving",
+    successResponse: responseSpec("The agent is ready.", schemaRef("Readiness")),
+    otherResponses: { 503: responseSpec("The agent is not ready.", schemaRef("Readiness")) },
     handler(c) {
       const { joined, leaving, settled } = c.env.site.host.readiness();
       const ready = joined && settled && !leaving;
@@ -145,8 +152,12 @@ export const readRoutes: readonly Route[] = [
     },
   }),
   get("/metrics", "metrics", {
-    summary: "Numbers for Prometheus",
-    successResponse: responseSpec("Its text format.", stringSchema, "text/plain"),
+    summary: "Get Prometheus metrics",
+    successResponse: responseSpec(
+      "Metrics in the Prometheus text format.",
+      stringSchema,
+      "text/plain",
+    ),
     async handler(c) {
       const metrics = await c.env.site.host.metrics();
       return sendText(c, metrics.text, metrics.contentType, 200);
@@ -168,7 +179,7 @@ export function requireBalancer(c: RouteContext): LbStatus {
   const status = c.env.site.host.lbStatus();
   if (status !== undefined) return status;
   const hint = "Configure one with -lb or load_balancer.";
-  throw new HttpError(404, "this agent keeps no load balancer", hint);
+  throw new HttpError(404, "this agent has no load balancer", hint);
 }
 
 /**
@@ -206,6 +217,6 @@ function getResumePoint(c: RouteContext, since: string | undefined): ResumePoint
 function parseSinceTime(text: string): string {
   const time = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN;
   if (!Number.isNaN(time)) return new Date(time).toISOString();
-  const hint = "As in since=2026-01-31T12:00:00Z.";
-  throw new HttpError(400, "since has to be the id of an event, or a time", hint);
+  const hint = "Example: since=2026-01-31T12:00:00Z.";
+  throw new HttpError(400, "since must be an event ID or an ISO 8601 time", hint);
 }

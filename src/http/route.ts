@@ -86,7 +86,7 @@ export function post(
 export const healthCheckPaths = ["/healthz", "/readyz"];
 
 export const notFoundResponse = {
-  404: responseSpec("There is no such thing.", schemaRef("Error")),
+  404: responseSpec("The resource was not found.", schemaRef("Error")),
 };
 
 /** Responses up to this size do not count towards the unsent-bytes limit. */

@@ -101,7 +101,7 @@ export class HttpServer {
     server.on("clientError", handleClientError);
     const boundAddress = await listenAt(server, address);
     server.on("error", (error) => {
-      host.log.error({ reason: errorMessage(error) }, "http client could not be accepted");
+      host.log.error({ reason: errorMessage(error) }, "failed to accept http connection");
     });
     this.#servers.push(server);
     return boundAddress;
@@ -133,7 +133,7 @@ export class HttpServer {
       limit: limits.connections,
       canEvict: (socket) => this.#state.connections.get(socket)?.inFlight === 0,
       evict: (socket) => socket.destroy(),
-      onFull: () => host.log.warn(fields, "too many http clients, idle ones are closed"),
+      onFull: () => host.log.warn(fields, "too many http clients, closing idle connections"),
     });
   }
 
@@ -188,7 +188,7 @@ export class HttpServer {
       // The import can fail if an upgrade replaced the files under a running agent. That must not
       // take the agent down.
       state.host.log.error({ reason: errorMessage(error) }, "http request failed");
-      const { body, status } = new HttpError(500, "the agent failed to answer", "Restart it.");
+      const { body, status } = new HttpError(500, "internal server error", "Restart the agent.");
       outgoing.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     }
   }
@@ -230,11 +230,11 @@ function handleClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
 function clientErrorToHttpError(code: string | undefined): HttpError {
   switch (code) {
     case "HPE_HEADER_OVERFLOW":
-      return new HttpError(431, "the headers of the request are too long");
+      return new HttpError(431, "request headers are too large");
     case "ERR_HTTP_REQUEST_TIMEOUT":
-      return new HttpError(408, "the request was not complete in time");
+      return new HttpError(408, "request timed out");
     default:
-      return new HttpError(400, "the request is no HTTP that is understood here");
+      return new HttpError(400, "malformed HTTP request");
   }
 }
 
@@ -245,12 +245,12 @@ async function removeStaleSocket(path: string): Promise<void> {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return;
   if (!stats.isSocket()) {
-    throw new OperatorError(`listen unix ${path}: there is something else that is no socket`, {
+    throw new OperatorError(`listen unix ${path}: the path exists and is not a socket`, {
       code: "GOSSIPD_ERR_LISTEN_FAILED",
     });
   }
   if (await isSocketInUse(path)) {
-    throw new OperatorError(`listen unix ${path}: another process listens there`, {
+    throw new OperatorError(`listen unix ${path}: the socket is in use by another process`, {
       code: "GOSSIPD_ERR_ADDRESS_IN_USE",
     });
   }

@@ -28,12 +28,13 @@ const maxResponseBytes = 4 * 1_048_576;
 
 const messageFields = {
   name: bodyField.name(),
-  payload: bodyField.text("A text; instead of payloadBase64."),
+  payload: bodyField.text("Payload as a string. Mutually exclusive with payloadBase64."),
   payloadBase64: bodyField.text(),
 };
 
 const coalesceDescription =
-  "Of several of this name that come soon after each other, handlers may be told the last only.";
+  "Allow events with the same name in quick succession to be coalesced, so that handlers " +
+  "receive only the latest.";
 
 export const eventFields = {
   ...messageFields,
@@ -42,21 +43,25 @@ export const eventFields = {
 
 export const queryFields = {
   ...messageFields,
-  nodes: bodyField.stringList("Only these are asked."),
-  tags: bodyField.pairs("Only members whose tags match these regular expressions."),
+  nodes: bodyField.stringList("Send the query only to these members."),
+  tags: bodyField.pairs(
+    "Send the query only to members whose tags match these regular expressions.",
+  ),
   acks: withDefault(false, bodyField.boolean()),
   relayFactor: withDefault(0, bodyField.count({ minimum: 0, maximum: 255 })),
   timeoutMillis: bodyField.count(
     { minimum: 1, maximum: maxWaitMillis },
-    "As long as a cluster of that size needs by default.",
+    "Time to wait for responses. The default depends on the cluster size.",
   ),
 };
 
-const waitDescription = "How long the answer may wait for the end of the run.";
+const waitDescription = "Maximum time to wait for the run to finish.";
 
 export const rerunFields = {
-  id: bodyField.count({ minimum: 1 }, "A run on record."),
-  script: bodyField.text("The last run of this one that failed, or its last."),
+  id: bodyField.count({ minimum: 1 }, "ID of the run to repeat."),
+  script: bodyField.text(
+    "Handler whose last failed run is repeated, or its last run if none failed.",
+  ),
   waitMillis: withDefault(
     0,
     bodyField.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
@@ -66,10 +71,10 @@ export const rerunFields = {
 /** Routes that modify the cluster or the agent. All of them require the token. */
 export const writeRoutes: readonly Route[] = [
   post("/v1/event", "sendEvent", {
-    summary: "Sends a user event to all members",
+    summary: "Broadcast a user event",
     requestSchema: schemaRef("UserEventRequest"),
     successResponse: responseSpec(
-      "It is on its way.",
+      "The event was queued for broadcast.",
       objectSchema({ sent: { ...booleanSchema, const: true } }),
     ),
     async handler(c) {
@@ -79,13 +84,13 @@ export const writeRoutes: readonly Route[] = [
     },
   }),
   post("/v1/query", "query", {
-    summary: "Asks the cluster, and waits until the time for answers is over",
+    summary: "Send a query and collect responses until it times out",
     requestSchema: schemaRef("QueryRequest"),
-    successResponse: responseSpec("What was answered.", schemaRef("QueryAnswers")),
+    successResponse: responseSpec("The acks and responses received.", schemaRef("QueryAnswers")),
     async handler(c) {
       const { site } = c.env;
       const isBusy = site.queries >= site.limits.queries;
-      if (isBusy) throw new HttpError(503, "too many queries are under way");
+      if (isBusy) throw new HttpError(503, "too many queries in progress");
       site.queries += 1;
       try {
         return json(c, await runQuery(c));
@@ -95,10 +100,10 @@ export const writeRoutes: readonly Route[] = [
     },
   }),
   post("/v1/lb", "orderLb", {
-    summary: "Gives the load balancers of this agent an order",
+    summary: "Send a command to the agent's load balancers",
     requestSchema: schemaRef("LbOrder"),
     successResponse: responseSpec(
-      "What was done, in one line.",
+      "A one-line summary of the result.",
       objectSchema({ done: stringSchema }),
     ),
     otherResponses: notFoundResponse,
@@ -109,10 +114,12 @@ export const writeRoutes: readonly Route[] = [
     },
   }),
   post("/v1/handlers/rerun", "rerunHandler", {
-    summary:
-      "Runs an event handler again for what it was run for, with the members as they are now",
+    summary: "Repeat an event handler run with the current member data",
     requestSchema: schemaRef("RerunRequest"),
-    successResponse: responseSpec("What it was told.", schemaRef("Rerun")),
+    successResponse: responseSpec(
+      "The event that was delivered to the handler.",
+      schemaRef("Rerun"),
+    ),
     async handler(c) {
       const read = await readFields(c, rerunFields);
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
@@ -128,11 +135,11 @@ function decodePayload(read: (key: "payload" | "payloadBase64") => string | unde
   const [plain, base64] = [read("payload"), read("payloadBase64")];
   if (base64 === undefined) return Buffer.from(plain ?? "");
   if (plain !== undefined) {
-    throw new HttpError(400, "only one of payload and payloadBase64 may be given");
+    throw new HttpError(400, "payload and payloadBase64 are mutually exclusive");
   }
   const bytes = Buffer.from(base64, "base64");
   if (bytes.toString("base64") === base64) return bytes;
-  throw new HttpError(400, "payloadBase64 has to be base64 with its padding");
+  throw new HttpError(400, "payloadBase64 must be valid padded base64");
 }
 
 /** Runs a query and collects replies until it ends or the client disconnects. */

@@ -187,7 +187,9 @@ test("responds 503 at the stream limit until a stream closes", async () => {
   const refused = await fetch(`${fixture.url}/v1/events`);
   expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "2"]);
   first?.socket.destroy();
-  await eventually("a place is free", () => fixture.server.stats.streams === 1, { interval: 5 });
+  await eventually("a stream slot is free", () => fixture.server.stats.streams === 1, {
+    interval: 5,
+  });
   emitUserEvent(fixture, "before");
   await SseClient.open(fixture);
   expect(fixture.server.stats.streams).toBe(2);

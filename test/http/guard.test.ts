@@ -206,10 +206,10 @@ test("does not replace a Unix socket that is in use, or a regular file", async (
   await listenOnSocket(path);
   const second = new HttpServer(new ScriptedHost(), 12);
   onTestFinished(() => second.close());
-  await expect(second.listen({ kind: "unix", path })).rejects.toThrow("another process listens");
+  await expect(second.listen({ kind: "unix", path })).rejects.toThrow("in use by another process");
   const file = join(tempDir({ file: "mine" }), "file");
   writeFileSync(file, "mine");
-  await expect(second.listen({ kind: "unix", path: file })).rejects.toThrow("no socket");
+  await expect(second.listen({ kind: "unix", path: file })).rejects.toThrow("not a socket");
 });
 
 test("names the address in the error when the port is in use", async () => {

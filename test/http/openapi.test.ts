@@ -17,7 +17,7 @@ interface Call {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
   /** The agent state that the call requires. */
-  readonly precondition?: "no balancer" | "not ready" | "no page" | "nothing is taken";
+  readonly precondition?: "no balancer" | "not ready" | "no page" | "slow clients";
 }
 
 const gets = Object.keys(paths).filter((path) => paths[path]?.get !== undefined);
@@ -35,12 +35,12 @@ const calls: readonly Call[] = [
       headers: { "sec-fetch-site": "cross-site" },
     }),
   ),
-  ...["members", "self", "resolve", "events", "chronicle", "handlers", "handlers/log"].map(
+  ...["members", "self", "resolve", "events", "chronicle", "lb", "handlers", "handlers/log"].map(
     (path): Call => ({ method: "GET", path: `/v1/${path}?x=1`, status: 400 }),
   ),
   ...gets
     .filter((path) => !healthPaths.includes(path))
-    .map((path): Call => ({ method: "GET", path, status: 503, precondition: "nothing is taken" })),
+    .map((path): Call => ({ method: "GET", path, status: 503, precondition: "slow clients" })),
   { method: "GET", path: "/readyz", status: 503, precondition: "not ready" },
   { method: "GET", path: "/v1/lb", status: 404, precondition: "no balancer" },
   { method: "GET", path: "/", status: 404, precondition: "no page" },
@@ -61,7 +61,7 @@ const calls: readonly Call[] = [
     { method: "POST", path, status: 403, headers: { "sec-fetch-site": "cross-site" }, body: "{}" },
     { method: "POST", path, status: 413, body: large },
     { method: "POST", path, status: 415, headers: { authorization: "Bearer right" }, body: "{}" },
-    { method: "POST", path, status: 503, body: "{}", precondition: "nothing is taken" },
+    { method: "POST", path, status: 503, body: "{}", precondition: "slow clients" },
   ]),
 ];
 
@@ -81,7 +81,7 @@ function createHost(precondition: Call["precondition"]): ScriptedHost {
 
 test.for(calls)("$method $path responds $status with the documented schema", async (call) => {
   const { precondition, method, path, status, body } = call;
-  const limits = precondition === "nothing is taken" ? { unsentBytes: -1 } : {};
+  const limits = precondition === "slow clients" ? { unsentBytes: -1 } : {};
   const { url } = await startHttpFixture(
     limits,
     createHost(precondition),

@@ -140,9 +140,9 @@ test("cancels a query and releases the connection when the client disconnects", 
   const headers = `Authorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n`;
   client.send(formatGetRequest("/v1/query", headers).replace("GET", "POST") + body);
   const { api } = fixture.host;
-  await eventually("the query is asked", () => api.runningQueries.length === 1, { interval: 5 });
+  await eventually("the query starts", () => api.runningQueries.length === 1, { interval: 5 });
   client.socket.destroy();
-  await eventually("the query is over", () => api.runningQueries.length === 0, { interval: 5 });
+  await eventually("the query ends", () => api.runningQueries.length === 0, { interval: 5 });
   await eventually("it is forgotten", () => fixture.server.stats.connections === 0, {
     interval: 5,
   });
@@ -181,7 +181,10 @@ test("serves only health checks while unread responses exceed the limit", async 
     clients.push(client);
   }
   const status = async (path: string): Promise<number> => (await fetch(fixture.url + path)).status;
-  await eventually("further ones are refused", async () => (await status("/v1/members")) === 503);
+  await eventually(
+    "further requests are rejected",
+    async () => (await status("/v1/members")) === 503,
+  );
   expect([await status("/healthz"), await status("/readyz")]).toEqual([200, 200]);
   for (const { socket } of clients) socket.destroy();
   await eventually("they are forgotten", async () => (await status("/v1/members")) === 200);
@@ -197,7 +200,7 @@ test("does not count the response to a disconnected client as unsent", async () 
   client.send(`POST /v1/query HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
   await eventually("the query runs", () => api.runningQueries.length === 1, { interval: 5 });
   client.socket.destroy();
-  await eventually("the query is over", () => api.runningQueries.length === 0, { interval: 5 });
+  await eventually("the query ends", () => api.runningQueries.length === 0, { interval: 5 });
   await expectServerHealthy(fixture);
 });
 
@@ -218,7 +221,7 @@ test("evicts an idle connection at the limit, and rejects the new one if none is
   await rejected.closed;
   expect(rejected.text).toBe("");
   expect(fixture.host.log.messagesAt("warn")).toEqual([
-    "too many http clients, idle ones are closed",
+    "too many http clients, closing idle connections",
   ]);
 });
 

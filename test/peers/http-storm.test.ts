@@ -105,7 +105,7 @@ agentTest(
     }
     await events.waitFor("user", { name: `round-${round}` });
     const readers = held.slice(0, streamTarget).filter((_, index) => index % 5 !== 0);
-    await eventually("every reader has got it", () =>
+    await eventually("every reader has received the event", () =>
       readers.every(({ text }) => text.includes(`"round-${round}"`)),
     );
     const agents = [a, b, c];
@@ -120,6 +120,6 @@ agentTest(
     expect(a.output).not.toMatch(/\[ERR\]/);
     events.close();
     for (const { socket } of held) socket.destroy();
-    await eventually("all places are free again", async () => (await readStreamCount(a)) === 0);
+    await eventually("all stream slots are released", async () => (await readStreamCount(a)) === 0);
   },
 );
