@@ -29,10 +29,9 @@ export interface RemoteQuery {
 /** Thrown when the agent is a Serf agent or a gossipd version that predates the topic. */
 export class UnknownTopicError extends OperatorError {
   constructor(topic: string) {
-    super(
-      `the agent does not know how to answer that (${topic}): it is one of Serf's, or an older gossipd`,
-      { code: "GOSSIPD_ERR_UNSUPPORTED" },
-    );
+    super(`the agent does not support the "${topic}" request (it is Serf or an older gossipd)`, {
+      code: "GOSSIPD_ERR_UNSUPPORTED",
+    });
   }
 }
 
@@ -142,7 +141,10 @@ export class RpcClient {
     const seq = await connection.subscribe("query", params, { onRecord, onClose });
     const { answer, cluster } = connection.timeouts;
     const timeout = params.timeout === undefined ? cluster : params.timeout + answer;
-    const timer = connection.endAfter(timeout, "the agent did not say that the query is over");
+    const timer = connection.endAfter(
+      timeout,
+      "timed out waiting for the agent to finish the query",
+    );
     void ended.then(() => clearTimeout(timer));
     return { stop: () => connection.call("stop", seq), done: done.promise };
   }

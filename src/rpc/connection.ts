@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
+import { formatDuration } from "../base/duration.js";
 import { errorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import { errnoCode, formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
@@ -154,7 +155,10 @@ export class RpcConnection {
       this.#pending.delete(seq);
     };
     this.#pending.set(seq, { hasBody: response !== noBody, settle, reject });
-    const timer = this.endAfter(timeout, `no answer from the agent within ${timeout / 1_000} s`);
+    const timer = this.endAfter(
+      timeout,
+      `no response from the agent within ${formatDuration(timeout)}`,
+    );
     return await promise.finally(() => clearTimeout(timer));
   }
 
@@ -223,14 +227,11 @@ export class RpcConnection {
       }
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
-      this.end(`the agent sent what is no answer: ${error.message}`, "GOSSIPD_ERR_PROTOCOL");
+      this.end(`invalid response from the agent: ${error.message}`, "GOSSIPD_ERR_PROTOCOL");
     }
     clearTimeout(this.#stallTimer);
     if (this.#closeReason !== undefined || !(this.#reader.hasPartialValue || this.#header)) return;
-    this.#stallTimer = this.endAfter(
-      this.timeouts.answer,
-      "the agent stopped in the middle of an answer",
-    );
+    this.#stallTimer = this.endAfter(this.timeouts.answer, "incomplete response from the agent");
   }
 
   /** Handles one decoded value: a header, a response body or a stream record. */
@@ -247,7 +248,7 @@ export class RpcConnection {
     const seq = Number(echoed);
     const pending = this.#pending.get(seq);
     if (pending === undefined && !this.#subscribers.has(seq)) {
-      throw new FramingError(`nothing was asked as ${seq}`);
+      throw new FramingError(`unexpected sequence number ${seq}`);
     }
     // After these errors the agent sends no body and closes the connection.
     const isRejection = error === rpcErrors.authRequired || error === rpcErrors.command;

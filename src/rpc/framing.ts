@@ -184,7 +184,7 @@ export class ValueReader {
     const type = this.#buffer[this.#scanned] as number;
     // The protocol does not use msgpack extension types.
     if (type === unusedTag || isExtension(type)) {
-      throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
+      throw new FramingError(`unsupported MessagePack type 0x${type.toString(16)}`);
     }
     const width = lengthWidth(type);
     const body = this.#scanned + 1 + width;
@@ -193,7 +193,7 @@ export class ValueReader {
     const values = nestedValueCount(type, length);
     const end = body + bodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
-      throw new FramingError(`a value is longer than ${this.#maxValueBytes} bytes`);
+      throw new FramingError(`value exceeds the limit of ${this.#maxValueBytes} bytes`);
     }
     if (isString(type)) {
       if (end > this.#end) return false;
@@ -221,7 +221,7 @@ export class ValueReader {
     const open = this.#openContainers;
     if (open.length > 0) open[open.length - 1] = (open.at(-1) as number) - 1;
     if (values > 0) open.push(values);
-    if (open.length > maxDepth) throw new FramingError("a value is nested too deeply");
+    if (open.length > maxDepth) throw new FramingError("value is nested too deeply");
     while (open.at(-1) === 0) open.pop();
     this.#isEndKnown = open.length === 0;
   }

@@ -324,6 +324,6 @@ export const queryRecord: Codec<QueryRecord> = {
     if (kind === "done") return { kind };
     if (kind === "ack") return { kind, from };
     if (kind === "response") return { kind, from, payload };
-    throw new FramingError(`a query has no records of the type ${JSON.stringify(kind)}`);
+    throw new FramingError(`unknown query record type ${JSON.stringify(kind)}`);
   },
 };

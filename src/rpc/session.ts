@@ -110,7 +110,7 @@ export class Session {
   #startDeadline(): void {
     this.#deadline ??= setTimeout(() => {
       const fields = { client: this.#client, limit: this.#host.limits.requestTimeout };
-      this.#host.log.warn(fields, "rpc request not complete in time, closing the connection");
+      this.#host.log.warn(fields, "rpc request timed out, closing the connection");
       this.#socket.destroy();
     }, this.#host.limits.requestTimeout);
   }
@@ -216,8 +216,7 @@ export class Session {
       },
       ask: async ({ body, topic }) => {
         const params = parseObject(body);
-        if (params === undefined)
-          return { error: "the body of an ask has to be an object of JSON" };
+        if (params === undefined) return { error: "request body must be a JSON object" };
         return { body: JSON.stringify(await api.ask(topic, params)) };
       },
       join: async ({ existing, replay }) => ({ body: await api.join(existing, replay) }),

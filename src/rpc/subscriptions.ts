@@ -49,7 +49,7 @@ export class Subscriptions {
       if (stream.seq === seq) throw new OperatorError(rpcErrors.streamExists);
     }
     if (this.#streams.size >= limits.streams) {
-      throw new OperatorError(`a connection can have ${limits.streams} streams`);
+      throw new OperatorError(`too many streams on this connection (limit ${limits.streams})`);
     }
     const queue = this.#createQueue(seq);
     const end = api.subscribe(filter, (event) => {
@@ -74,7 +74,9 @@ export class Subscriptions {
     const { api, limits } = this.#host;
     checkRelayFactor(params.relayFactor);
     if (this.#queries.size >= limits.runningQueries) {
-      throw new OperatorError(`a connection can have ${limits.runningQueries} queries at a time`);
+      throw new OperatorError(
+        `too many concurrent queries on this connection (limit ${limits.runningQueries})`,
+      );
     }
     const queue = this.#createQueue(seq);
     let isDone = false;
@@ -125,7 +127,7 @@ export class Subscriptions {
       const fields = { client: this.#client, seq, dropped };
       if (!caughtUp) return log.warn(fields, "rpc client is too slow, dropping records");
       counters.droppedRecords += dropped;
-      log.warn(fields, "rpc client was too slow, records dropped");
+      log.warn(fields, "slow rpc client missed records");
     });
   }
 

@@ -192,7 +192,7 @@ describe("RpcClient.query", () => {
       const port = await fakeAgent((socket) => socket.write(packValues({ Error: "", Seq: 2 })));
       const client = await connect(port, { timeouts });
       const { done } = await client.query({ ...queryParams, timeout }, () => {});
-      await expect(done).rejects.toThrow("the agent did not say that the query is over");
+      await expect(done).rejects.toThrow("timed out waiting for the agent to finish the query");
     },
   );
 
@@ -227,7 +227,7 @@ describe("RpcClient.query", () => {
     });
     const client = await connect(port);
     const { done } = await client.query(queryParams, () => {});
-    await expect(done).rejects.toThrow('no records of the type "nack"');
+    await expect(done).rejects.toThrow('unknown query record type "nack"');
   });
 });
 
@@ -281,7 +281,7 @@ test.for([
     socket.write(packValues({ Error: "", Seq: 2 }, body));
   });
   const client = await connect(port);
-  await expect(client.coordinate("a")).rejects.toThrow("the agent sent what is no answer");
+  await expect(client.coordinate("a")).rejects.toThrow("invalid response from the agent");
 });
 
 test.for([
@@ -329,25 +329,25 @@ test.for([
 ])("times out if the agent never sends $at", async ({ greeting: answersHandshake }) => {
   const port = await fakeAgent(() => {}, answersHandshake);
   const attempt = connect(port, { timeouts: shortTimeouts }).then((client) => client.members());
-  await expect(attempt).rejects.toThrow("no answer from the agent within 0.04 s");
+  await expect(attempt).rejects.toThrow("no response from the agent within 40ms");
 });
 
 test.for<{ command: string; call: (client: RpcClient) => Promise<unknown>; timeout: string }>([
-  { command: "members", call: (client) => client.members(), timeout: "0.5" },
-  { command: "join", call: (client) => client.join(["a", "b"], false), timeout: "0.18" },
-  { command: "leave", call: (client) => client.leave(), timeout: "0.06" },
-  { command: "force-leave", call: (client) => client.forceLeave("a", true), timeout: "0.06" },
-  { command: "tags", call: (client) => client.setTags(new Map(), ["a"]), timeout: "0.06" },
-  { command: "info", call: (client) => client.stats(), timeout: "0.5" },
-  { command: "query", call: (client) => client.query(queryParams, () => {}), timeout: "0.5" },
-  { command: "install-key", call: (client) => client.keys("install", "a"), timeout: "0.06" },
-  { command: "list-keys", call: (client) => client.keys("list"), timeout: "0.06" },
-  { command: "get-coordinate", call: (client) => client.coordinate("a"), timeout: "0.5" },
+  { command: "members", call: (client) => client.members(), timeout: "500ms" },
+  { command: "join", call: (client) => client.join(["a", "b"], false), timeout: "180ms" },
+  { command: "leave", call: (client) => client.leave(), timeout: "60ms" },
+  { command: "force-leave", call: (client) => client.forceLeave("a", true), timeout: "60ms" },
+  { command: "tags", call: (client) => client.setTags(new Map(), ["a"]), timeout: "60ms" },
+  { command: "info", call: (client) => client.stats(), timeout: "500ms" },
+  { command: "query", call: (client) => client.query(queryParams, () => {}), timeout: "500ms" },
+  { command: "install-key", call: (client) => client.keys("install", "a"), timeout: "60ms" },
+  { command: "list-keys", call: (client) => client.keys("list"), timeout: "60ms" },
+  { command: "get-coordinate", call: (client) => client.coordinate("a"), timeout: "500ms" },
 ])("times out if the agent never responds to $command", async ({ call, timeout }) => {
   const port = await fakeAgent(() => {});
   const timeouts = { ...shortTimeouts, answer: 500, cluster: 60 };
   const client = await withoutTimeouts(() => connect(port, { timeouts }));
-  await expect(call(client)).rejects.toThrow(`no answer from the agent within ${timeout} s`);
+  await expect(call(client)).rejects.toThrow(`no response from the agent within ${timeout}`);
 });
 
 test("rejects ask for a Serf agent without sending the command", async () => {
@@ -377,29 +377,33 @@ test("closes the connection if the agent stalls in the middle of a record", asyn
   const client = await withoutTimeouts(() => connect(port, { timeouts: shortTimeouts }));
   await withoutTimeouts(() => client.monitor("info", () => {}));
   agentSocket?.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
-  expect(await client.closed).toBe("the agent stopped in the middle of an answer");
-  await expect(client.members()).rejects.toThrow("the agent stopped in the middle of an answer");
+  expect(await client.closed).toBe("incomplete response from the agent");
+  await expect(client.members()).rejects.toThrow("incomplete response from the agent");
 });
 
 test.for([
   {
     sent: "another's answer",
     bytes: packValues({ Error: "", Seq: 9 }),
-    error: "nothing was asked as 9",
+    error: "unexpected sequence number 9",
   },
   { sent: "no map", bytes: packValues([1]), error: "expected a map" },
-  { sent: "an extension", bytes: Buffer.from("d40000", "hex"), error: "not allowed" },
+  {
+    sent: "an extension",
+    bytes: Buffer.from("d40000", "hex"),
+    error: "unsupported MessagePack type",
+  },
   {
     sent: "a length without end",
     bytes: Buffer.from("dbffffffff", "hex"),
-    error: "is longer than",
+    error: "exceeds the limit",
   },
   {
     sent: "a body of another kind",
     bytes: packValues({ Error: "", Seq: 2 }, { Members: 5 }),
     error: "Members: expected a list",
   },
-  { sent: "nothing and goes", bytes: undefined, error: "connection closed by the agent" },
+  { sent: "nothing before closing", bytes: undefined, error: "connection closed by the agent" },
   {
     sent: "an error without its body and goes",
     bytes: packValues({ Error: "Handshake required", Seq: 2 }),

@@ -75,16 +75,16 @@ test("throws nothing but FramingError on arbitrary bytes", () => {
 });
 
 test.for([
-  ["a string of 4 GiB", "dbffffffff", "longer than 1000 bytes"],
-  ["bytes of 64 KiB", "c5ffff", "longer than 1000 bytes"],
-  ["a list of 2^32 values", "ddffffffff", "longer than 1000 bytes"],
-  ["a map of 600 pairs in 3 bytes", "de0258", "longer than 1000 bytes"],
-  ["a long list inside a list", "91dd00ffffff", "longer than 1000 bytes"],
+  ["a string of 4 GiB", "dbffffffff", "exceeds the limit of 1000 bytes"],
+  ["bytes of 64 KiB", "c5ffff", "exceeds the limit of 1000 bytes"],
+  ["a list of 2^32 values", "ddffffffff", "exceeds the limit of 1000 bytes"],
+  ["a map of 600 pairs in 3 bytes", "de0258", "exceeds the limit of 1000 bytes"],
+  ["a long list inside a list", "91dd00ffffff", "exceeds the limit of 1000 bytes"],
   ["seventeen levels", "91".repeat(17), "nested too deeply"],
-  ["an extension", "d40000", "type 0xd4 is not allowed"],
-  ["a record of msgpackr", "d47240", "type 0xd4 is not allowed"],
-  ["a timestamp", "d6ff00000000", "type 0xd6 is not allowed"],
-  ["the type that is none", "c1", "type 0xc1 is not allowed"],
+  ["an extension", "d40000", "unsupported MessagePack type 0xd4"],
+  ["a record of msgpackr", "d47240", "unsupported MessagePack type 0xd4"],
+  ["a timestamp", "d6ff00000000", "unsupported MessagePack type 0xd6"],
+  ["the reserved type", "c1", "unsupported MessagePack type 0xc1"],
 ] as const)("rejects %s from its header alone", ([_label, hex, reason]) => {
   const reader = new ValueReader(1_000);
   reader.feed(Buffer.from(hex, "hex"));

@@ -76,7 +76,7 @@ test.for([
   client.write(Buffer.from(hex, "hex"));
   expect(await client.readUntilClose()).toEqual([]);
   expect(fixture.warnings).toEqual([
-    expect.stringContaining("a value is longer than 262144 bytes"),
+    expect.stringContaining("value exceeds the limit of 262144 bytes"),
   ]);
 });
 

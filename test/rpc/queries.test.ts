@@ -114,7 +114,7 @@ test("limits the number of running queries per connection", async () => {
   const fixture = await TestRpcServer.start({ limits: { runningQueries: 1 } });
   const client = await startQuery(fixture, { Name: "one" });
   client.request("query", 3, { Name: "other" });
-  const error = "a connection can have 1 queries at a time";
+  const error = "too many concurrent queries on this connection (limit 1)";
   expect(await client.read(2)).toEqual([ok(2), { Error: error, Seq: 3 }]);
   fixture.api.runningQueries[0]?.listener(done);
   client.request("query", 4, { Name: "other" });

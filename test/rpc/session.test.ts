@@ -299,7 +299,7 @@ test("rejects clients above the connection limit and warns once", async () => {
     expect(await (await fixture.client()).readUntilClose()).toEqual([]);
   }
   expect(fixture.warnings).toEqual([
-    'warn too many rpc clients, refusing further ones {"connections":2}',
+    'warn too many rpc clients, rejecting new connections {"connections":2}',
   ]);
   expect(fixture.server.counters).toMatchObject({ accepted: 2, refused: 3 });
   clients[0]?.destroy();

@@ -79,7 +79,11 @@ test("limits the number of streams per connection", async () => {
   const fixture = await TestRpcServer.start({ limits: { streams: 2 } });
   const client = await (await fixture.client()).handshake();
   for (const seq of [2, 3, 4]) client.request("stream", seq, { Type: "*" });
-  expect(await client.read(3)).toEqual([ok(2), ok(3), error(4, "a connection can have 2 streams")]);
+  expect(await client.read(3)).toEqual([
+    ok(2),
+    ok(3),
+    error(4, "too many streams on this connection (limit 2)"),
+  ]);
 });
 
 test("monitor sends its response, then buffered lines, then new lines", async () => {
@@ -170,7 +174,7 @@ test("drops records for a slow client without blocking other clients", async () 
   fast.request("members", 2);
   expect(await fast.read(2)).toEqual([ok(2), { Members: [] }]);
   slow.resume();
-  await eventually("the drops to be told", () => fixture.warnings.length === 2);
+  await eventually("the drops to be logged", () => fixture.warnings.length === 2);
   const lost = fixture.server.counters.droppedRecords;
   expect(fixture.warnings).toEqual([
     expect.stringMatching(/^warn rpc client is too slow, dropping records .*"seq":2,"dropped":1/),
