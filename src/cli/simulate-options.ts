@@ -1,4 +1,5 @@
 import { OperatorError } from "../base/errors.js";
+import { pluralize } from "../base/phrases.js";
 import { hours, type Millis, seconds } from "../base/units.js";
 import type { ProfileName, SimulationJob } from "../sim/report/job.js";
 import { defineFlags, type ParsedArgs } from "./command.js";
@@ -51,45 +52,50 @@ const maxObserverPairs = 200_000_000;
 
 const maxRepetitions = 1_000;
 const maxSeed = 2 ** 32 - 1;
-const shareOrCount = "a share such as 5% or a number of members";
+const shareOrCount = "a count or a percentage such as 5%";
 
 export const simulateOptions = defineFlags({
-  "-nodes LIST":
-    "How many members, 100 by default; several sizes separated by commas are compared.",
+  "-nodes LIST": "Cluster size (default 100). Separate several sizes with commas to compare them.",
   "-profile PROFILE": {
     value: profileNames,
-    help: "The timing of the members: lan (the default), wan or local.",
+    help: "Timing profile: lan, wan or local (default lan).",
   },
   "-network NETWORK": {
     value: networkNames,
-    help: "How far members are from each other: loopback, lan, regions (8 to 20 ms) or wan (40 to 120 ms). By default what the profile is made for.",
+    help:
+      "Network latency model: loopback, lan, regions (8 to 20ms) or wan (40 to 120ms). The default " +
+      "matches the profile.",
   },
-  "-latency DURATION": "The least time from one member to another, instead of the network's.",
-  "-jitter DURATION": "Up to so much is added by chance, instead of the network's.",
-  "-loss SHARE": "The share of packets that get lost, such as 2%.",
-  "-kill MEMBERS": `Whose processes are killed: ${shareOrCount}; 1 by default.`,
-  "-kill-hosts MEMBERS": "Whose hosts are lost, so that nothing answers any more; none by default.",
-  "-kill-within DURATION":
-    "Spread the kills over so long. By default all happen at the same moment.",
+  "-latency DURATION": "Minimum one-way latency. Overrides the value from -network.",
+  "-jitter DURATION":
+    "Maximum random delay added to the latency. Overrides the value from -network.",
+  "-loss SHARE": "Packet loss rate, such as 2%.",
+  "-kill MEMBERS": `Members whose process is killed, as ${shareOrCount} (default 1).`,
+  "-kill-hosts MEMBERS": "Members whose host goes down and stops responding (default 0).",
+  "-kill-within DURATION": "Spread the kills over this duration (default: all at the same time).",
   "-leave MEMBERS":
-    "Who leaves gracefully, all at the same moment and before the kills; 1 by default.",
-  "-stall MEMBERS": "Who stands still for a while, from the moment of the kills; none by default.",
-  "-stall-for DURATION": "How long they stand still, 10s by default.",
+    "Members that leave gracefully, all at the same time and before the kills (default 1).",
+  "-stall MEMBERS": "Members that stall temporarily, starting when the kills do (default 0).",
+  "-stall-for DURATION": "Duration of each stall (default 10s).",
   "-start START": {
     value: startModes,
-    help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${maxColdStartNodes} members.`,
+    help:
+      "Initial state: cold (all members start together and join the first) or settled (already " +
+      `converged). The default is cold for up to ${maxColdStartNodes} members.`,
   },
-  "-steady DURATION": "How long the traffic is measured while nothing happens, 30s by default.",
+  "-steady DURATION": "Duration of the idle traffic measurement (default 30s).",
   "-watch DURATION":
-    "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
-  "-compress": `Compress as agents do. By default true if no group has more than ${maxCompressingNodes} members; it takes most of the time.`,
+    "Time to keep running after the kills (default: until all members detect them, at most " +
+    "the maximum suspicion timeout).",
+  "-compress":
+    "Compress messages as agents do, which slows the simulation considerably (default true " +
+    `for up to ${maxCompressingNodes} members).`,
   "-disable-refusal-detection":
-    "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
-  "-seed NUMBER": "What chance is drawn from, 1 by default: the same seed gives the same figures.",
-  "-repeat COUNT": "Run each size with so many seeds, and show medians and ranges.",
+    'Do not treat "connection refused" as evidence of failure, like the agent flag of the same name.',
+  "-seed NUMBER": "Random seed (default 1). The same seed gives the same results.",
+  "-repeat COUNT": "Number of seeds to run for each size. Reports medians and ranges.",
   "-format FORMAT": formatOption,
-  "-html FILE":
-    "Also write a report with plots, a page that needs no network. An existing file is replaced.",
+  "-html FILE": "Also write a self-contained HTML report with plots, overwriting FILE.",
 });
 
 /** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */
@@ -122,7 +128,7 @@ function parseNodeCounts(args: ParsedArgs): number[] {
     const nodes = /^\d{1,7}$/.test(text) ? Number(text) : 0;
     if (nodes >= minNodes && nodes <= maxNodes) return nodes;
     const range = `from ${minNodes} to ${maxNodes}`;
-    throw invalidFlagError(args, "nodes", `numbers ${range} separated by commas`);
+    throw invalidFlagError(args, "nodes", `a comma-separated list of numbers ${range}`);
   });
 }
 
@@ -144,7 +150,7 @@ function parseLossRate(args: ParsedArgs): number {
   const text = args.string("loss") ?? "0";
   const share = parsePercentage(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
   if (share !== undefined && share <= 1) return share;
-  throw invalidFlagError(args, "loss", "a share from 0% to 100%");
+  throw invalidFlagError(args, "loss", "a percentage from 0% to 100%");
 }
 
 function parseFaultCounts(args: ParsedArgs, nodes: number) {
@@ -159,12 +165,14 @@ function parseFaultCounts(args: ParsedArgs, nodes: number) {
   const affected = counts.killed + counts.hostsLost + counts.leaving + counts.stalled;
   if (nodes - affected < 2) {
     throw new OperatorError(
-      `-nodes=${nodes}: ${affected} are killed, lost, leave or stand still; at least 2 others have to stay`,
+      `-nodes=${nodes}: the scenario kills, stalls or removes ${pluralize(affected, "member")}, ` +
+        "but at least 2 must be unaffected",
     );
   }
   if (affected * (nodes - affected) > maxObserverPairs) {
     throw new OperatorError(
-      `-nodes=${nodes}: that ${nodes - affected} members hear of ${affected} others cannot be kept; ask for fewer that go`,
+      `-nodes=${nodes}: tracking ${affected} affected members across ${nodes - affected} survivors ` +
+        "needs too much memory; kill, stall or remove fewer members",
     );
   }
   return counts;
@@ -202,7 +210,7 @@ function getDurationInRange(
 ): Millis {
   const value = args.duration(flag) ?? defaultValue;
   if (value >= min && value <= hours(24)) return value;
-  throw invalidFlagError(args, flag, `a time from ${min / 1_000}s to 24h`);
+  throw invalidFlagError(args, flag, `a duration from ${min / 1_000}s to 24h`);
 }
 
 function getIntegerInRange(args: ParsedArgs, flag: string, min: number, max: number): number {
@@ -225,5 +233,5 @@ function getEnumFlag<Choice extends string>(
 }
 
 function invalidFlagError(args: ParsedArgs, flag: string, expected: string): OperatorError {
-  return new OperatorError(`-${flag}=${args.string(flag)}: has to be ${expected}`);
+  return new OperatorError(`-${flag}=${args.string(flag)}: must be ${expected}`);
 }

@@ -40,12 +40,12 @@ describe("simulate text output", () => {
     expect(result).toMatchObject({ code: 0, stderr: "" });
     const [, ...tables] = result.stdout.split("\n\n").map((table) => table.split("\n"));
     expect(tables.map(([title]) => title)).toEqual([
-      "JOIN, ALL MEMBERS AT ONCE AND THROUGH ONE",
-      "CRASHES, UNTIL THEY ARE KNOWN AS FAILURES",
-      "NEWS, UNTIL SO MANY OF THE MEMBERS HAVE IT",
-      "TRAFFIC THAT A MEMBER SENDS, PER SECOND",
-      "FALSE ALARMS",
-      "THE SIMULATION ITSELF",
+      "JOIN CONVERGENCE (ALL MEMBERS JOIN THROUGH ONE SEED)",
+      "FAILURE DETECTION TIME",
+      "DISSEMINATION TIME",
+      "OUTGOING TRAFFIC PER MEMBER, PER SECOND",
+      "FALSE POSITIVES",
+      "SIMULATION COST",
     ]);
     const rows = (tables[1] ?? []).filter((line) => /^ +\d+ +(process|host)/.test(line));
     expect(rows.map((row) => row.trim().split(/ {2,}/).slice(0, 3))).toEqual([
@@ -62,7 +62,7 @@ describe("simulate text output", () => {
       "gossipd simulate -nodes=6,10 -steady=2s -leave=1 -kill=1 -kill-hosts=20% -seed=1\n",
     );
     expect(result.stdout).toMatch(
-      /^Profile lan, 0.2 to 1 ms .*, 0 % .* lost, compressed, seed 1\n/,
+      /^Profile lan, one-way latency 0.2 to 1 ms, 0 % packet loss, compressed, seed 1\n/,
     );
   });
 
@@ -140,13 +140,13 @@ describe("simulate -html report", () => {
     const [, json = ""] = /id="plots">(.*?)<\/script>/s.exec(page) ?? [];
     const plots = JSON.parse(json) as Plot[];
     expect(plots.map(({ title }) => title)).toEqual([
-      "Convergence after all join at once",
-      "Who knows of a crash",
+      "Join convergence",
+      "Failure dissemination",
       "Detection times",
-      "How a user event spreads",
+      "User event dissemination",
       "Traffic over time",
-      "Bandwidth by number of members",
-      "Times by number of members",
+      "Bandwidth by cluster size",
+      "Convergence time by cluster size",
     ]);
     expect(page.match(/<div class="plot">/g)).toHaveLength(plots.length);
     for (const { series, x, xs, y } of plots) {
@@ -183,28 +183,28 @@ describe("simulate -html report", () => {
 });
 
 test.for([
-  [["-loss=120%"], "-loss=120%: has to be a share from 0% to 100%"],
-  [["-loss=2"], "-loss=2: has to be a share from 0% to 100%"],
-  [["-loss=-1%"], "-loss=-1%: has to be a share from 0% to 100%"],
-  [["-nodes=ten"], "-nodes=ten: has to be numbers from 2 to 1000000 separated by commas"],
-  [["-nodes=10,,20"], "-nodes=10,,20: has to be numbers from 2 to 1000000 separated by commas"],
-  [["-nodes=1"], "-nodes=1: has to be numbers from 2 to 1000000 separated by commas"],
-  [["-kill=101%"], "-kill=101%: has to be a share such as 5% or a number of members"],
-  [["-kill=half"], "-kill=half: has to be a share such as 5% or a number of members"],
-  [["-profile=moon"], "-profile=moon: has to be lan, wan or local"],
-  [["-network=moon"], "-network=moon: has to be loopback, lan, regions or wan"],
-  [["-start=warm"], "-start=warm: has to be cold or settled"],
-  [["-repeat=0"], "-repeat=0: has to be a number from 1 to 1000"],
-  [["-seed=-1"], "-seed=-1: has to be a number from 0 to 4294967295"],
-  [["-latency=-5ms"], "-latency=-5ms: has to be a time from 0s to 24h"],
+  [["-loss=120%"], "-loss=120%: must be a percentage from 0% to 100%"],
+  [["-loss=2"], "-loss=2: must be a percentage from 0% to 100%"],
+  [["-loss=-1%"], "-loss=-1%: must be a percentage from 0% to 100%"],
+  [["-nodes=ten"], "-nodes=ten: must be a comma-separated list of numbers from 2 to 1000000"],
+  [["-nodes=10,,20"], "-nodes=10,,20: must be a comma-separated list of numbers from 2 to 1000000"],
+  [["-nodes=1"], "-nodes=1: must be a comma-separated list of numbers from 2 to 1000000"],
+  [["-kill=101%"], "-kill=101%: must be a count or a percentage such as 5%"],
+  [["-kill=half"], "-kill=half: must be a count or a percentage such as 5%"],
+  [["-profile=moon"], "-profile=moon: must be lan, wan or local"],
+  [["-network=moon"], "-network=moon: must be loopback, lan, regions or wan"],
+  [["-start=warm"], "-start=warm: must be cold or settled"],
+  [["-repeat=0"], "-repeat=0: must be a number from 1 to 1000"],
+  [["-seed=-1"], "-seed=-1: must be a number from 0 to 4294967295"],
+  [["-latency=-5ms"], "-latency=-5ms: must be a duration from 0s to 24h"],
   [["-format=xml"], 'Encoding error: Invalid output format "xml"'],
   [
     ["-nodes=10", "-kill=50%", "-stall=40%"],
-    "-nodes=10: 10 are killed, lost, leave or stand still; at least 2 others have to stay",
+    "-nodes=10: the scenario kills, stalls or removes 10 members, but at least 2 must be unaffected",
   ],
   [
     ["-nodes=100000", "-kill=5%"],
-    "-nodes=100000: that 94999 members hear of 5001 others cannot be kept; ask for fewer that go",
+    "-nodes=100000: tracking 5001 affected members across 94999 survivors needs too much memory; kill, stall or remove fewer members",
   ],
 ] as const)("simulate rejects %j with a one-line error", async ([args, line]) => {
   expect(await runSimulate(...args)).toEqual(failureResult(`${line}\n`));
@@ -214,17 +214,19 @@ test("simulate rejects an unwritable -html path before it starts", async () => {
   const missing = join(directory, "nowhere", "report.html");
   const { code, stdout } = await runSimulate("-nodes=1000", `-html=${missing}`);
   expect(code).toBe(1);
-  expect(stdout).toMatch(/^-html=\S+: cannot be written: ENOENT[^\n]*\n$/);
+  expect(stdout).toMatch(/^-html=\S+: cannot write the file: ENOENT[^\n]*\n$/);
   mkdirSync(join(directory, "taken"));
   const taken = await runSimulate("-nodes=1000", `-html=${join(directory, "taken")}`);
-  expect(taken.stdout).toMatch(/: cannot be written: it is a directory\n$/);
+  expect(taken.stdout).toMatch(/: cannot write the file: it is a directory\n$/);
   rmSync(join(directory, "taken"), { recursive: true });
 });
 
 test("simulate rejects a positional argument and prints the usage", async () => {
   const { code, stdout } = await runSimulate("1000");
   expect(code).toBe(1);
-  expect(stdout).toMatch(/^simulate takes flags only\.\n\nUsage: gossipd simulate \[options\]\n/);
+  expect(stdout).toMatch(
+    /^simulate does not accept positional arguments\.\n\nUsage: gossipd simulate \[options\]\n/,
+  );
 });
 
 test("simulate reports a cluster that exceeds the memory limit", async () => {
@@ -233,7 +235,7 @@ test("simulate reports a cluster that exceeds the memory limit", async () => {
   const never = new Promise<void>(() => {});
   const result = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
   await expect(result).rejects.toThrow(
-    /^-nodes=2000: so many members do not fit into the 40.0 MiB of memory /,
+    /^-nodes=2000: the simulation ran out of memory \(40.0 MiB available\)/,
   );
 });
 

@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { minutes, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
@@ -35,7 +36,7 @@ const noTags: ReadonlyMap<SimProcess, ReadonlyMap<string, string>> = new Map();
 test("detects a decreased incarnation on the next membership update", () => {
   const { world, processes } = createFixture(3);
   const [, second, third] = processes;
-  if (second === undefined || third === undefined) return;
+  assert(second !== undefined && third !== undefined);
   const setRole = (value: string): void => {
     third.dispatch((now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
     world.run(seconds(5));
@@ -53,7 +54,7 @@ test("detects a member declared failed during a fault-free period", () => {
   world.run(minutes(3));
   const [member] = second?.serf.members() ?? [];
   expect(member?.name).toBe("n1");
-  if (member === undefined || second === undefined || first === undefined) return;
+  assert(member !== undefined && second !== undefined && first !== undefined);
   const failed = { kind: "member-failed", members: [member] } as const;
   expect(() => monitor.onEvent(second, failed)).toThrow("n2 takes n1 for failed");
   const reportFailure = (): void => {
@@ -72,7 +73,7 @@ test("detects a member declared failed during a fault-free period", () => {
 test("detects a node that gives up its name without a conflicting node", () => {
   const { world, monitor, processes } = createFixture(2);
   const [first] = processes;
-  if (first === undefined) return;
+  assert(first !== undefined);
   const stop = (): void => monitor.onStop(first, "the name");
   expect(stop).toThrow("n1: the name");
   const duplicate = world.add("n1");

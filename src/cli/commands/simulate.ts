@@ -23,13 +23,14 @@ export const simulateCommand: Command = {
   name: "simulate",
   usage: "[options]",
   description:
-    "Simulates a cluster in this process and tells how soon everybody knows of what happens, what " +
-    "each member sends, and how often one is declared failed that is well. The members are the " +
-    "agent's own code, time and network are not real, and the same seed gives the same figures. A " +
-    "user event, a change of tags, leaves and then crashes follow each other.",
+    "Simulates a cluster and reports convergence times, traffic per member and false positives. " +
+    "Members run the agent's protocol code on a virtual clock and network, so the same seed " +
+    "gives the same results. Each run sends a user event, changes a member's tags, has members " +
+    "leave and then crashes members.",
   options: simulateOptions,
   run: async (args, terminal) => {
-    if (args.positionals.length > 0) throw new UsageError("simulate takes flags only.");
+    if (args.positionals.length > 0)
+      throw new UsageError("simulate does not accept positional arguments.");
     const print = createPrinter(args, terminal);
     const job = parseSimulationJob(args);
     const path = args.string("html");
@@ -61,11 +62,11 @@ function describeJob({ common, seeds, sizes }: SimulationJob): string {
   const { jitter, latency, loss } = conditions;
   return [
     `Profile ${profile}`,
-    `${latency} to ${Number((latency + jitter).toFixed(3))} ms from one member to another`,
-    `${formatPercent(loss)} of the packets lost`,
+    `one-way latency ${latency} to ${Number((latency + jitter).toFixed(3))} ms`,
+    `${formatPercent(loss)} packet loss`,
     ...(sizes.some(({ stalled }) => stalled > 0) ? [`stalls of ${formatSimTime(stallTime)}`] : []),
-    ...(refusals ? [] : ["refused connections not counted"]),
-    compression ? "compressed" : "not compressed",
+    ...(refusals ? [] : ["refused connections ignored"]),
+    compression ? "compressed" : "compression off",
     seeds.length === 1 ? `seed ${seeds[0]}` : `seeds ${seeds[0]} to ${seeds.at(-1)}`,
   ].join(", ");
 }

@@ -138,7 +138,7 @@ export class SimProcess {
 
   /** Applies one input and executes the resulting outputs. */
   dispatch<Result>(input: (now: Instant) => Result): Result {
-    assert(this.isRunning, "only a process that runs takes inputs");
+    assert(this.isRunning, "only a running process accepts input");
     try {
       return input(this.now);
     } finally {

@@ -55,7 +55,7 @@ interface ListEncoding<T> {
 }
 
 /**
- * The number of leading entries that are never skipped. `answerExchange` treats a list with a single
+ * The number of leading entries that are never skipped. `handlePushPull` treats a list with a single
  * member as the sign of a restarted peer, so a longer list must not shrink to that.
  */
 const minEntriesRead = 2;
@@ -64,7 +64,7 @@ const minEntriesRead = 2;
  * Returns the SWIM codec of one node.
  *
  * After a join storm a node compares the length of each received list with its own member count
- * (surge.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns true.
+ * (join-storm.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns true.
  */
 export function createRosterPushPullCodec(
   states: EncodedMemberStates,
@@ -148,7 +148,7 @@ function stateLayout<Times>(times: FieldLayout<Times>) {
 }
 
 function unsupported(): never {
-  throw new InvariantError("this layout works in one direction only");
+  throw new InvariantError("this codec supports only one direction");
 }
 
 /** Reads the status times that differ from the receiver's own. `reader` must be reading `bytes`. */

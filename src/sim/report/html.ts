@@ -33,7 +33,7 @@ interface HtmlReport {
  */
 export function createReportWriter(path: string, assets: URL): (report: HtmlReport) => void {
   const toWriteError = (cause: unknown): OperatorError =>
-    new OperatorError(`-html=${path}: cannot be written: ${errorMessage(cause)}`, { cause });
+    new OperatorError(`-html=${path}: cannot write the file: ${errorMessage(cause)}`, { cause });
   try {
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
       throw new Error("it is a directory");
@@ -92,7 +92,9 @@ ${plots.map(renderPlotSection).join("\n")}
 <div class="tables">
 ${tables.map(renderTableSection).join("\n")}
 </div>
-<footer>Simulated by gossipd ${escapeHtml(version)}: the members are the same code as the agent's, on a network and a clock of their own. The same command gives the same figures. Plots: drag to zoom, double-click to see all, click a name to hide its line. Drawn with uPlot.</footer>
+<footer>Simulated by gossipd ${escapeHtml(version)}: members run the agent's protocol code on a
+virtual clock and network. The same command gives the same results. Drag on a plot to zoom,
+double-click to reset, and click a legend entry to hide its line. Plots use uPlot.</footer>
 </main>
 <script type="application/json" id="plots">${escapeJson(plots)}</script>
 <script>
@@ -107,7 +109,7 @@ function formatTitle(results: readonly SizeResult[]): string {
   const sizes = results.map(({ nodes }) => formatCount(nodes));
   const last = sizes.pop();
   const prefix = sizes.length === 0 ? "a cluster of" : `clusters of ${sizes.join(", ")} and`;
-  return `Simulated: ${prefix} ${last} members`;
+  return `Simulation of ${prefix} ${last} members`;
 }
 
 /** Renders the key figures for the largest cluster. */
@@ -118,13 +120,13 @@ function renderHeadlines(results: readonly SizeResult[]): string[] {
     all.count === 0 ? undefined : formatSimTime(all.median);
   return Object.entries({
     members: formatCount(largest.nodes),
-    "all have joined": largest.join && formatSimTime(largest.join.all.median),
-    "all know of a killed process": formatDetection(largest.killed),
-    "all know of a lost host": formatDetection(largest.hostsLost),
-    "an event has reached all": formatSimTime(largest.userEvent.all.median),
-    "all know of a leave": formatDetection(largest.leaves),
+    "join convergence": largest.join && formatSimTime(largest.join.all.median),
+    "killed process detected by all": formatDetection(largest.killed),
+    "lost host detected by all": formatDetection(largest.hostsLost),
+    "user event received by all": formatSimTime(largest.userEvent.all.median),
+    "leave received by all": formatDetection(largest.leaves),
     "steady UDP per member": `${formatTrafficBytes(largest.steady.udpBytes.median)}/s`,
-    "well, and declared failed": formatCount(largest.falseAlarms.members),
+    "false positives": formatCount(largest.falseAlarms.members),
   }).flatMap(([label, value]) =>
     value === undefined ? [] : `<div><dt>${label}</dt><dd>${escapeHtml(value)}</dd></div>`,
   );

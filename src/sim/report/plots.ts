@@ -51,10 +51,10 @@ export function buildPlots(results: readonly SizeResult[]): Plot[] {
 
 function joinPlot(results: readonly SizeResult[]): Plot {
   return createTimePlot(
-    "Convergence after all join at once",
-    "Share of the members whose view has everybody.",
-    secondsAxis("seconds since all joined through one member"),
-    percentAxis("complete views, %"),
+    "Join convergence",
+    "Share of members with a complete member list.",
+    secondsAxis("seconds since the joins started"),
+    percentAxis("converged members, %"),
     results.flatMap(({ join, nodes }, colour) =>
       join === undefined ? [] : [toLine(`${formatCount(nodes)} members`, colour, join.curve)],
     ),
@@ -70,17 +70,17 @@ function crashPlots(results: readonly SizeResult[]): Plot[] {
     .filter(({ ends }) => ends.all.count > 0);
   return [
     createTimePlot(
-      "Who knows of a crash",
-      "Share of the living members that see a crashed one as failed, over all that crashed.",
+      "Failure dissemination",
+      "Share of surviving members that have marked a crashed member as failed, across all crashes.",
       secondsAxis("seconds since the crash"),
-      percentAxis("members that know, %"),
+      percentAxis("members notified, %"),
       crashes.map(({ colour, dashed, ends, label }) => toLine(label, colour, ends.curve, dashed)),
     ),
     createTimePlot(
       "Detection times",
-      "Share of the crashed members that everybody knew to have failed by then.",
+      "Cumulative share of crashed members detected by every surviving member.",
       secondsAxis("seconds since the crash"),
-      percentAxis("crashed members known to all, %"),
+      percentAxis("crashes detected by all, %"),
       crashes.map(({ ends: { all, allTimes }, ...line }) => ({
         ...line,
         points: allTimes.map((at, index) => [at / 1_000, ((index + 1) / all.count) * 100]),
@@ -102,10 +102,10 @@ function disseminationPlot(results: readonly SizeResult[]): Plot {
           ...(single.leaves.first.count === 0 ? [] : [toLine("leave", 2, single.leaves.curve)]),
         ];
   return createTimePlot(
-    single === undefined ? "How a user event spreads" : "How news spread",
-    "Share of the members that have heard of it.",
-    secondsAxis("seconds since it was said"),
-    percentAxis("members that know, %"),
+    single === undefined ? "User event dissemination" : "Gossip dissemination",
+    "Share of members that have received the message.",
+    secondsAxis("seconds since the broadcast"),
+    percentAxis("members reached, %"),
     lines,
   );
 }
@@ -121,9 +121,9 @@ function trafficPlot(results: readonly SizeResult[]): Plot {
   const phaseList = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
     title: "Traffic over time",
-    note: `What a member sends on average, UDP and TCP${phaseList === "" ? "" : `; phases: ${phaseList}`}.`,
+    note: `Average outgoing UDP and TCP traffic per member${phaseList === "" ? "" : `; phases: ${phaseList}`}.`,
     x: secondsAxis("seconds of virtual time"),
-    y: { label: "bytes per second and member", unit: "B/s", log: true },
+    y: { label: "bytes per second per member", unit: "B/s", log: true },
     xs,
     series: results.map(({ nodes, timeline }, colour) => ({
       label: `${formatCount(nodes)} members`,
@@ -159,10 +159,10 @@ function sizePlots(results: readonly SizeResult[]): Plot[] {
     });
   return [
     {
-      title: "Bandwidth by number of members",
-      note: "What a member sends while nothing happens.",
+      title: "Bandwidth by cluster size",
+      note: "Outgoing traffic per member while the cluster is idle.",
       x,
-      y: { label: "bytes per second and member", unit: "B/s", log: false },
+      y: { label: "bytes per second per member", unit: "B/s", log: false },
       xs,
       series: medians(1, {
         UDP: ({ steady }) => steady.udpBytes,
@@ -170,8 +170,8 @@ function sizePlots(results: readonly SizeResult[]): Plot[] {
       }),
     },
     {
-      title: "Times by number of members",
-      note: "Until everybody knows; medians.",
+      title: "Convergence time by cluster size",
+      note: "Median time until all members are notified.",
       x,
       y: { label: "seconds", unit: "s", log: true },
       xs,

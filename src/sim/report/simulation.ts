@@ -68,6 +68,6 @@ function isOutOfMemory(error: unknown): boolean {
 function createOutOfMemoryError(nodes: number, heapMiB: number): OperatorError {
   const available = formatMemory(heapMiB * bytesPerMiB);
   return new OperatorError(
-    `-nodes=${nodes}: so many members do not fit into the ${available} of memory that a simulation can have here`,
+    `-nodes=${nodes}: the simulation ran out of memory (${available} available); use fewer members`,
   );
 }

@@ -33,8 +33,8 @@ export function buildTables(results: readonly SizeResult[], compression: boolean
 
 function joinTable(results: readonly SizeResult[]): ReportTable {
   return {
-    title: "Join, all members at once and through one",
-    note: "Until so many of the views have every member.",
+    title: "Join convergence (all members join through one seed)",
+    note: "Time until the given share of members has a complete member list.",
     columns: ["members", "half", "99 %", "all", "incomplete"],
     rows: results.flatMap(({ join, nodes }) =>
       join === undefined ? [] : [[formatCount(nodes), ...disseminationCells(join)]],
@@ -44,8 +44,8 @@ function joinTable(results: readonly SizeResult[]): ReportTable {
 
 function disseminationTable(results: readonly SizeResult[]): ReportTable {
   return {
-    title: "News, until so many of the members have it",
-    note: "One user event, one member that changes its tags, and all that leave gracefully.",
+    title: "Dissemination time",
+    note: "Time for a user event, a tag change and graceful leaves to reach the given share of members.",
     columns: ["members", "news", "half", "99 %", "all", "missed"],
     rows: results.flatMap(({ leaves, nodes, tags, userEvent }) => [
       [formatCount(nodes), "event", ...disseminationCells(userEvent)],
@@ -82,8 +82,11 @@ function crashTable(results: readonly SizeResult[]): ReportTable {
     return [formatCount(nodes), label, formatCount(first.count), ...cells, formatCount(missed)];
   };
   return {
-    title: "Crashes, until they are known as failures",
-    note: "First: until one other member knows; all: until every member does that stayed. Medians and more over those that crashed: processes whose hosts say that nobody listens, and hosts that say nothing.",
+    title: "Failure detection time",
+    note:
+      "First: until one member detects the failure. All: until every surviving member does. " +
+      "Statistics are over the crashed members. A killed process refuses connections; a lost " +
+      "host does not respond.",
     columns: ["members", "crashed", "number", ...headers("first"), ...headers("all"), "missed"],
     rows: results.flatMap(({ hostsLost, killed, nodes }) => [
       ...(killed.first.count === 0 ? [] : [row(nodes, "process", killed)]),
@@ -94,8 +97,10 @@ function crashTable(results: readonly SizeResult[]): ReportTable {
 
 function trafficTable(results: readonly SizeResult[], compression: boolean): ReportTable {
   return {
-    title: "Traffic that a member sends, per second",
-    note: `Steady: while nothing happened. Overall: from the beginning to the end. UDP with the headers of IP and UDP, 28 bytes for each packet, TCP without; ${compression ? "compressed, as agents do by default" : "not compressed, which agents do by default: push/pulls and large packets become smaller then"}.`,
+    title: "Outgoing traffic per member, per second",
+    note:
+      "Steady: while the cluster is idle. Overall: the whole run. UDP includes 28 bytes of IP " +
+      `and UDP headers per packet; TCP excludes headers. ${compression ? "Compression is on, as it is by default in agents." : "Compression is off; agents enable it by default, which shrinks push/pulls and large packets."}`,
     columns: ["members", "steady: packets", "UDP", "TCP", "overall: packets", "UDP", "TCP"],
     rows: results.map(({ nodes, overall, steady }) => {
       const cells = [steady, overall].flatMap(({ packets, tcpBytes, udpBytes }) => [
@@ -112,33 +117,37 @@ function trafficTable(results: readonly SizeResult[], compression: boolean): Rep
 
 function falsePositiveTable(results: readonly SizeResult[]): ReportTable {
   return {
-    title: "False alarms",
-    note: "Members that were here and well and were declared failed, and to how many members that was told; those that stood still or left on purpose apart, with the number of members that were told.",
+    title: "False positives",
+    note:
+      "Healthy members that were declared failed, and the number of members notified. Stalled " +
+      "and leaving members are counted separately.",
     ...buildRows(results, ({ excusedAlarms, falseAlarms: { believedFor, members, views } }) => ({
       "declared failed": formatCount(members),
-      "told to": formatCount(views),
+      notified: formatCount(views),
       "refuted after": believedFor.count === 0 ? missingValue : formatSimTime(believedFor.median),
       max: believedFor.count === 0 ? missingValue : formatSimTime(believedFor.max),
       never: formatCount(believedFor.missing),
-      "stalled ones": formatExcused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
-      "leaving ones": formatExcused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
+      stalled: formatExcused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
+      leaving: formatExcused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
     })),
   };
 }
 
 /** Formats how many members were declared failed, and in how many views. */
 function formatExcused(members: number, views: number): string {
-  return members === 0 ? formatCount(0) : `${formatCount(members)} at ${formatCount(views)}`;
+  return members === 0
+    ? formatCount(0)
+    : `${formatCount(members)} (${formatCount(views)} notified)`;
 }
 
 function costTable(results: readonly SizeResult[]): ReportTable {
   return {
-    title: "The simulation itself",
-    note: "Virtual time is that of one run; processor time and memory are those of all runs of the size.",
+    title: "Simulation cost",
+    note: "Virtual time is per run. CPU time and memory cover all runs of that cluster size.",
     ...buildRows(results, ({ cost, seeds, virtualTime }) => ({
       runs: formatCount(seeds.length),
       "virtual time": formatRange(virtualTime, formatSimTime),
-      "processor time": formatSimTime(cost.cpu),
+      "CPU time": formatSimTime(cost.cpu),
       memory: formatMemory(cost.memoryBytes),
     })),
   };

@@ -44,7 +44,7 @@ function runOne(size: ClusterSize, seed: number): ScenarioReport {
 }
 
 function post(message: WorkerMessage): void {
-  assert(parentPort !== null, "this runs as a worker");
+  assert(parentPort !== null, "this module runs in a worker thread");
   parentPort.postMessage(message);
 }
 

@@ -185,7 +185,7 @@ class ScenarioRun {
     const { process } = this.#world.node(
       staying[randomIntBelow(this.#random, staying.length)] ?? 0,
     );
-    assert(process !== undefined, "a member that stays runs");
+    assert(process !== undefined, "a surviving member is running");
     const tracker = this.#metrics.track(kind, process.node);
     process.dispatch((now) => send(process.serf, now));
     this.#advance(maxDisseminationTime, () => tracker.isComplete);
