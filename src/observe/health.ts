@@ -20,32 +20,31 @@ export function evaluateHealth(
   requireReady: boolean,
 ): { code: 0 | 1; text: string } {
   const problem = findHealthProblem(facts, requireReady);
-  const description =
-    problem === undefined ? `healthy: ${describeHealth(facts)}` : `not ${problem}`;
+  const description = problem === undefined ? `healthy: ${describeHealth(facts)}` : problem;
   const text = `${escapeControls(facts.name)} is ${escapeControls(description)}`;
   return { code: problem === undefined ? 0 : 1, text };
 }
 
-/** Returns the text that follows "NAME is not", or undefined if the agent is healthy. */
+/** Returns the text that follows "NAME is", or undefined if the agent is healthy. */
 function findHealthProblem(
   { self, state }: HealthInput,
   requireReady: boolean,
 ): string | undefined {
-  if (self?.joined === false) return "healthy: nobody whom it is to join has answered yet";
+  if (self?.joined === false) return "unhealthy: not joined to the cluster";
   if (state === "starting") {
-    return "healthy: its state is starting, the application has not passed its checks";
+    return "unhealthy: the application has not passed its health checks (state starting)";
   }
   // Only the documented states count, so that a user-defined `state` tag cannot fail a readiness
   // probe.
   if (requireReady && (state === "draining" || state === "maint")) {
-    return `ready: its state is ${state}`;
+    return `not ready: its state is ${state}`;
   }
   return undefined;
 }
 
 function describeHealth({ self, state }: HealthInput): string {
   const membership =
-    self === undefined ? "it answers" : `${pluralize(self.members.alive, "member")} alive`;
-  const isolation = self?.isolated === true ? ", but it hears nobody" : "";
+    self === undefined ? "responding to RPC" : `${pluralize(self.members.alive, "member")} alive`;
+  const isolation = self?.isolated === true ? ", but no peer is reachable" : "";
   return `${membership}${isolation}${state === "" ? "" : `, state ${state}`}`;
 }

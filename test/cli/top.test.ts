@@ -114,9 +114,9 @@ test("top prints one uncoloured snapshot when stdout is not a TTY", async () => 
   const { code, stdout } = await runCliCommand(await startFakeAgent(), "top");
   const lines = stdout.replace(/\b(\d+h)?(\d+m)?\d+s\b/g, "AGE").split("\n");
   expect(lines.slice(0, 4)).toEqual([
-    "n1  10.0.0.1:7946  gossipd 0.1.0  up AGE  lan  encrypted  settled  dns 127.0.0.1:8600",
-    "4 members: 2 alive, 1 failed, 1 suspected  health 0 (well)  loop delay 0.50ms (p99 2.25ms)  60 MiB",
-    "handler ./update.sh  retry 3, 2 waiting  10 runs, 2 failed  last failed AGE ago: exit status 3",
+    "n1  10.0.0.1:7946  gossipd 0.1.0  up AGE  lan  encrypted  stable  dns 127.0.0.1:8600",
+    "4 members: 2 alive, 1 failed, 1 suspected  health score 0 (healthy)  loop delay 0.50ms (p99 2.25ms)  60 MiB",
+    "handler ./update.sh  retry 3, 2 queued  10 runs, 2 failed  last run AGE ago: failed (exit status 3)",
     "",
   ]);
   expect(lines.slice(4, -1)).toEqual(table);
@@ -161,8 +161,8 @@ test("top shows each balancer's condition, server count and error", async () => 
   fakeAgent.api.statsSections = new Map([...fakeAgent.api.statsSections, ...lbSection]);
   const { stdout } = await runCliCommand(fakeAgent, "top");
   expect(stdout.split("\n").slice(2, 4)).toEqual([
-    "balancer inner       failed              0 of 0 up          refused\\x1b[2J",
-    "balancer edge        in step             1 of 3 up",
+    "balancer inner       failed             0 of 0 up          refused\\x1b[2J",
+    "balancer edge        in sync            1 of 3 up",
   ]);
 });
 
@@ -193,7 +193,7 @@ test.for([
 
 test.for([
   ["-sort=age", "-sort=age: must be trouble, name or rtt"],
-  ["-interval=1ms", "-interval must be 200ms or more."],
+  ["-interval=1ms", "-interval must be at least 200ms."],
   ["-format=csv", 'Encoding error: Invalid output format "csv"'],
 ] as const)("top rejects %s", async ([flag, message]) => {
   const result = await runCliCommand(await startFakeAgent(), "top", flag);
@@ -224,8 +224,8 @@ test("top estimates RTTs from coordinates for a Serf agent", async () => {
   serf.api.coordinates.set("n1", at(0)).set("n2", at(0.005));
   const { stdout } = await runCliCommand(serf, "top");
   expect(stdout.split("\n")).toEqual([
-    "n1  encrypted  an agent of Serf tells no more",
-    "2 members: 2 alive  health 0 (well)",
+    "n1  encrypted  Serf agent (limited details)",
+    "2 members: 2 alive  health score 0 (healthy)",
     "",
     "NAME  ADDRESS         STATUS     RTT  PING  LOST  TAGS",
     "n1    127.0.0.1:7946  alive        -     -     -",
@@ -256,19 +256,17 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
     return lines.map((line) => line.trimEnd());
   };
-  await eventually("it is drawn", () => screen.listener !== undefined);
+  await eventually("the first frame is drawn", () => screen.listener !== undefined);
   expect(getFrame()).toHaveLength(12);
   expect(getFrame().every((line) => line.length <= 70)).toBe(true);
-  expect(getFrame().slice(-1)).toEqual(["q quits, s sorts (by trouble), arrows scroll"]);
+  expect(getFrame().slice(-1)).toEqual(["q: quit  s: sort (trouble)  arrows: scroll"]);
   screen.listener?.onKey("s");
-  expect(getFrame().slice(-1)).toEqual(["q quits, s sorts (by name), arrows scroll"]);
+  expect(getFrame().slice(-1)).toEqual(["q: quit  s: sort (name)  arrows: scroll"]);
   expect(terminal.stdout).toContain("\u001b[31mfailed");
   fakeAgent.api.topics = new Map([...(fakeAgent.api.topics ?? []), ["members", { members: [] }]]);
-  await eventually("it is drawn anew", () => getFrame()[1]?.startsWith("0 members"));
+  await eventually("the screen is redrawn", () => getFrame()[1]?.startsWith("0 members"));
   await fakeAgent.server.close();
-  await eventually("it says that the agent is away", () =>
-    getFrame().at(-1)?.startsWith("agent unreachable: "),
-  );
+  await eventually("the disconnect is shown", () => getFrame().at(-1)?.startsWith("agent away: "));
   screen.listener?.onKey("q");
   expect(await exitCode).toBe(0);
   expect(screen.listener).toBeUndefined();
@@ -286,7 +284,7 @@ test("top shows a real agent and its filtered members", async () => {
     "role=web",
   );
   expect(stdout).toMatch(/^one {2}127\.\S+ {2}gossipd \d\S+ {2}up \d+s {2}local {2}not encrypted /);
-  expect(stdout).toMatch(/\n1 member: 1 alive {2}health 0 \(well\) {2}loop delay /);
+  expect(stdout).toMatch(/\n1 member: 1 alive {2}health score 0 \(healthy\) {2}loop delay /);
   expect(stdout).toMatch(/\ntwo {3}127\.\S+ {2}alive .*role=web\n$/);
   expect(code).toBe(0);
 });

@@ -98,20 +98,20 @@ describe("why command", () => {
     cluster.setAckOnly("serf1");
     cluster.setStatus("web");
     const { code, stdout } = await runCliCommand(cluster.agent, "why", "web", "--since", "1h");
-    expect(maskTimestamps(stdout)).toBe(`web is failed, at 127.0.0.1:7946.
+    expect(maskTimestamps(stdout)).toBe(`web (127.0.0.1:7946): failed
 
-Why: The agent of web is not running; its host is there. (certain)
-  since TIME, and still
-  - its host refused the connections of a
-  To do: On the host of web: see why the process ended (killed, out of memory, crashed), and start it.
+Cause: The agent on web is not running, but its host is up. (certain)
+  ongoing since TIME
+  - its host refused connections from a
+  Next step: Find out why the agent on web exited (killed, out of memory or crashed), then restart it.
 
-Time line:
-  TIME  a    ping of web not answered; asked b: no answer either; TCP: connection refused
-  TIME  a,b  web failed: its host refuses connections (1 other agreed)
+Timeline:
+  TIME  a    no ack from web; indirect probe via b: no ack; TCP: connection refused
+  TIME  a,b  web declared failed: connection refused (1 confirmation)
 
-Asked for the last 1h0m0s. Answered: a and b.
-Keep no records (Serf, or an older gossipd): serf1.
-Did not answer: mute.
+Searched the last 1h0m0s. Reports from: a and b.
+No event history (Serf or an older gossipd): serf1.
+No response from: mute.
 `);
     expect(code).toBe(0);
   });
@@ -124,7 +124,9 @@ Did not answer: mute.
     cluster.setStatus("web");
     for (const name of [first, second]) cluster.record(name, 1_000, failureEvent("web", first));
     const { stdout } = await runCliCommand(cluster.agent, "why", "web");
-    expect(stdout).toMatch(/ {2}(one|two)\.production\.example\.internal,\+1 {2}web failed/);
+    expect(stdout).toMatch(
+      / {2}(one|two)\.production\.example\.internal,\+1 {2}web declared failed/,
+    );
   });
 
   test("prints the report with unescaped names for -format=json", async () => {
@@ -159,8 +161,8 @@ Did not answer: mute.
       failure: "no\nway\u001b]0;",
     });
     const { stdout } = await runCliCommand(cluster.agent, "why", name);
-    expect(stdout).toContain("w\\u202eeb\\n1 is alive");
-    expect(stdout).toContain("FAILED: no\\nway\\x1b]0;");
+    expect(stdout).toContain("w\\u202eeb\\n1 (127.0.0.1:7946): alive");
+    expect(stdout).toContain("; failed: no\\nway\\x1b]0;");
     // biome-ignore lint/suspicious/noControlCharactersInRegex: the output must not contain these characters
     expect(stdout).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u202e]/);
   });
@@ -178,15 +180,15 @@ Did not answer: mute.
     const followUps = cluster.queries.slice(1);
     expect(followUps.map(({ filterNodes }) => filterNodes)).toEqual(followUps.map(() => ["a"]));
     expect(stdout.match(/ suspects web$/gm)).toHaveLength(200);
-    expect(stdout).not.toContain("Had more to tell");
+    expect(stdout).not.toContain("Truncated reports");
   });
 
   test("ignores events older than -since", async () => {
     const cluster = await FakeCluster.create("a", "web");
     cluster.record("a", 600_000, refusedProbe("web"), failureEvent("web", "a"));
     const { stdout } = await runCliCommand(cluster.agent, "why", "-since=5m", "web");
-    expect(stdout).toContain("Nothing was the matter with it in the last 5m0s");
-    expect(stdout).not.toContain("Time line");
+    expect(stdout).toContain("No incidents were recorded in the last 5m0s");
+    expect(stdout).not.toContain("Timeline");
   });
 
   test("exits with 2 when no member has a history or the cause is unknown", async () => {
@@ -194,12 +196,12 @@ Did not answer: mute.
     cluster.setAckOnly("serf1");
     cluster.setAckOnly("web");
     const withoutHistory = await runCliCommand(cluster.agent, "why", "web");
-    expect(withoutHistory.stdout).toContain("Nobody who keeps records answered.");
+    expect(withoutHistory.stdout).toContain("No member with an event history responded.");
     expect(withoutHistory.code).toBe(2);
     const cleared = { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 9 };
     cluster.record("a", 5_000, cleared as AgentEvent);
     const unexplained = await runCliCommand(cluster.agent, "why", "web");
-    expect(unexplained.stdout).toContain("fits no cause that is known");
+    expect(unexplained.stdout).toContain("do not match a known cause");
     expect(unexplained.code).toBe(2);
   });
 
@@ -208,7 +210,7 @@ Did not answer: mute.
     cluster.record("a", 5_000, refusedProbe("web1"));
     const { code, stdout } = await runCliCommand(cluster.agent, "why", "web2");
     expect(stdout).toBe(
-      "No member web2 is known, and nobody has records of one. Did you mean web1?\n",
+      "Unknown member web2: it is not in the member list or in any event history. Did you mean web1?\n",
     );
     expect(code).toBe(1);
   });
@@ -217,15 +219,15 @@ Did not answer: mute.
     const cluster = await FakeCluster.create("a");
     cluster.record("a", 5_000, refusedProbe("web"), failureEvent("web", "a"));
     const { code, stdout } = await runCliCommand(cluster.agent, "why", "web");
-    expect(stdout).toContain("web is no member that the agent knows (any more).");
-    expect(stdout).toContain("its host is there");
+    expect(stdout).toContain("web is not in the agent's member list.");
+    expect(stdout).toContain("its host is up");
     expect(code).toBe(0);
   });
 
   test("documents each exit code in its help", async () => {
     const cluster = await FakeCluster.create("a");
     const { stdout } = await runCliCommand(cluster.agent, "why", "-help");
-    for (const phrase of ["exit code is 0 if", "; 1 if NODE is unknown", "; 2 if no cause"])
+    for (const phrase of ["Exits with 0 if", ", 1 if NODE is unknown", "and 2 if the cause"])
       expect(stdout.replace(/\s+/g, " ")).toContain(phrase);
   });
 
@@ -234,7 +236,7 @@ Did not answer: mute.
     async ([names]) => {
       const cluster = await FakeCluster.create("a");
       const { code, stdout } = await runCliCommand(cluster.agent, "why", ...(names ?? []));
-      expect(stdout).toContain("One name of a member must be given");
+      expect(stdout).toContain("Expected exactly one member name");
       expect(code).toBe(1);
     },
   );

@@ -104,29 +104,30 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "contested", confidence: "certain" },
   ],
   [
-    "a member that was replaced before it was missed",
+    "a member replaced before its failure was detected",
     [report("a", [moved("1", "2")]), emptyReport],
     { cause: "moved" },
   ],
   [
-    "a member whose host got another address, and which told the others",
+    "a member that announced an address change",
     [report("a", [probe({}), suspected("a"), moved("1", "2")]), report("web", [moved("1", "2")])],
     {
       cause: "moved",
-      summary: "web got another address while it ran: 10.0.0.2:7946 instead of 10.0.0.1:7946.",
+      summary:
+        "The address of web changed from 10.0.0.1:7946 to 10.0.0.2:7946 while the agent was running.",
     },
   ],
   [
-    "a member whose host got another address than the one it was started with",
+    "a member that still advertises its old address",
     [report("a", [probe({}), suspected("a")]), report("web", [strayed])],
     {
       cause: "moved",
       confidence: "certain",
-      summary: "web is at 10.0.0.2:7946, and the others look for it at 10.0.0.1:7946.",
+      summary: "web is at 10.0.0.2:7946 but advertises 10.0.0.1:7946.",
     },
   ],
   [
-    "a member that does not answer, and whose packets come from another address",
+    "an unresponsive member whose packets come from another address",
     [report("a", [probe({}), suspected("a"), strayed]), emptyReport],
     { cause: "moved", confidence: "likely" },
   ],
@@ -136,7 +137,7 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "stranger" },
   ],
   [
-    "a firewall that rejects TCP, of an agent that says it ran all the time",
+    "a firewall that rejects TCP to a running agent",
     [
       report("a", [probe({ tcp: "refused" }), suspected("a"), cleared]),
       report("web", [{ kind: "health", node: "web", score: 1 }]),
@@ -144,7 +145,7 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "path", members: ["a"] },
   ],
   [
-    "acks that come late to several, and nothing worse",
+    "late acks at several members",
     [
       report("a", [probe({ outcome: "late", took: 700 }), probe({ outcome: "late", took: 800 })]),
       report("b", [probe({ outcome: "late", took: 900 })]),
@@ -152,12 +153,12 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "overloaded", confidence: "likely" },
   ],
   [
-    "an accuser whose own timers came late",
+    "a suspecting member with delayed timers",
     [report("a", [probe({ delay: 800 }), suspected("a"), cleared]), emptyReport],
     { cause: "accuser", members: ["a"] },
   ],
   [
-    "an accuser that loses packets of others as well",
+    "a suspecting member with packet loss to other peers",
     [
       report("a", [probe({ outcome: "helped" }), probe({ outcome: "helped" })], {
         losses: [loss("b", "helped"), loss("c", "helped")],
@@ -167,12 +168,12 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "accuser", members: ["a"] },
   ],
   [
-    "packets that most lose now and then",
+    "intermittent packet loss seen by most members",
     ["a", "b", "c", "d"].map((from) => report(from, [probe({ outcome: "helped" })])),
     { cause: "path", members: [] },
   ],
   [
-    "UDP that only one member does not get through",
+    "UDP blocked for a single peer",
     [
       report("a", [probe({ outcome: "tcp", tcp: "acked" }), probe({ outcome: "tcp" })]),
       report("b", [], { acks: [100_200] }),
@@ -180,17 +181,17 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "udp-blocked", members: ["a"] },
   ],
   [
-    "a member that only members without records accused, and that refuted",
+    "a refuted suspicion raised only by members without history",
     [report("a", [suspected("serf1"), cleared])],
     { cause: "path", confidence: "possible", members: ["serf1"] },
   ],
   [
-    "a suspicion that a full exchange told, and that was refuted",
+    "a refuted suspicion learned from a push/pull",
     [report("a", [suspected("a", { exchanged: true }), cleared])],
     { cause: "unknown" },
   ],
   [
-    "a member that is back and never said why, whose host had refused",
+    "a member without history that rejoined after refusing connections",
     [
       report("a", [
         probe({ tcp: "refused" }),

@@ -60,7 +60,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(20_000);
     const diagnosis = sim.diagnose("web");
     expect(diagnosis?.cause).toBe("restarted");
-    expect(diagnosis?.summary).toContain("left on purpose");
+    expect(diagnosis?.summary).toContain("left gracefully");
   });
 
   test("diagnoses a restart at a different address", () => {
@@ -71,7 +71,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(60_000);
     const diagnosis = sim.diagnose("web");
     expect(diagnosis).toMatchObject({ cause: "moved", confidence: "certain" });
-    expect(diagnosis?.summary).toContain("10.0.0.99:7946 instead of 10.0.0.5:7946");
+    expect(diagnosis?.summary).toContain("10.0.0.99:7946 (previously 10.0.0.5:7946)");
   });
 
   test("diagnoses a name conflict when a second agent uses the name", () => {
@@ -80,7 +80,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(20_000);
     const diagnosis = sim.diagnose("web", peers);
     expect(diagnosis).toMatchObject({ cause: "contested", confidence: "certain" });
-    expect(diagnosis?.summary).toContain("at 10.0.0.5:7946 and at 10.0.0.99:7946");
+    expect(diagnosis?.summary).toContain("at 10.0.0.5:7946 and 10.0.0.99:7946");
   });
 
   test("diagnoses a paused process as likely from peers and as certain from its own report", () => {
@@ -161,7 +161,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(60_000);
     const diagnosis = sim.diagnose("web");
     expect(diagnosis?.cause).toBe("one-way");
-    expect(diagnosis?.summary).toContain("packets to it do not");
+    expect(diagnosis?.summary).toContain("packets sent to it are lost");
   });
 
   test("diagnoses one-way loss when packets from a member are dropped", () => {
@@ -173,7 +173,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(60_000);
     const diagnosis = sim.diagnose("web");
     expect(diagnosis?.cause).toBe("one-way");
-    expect(diagnosis?.summary).toContain("packets from it did not");
+    expect(diagnosis?.summary).toContain("its outgoing packets were lost");
   });
 
   test("diagnoses a partition from both sides and after it heals", () => {
@@ -229,9 +229,9 @@ describe("timeline", () => {
       (row) => `${row.who.toSorted().join()}: ${formatTimelineRow(row, plainFormatter)}`,
     );
     const accused = lines.findIndex((line) => / suspects web$/.test(line));
-    const gone = lines.findIndex((line) => line.includes("web failed"));
-    expect(lines).toContain("a,b,c,d: web is new, at 10.0.0.5:7946");
-    expect(lines.at(-1)).toBe("a,b,c,d: tells handlers and streams: member-failed");
+    const gone = lines.findIndex((line) => line.includes("web declared failed"));
+    expect(lines).toContain("a,b,c,d: web joined at 10.0.0.5:7946");
+    expect(lines.at(-1)).toBe("a,b,c,d: emitted member-failed");
     expect(accused).toBeGreaterThan(0);
     expect(gone).toBeGreaterThan(accused);
     expect(lines.filter((line) => line.includes("TCP: connection refused"))).not.toEqual([]);

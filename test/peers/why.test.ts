@@ -23,6 +23,11 @@ interface WhyReport {
   readonly silent: readonly string[];
 }
 
+interface WaitOptions {
+  readonly via?: Agent;
+  readonly responders?: Partial<Record<"answered" | "recordless" | "silent", readonly string[]>>;
+}
+
 /** The suffix of a member event in the log, as in `EventMemberFailed`. */
 type Event = "Join" | "Leave" | "Failed" | "Update";
 
@@ -33,6 +38,10 @@ function lastEvents(output: string): Map<string, string> {
     events.set(name, event);
   }
   return events;
+}
+
+function hasFields(actual: object, expected: object): boolean {
+  return isDeepStrictEqual(actual, { ...actual, ...expected });
 }
 
 /** A cluster with one network namespace per agent. By default, commands go to the first agent. */
@@ -86,7 +95,7 @@ class NamespaceCluster {
   ): Promise<void> {
     let seen = new Map<string, string>();
     await eventually(
-      `${agent.name} tells of ${JSON.stringify(expected)}`,
+      `${agent.name} logs ${JSON.stringify(expected)}`,
       () => {
         seen = lastEvents(agent.output);
         return Object.entries(expected).every(([name, event]) => seen.get(name) === event);
@@ -111,22 +120,21 @@ class NamespaceCluster {
 
   /**
    * Waits until `gossipd why` reports the `expected` cause for `node`. On timeout, fails with the
-   * last report.
+   * last report. Expectations about who responded belong in `responders`, because a healthy member
+   * can miss the deadline of any single query.
    */
   async waitForCause(
     node: string,
     expected: Partial<Cause>,
-    via = this.defaultAgent,
+    { via = this.defaultAgent, responders = {} }: WaitOptions = {},
   ): Promise<WhyReport & { readonly cause: Cause }> {
     let last: (WhyReport & { readonly cause: Cause }) | undefined;
     return await eventually(
       `the cause is ${JSON.stringify(expected)}`,
       async () => {
         last = await this.why(node, via);
-        const { cause } = last;
-        const entries = Object.entries(expected) as [keyof Cause, unknown][];
-        const matches = entries.every(([key, value]) => isDeepStrictEqual(cause[key], value));
-        return matches ? last : undefined;
+        const actual = { ...last, answered: last.answered.map(({ name }) => name) };
+        return hasFields(last.cause, expected) && hasFields(actual, responders) ? last : undefined;
       },
       { interval: 2_000, last: () => last },
     );
@@ -219,8 +227,12 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
       { from: web, protocol: "udp" },
       ...peers.map((from) => ({ from, to: web, protocol: "udp" as const })),
     );
-    const why = await cluster.waitForCause("web", { cause: "udp-blocked", members: [] });
-    expect(why).toMatchObject({ status: "alive", silent: ["web"] });
+    const why = await cluster.waitForCause(
+      "web",
+      { cause: "udp-blocked", members: [] },
+      { responders: { silent: ["web"] } },
+    );
+    expect(why.status).toBe("alive");
   });
 
   test("reports a broken path between two members", async ({ open }) => {
@@ -244,7 +256,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     heal();
     await cluster.waitForEvents({ web: "Join" });
     const { cause } = await cluster.waitForCause("web", { cause: "one-way" });
-    expect(cause.summary).toContain("packets to it do not");
+    expect(cause.summary).toContain("packets sent to it are lost");
   });
 
   test("reports a one-way fault when a member's outbound packets are dropped", async ({ open }) => {
@@ -254,7 +266,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     heal();
     await cluster.waitForEvents({ web: "Join" });
     const { cause } = await cluster.waitForCause("web", { cause: "one-way" });
-    expect(cause.summary).toContain("packets from it did not");
+    expect(cause.summary).toContain("its outgoing packets were lost");
   });
 
   test("reports a partition from both sides and after it heals", async ({ open }) => {
@@ -268,7 +280,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     );
     await cluster.waitForEvents({ d: "Failed", e: "Failed" });
     await cluster.waitForCause("d", { cause: "partition", members: ["e"] });
-    await cluster.waitForCause("a", { cause: "partition" }, cluster.agent("d"));
+    await cluster.waitForCause("a", { cause: "partition" }, { via: cluster.agent("d") });
     heal();
     await cluster.waitForEvents({ d: "Join", e: "Join" });
     await cluster.waitForCause("e", { cause: "partition", confidence: "certain" });
@@ -280,8 +292,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     const cluster = await open(["s1", "a", "b", "s2"]);
     cluster.agent("s2").signal("SIGKILL");
     await cluster.waitForEvents({ s2: "Failed" });
-    const why = await cluster.waitForCause("s2", { cause: "process-gone" });
-    expect(why.recordless).toEqual(["s1"]);
-    expect(why.answered.map(({ name }) => name)).toEqual(["a", "b"]);
+    const responders = { recordless: ["s1"], answered: ["a", "b"] };
+    await cluster.waitForCause("s2", { cause: "process-gone" }, { responders });
   });
 });

@@ -20,26 +20,28 @@ export const topCommand: Command = {
   name: "top",
   usage: "[options]",
   description:
-    "Shows the agent and its members on the terminal and keeps it up to date: status, estimated round-trip time, the last ping, pings that nobody answered, who suspects whom, the agent's health, its handlers and load balancers. Without a terminal it prints that once. An agent of Serf tells less. Load balancers are shown on the agent's own machine.",
+    "Shows a live view of the agent and its members: status, estimated and last measured round-trip " +
+    "time, lost probes, suspicions, local health, handlers and load balancers. Prints a single " +
+    "snapshot if the output is not a terminal. Serf agents report fewer details, and load " +
+    "balancers are shown only on the agent's own host.",
   options: [
     ...memberFilterOptions,
     ...defineFlags({
       "-sort ORDER": {
         value: sortOrders,
-        help: "trouble (the default: what needs a look first), name or rtt (the slowest first).",
+        help: "Sort order: trouble (problems first; the default), name or rtt (slowest first).",
       },
-      "-interval DURATION": "How often it is read without an event. Default 1s, at least 200ms.",
-      "-once": "Print it once on a terminal too.",
+      "-interval DURATION": "Refresh interval between events (default 1s, minimum 200ms).",
+      "-once": "Print one snapshot and exit, even on a terminal.",
     }),
     formatOption,
     ...rpcOptions,
   ],
-  epilogue: `Keys: q, escape or ctrl-c quits, s sorts otherwise, arrows, page keys, home
-and end scroll. Colours are left out if NO_COLOR is set.`,
+  epilogue: `Keys:\n\n  q, Esc, Ctrl-C                 Quit\n  s                              Change the sort order\n  Arrows, PgUp, PgDn, Home, End  Scroll\n\nSet NO_COLOR to disable colours.\n\nExample:\n\n  gossipd top -tag role=web -sort rtt`,
   run: async (args, terminal) => {
     let order = parseSortOrder(args);
     const interval = args.duration("interval") ?? defaultInterval;
-    if (interval < minInterval) throw new UsageError("-interval must be 200ms or more.");
+    if (interval < minInterval) throw new UsageError("-interval must be at least 200ms.");
     const format = parseOutputFormat(args);
     const isOnce = format === "json" || args.isEnabled("once");
     const screen = isOnce ? undefined : await terminal.screen();

@@ -17,25 +17,31 @@ export const whyCommand: Command = {
   name: "why",
   usage: "[options] NODE",
   description:
-    "Asks all members what they saw of NODE and shows one time line: who missed it first and on what evidence, who confirmed that, when it was back, and when handlers and load balancers had followed; and the likely cause in words. Times are of this machine's clock, whatever the clocks of the members say. Members of Serf keep no records and are named as such. The exit code is 0 if there is a cause, or nothing was the matter; 1 if NODE is unknown or the agent could not be asked; 2 if no cause can be told, or nobody who keeps records answered.",
+    "Explains why a member failed, left or was suspected. Collects the event history for NODE " +
+    "from all members, then prints the likely cause and a merged timeline of failed probes, " +
+    "suspicions, recovery, handler runs and load balancer changes. Times are converted to " +
+    "the local clock. Serf agents keep no history and are listed separately. Exits with 0 " +
+    "if a cause was found or there was no incident, 1 if NODE is unknown or the agent cannot " +
+    "be queried, and 2 if the cause is unknown or no member returned a history.",
   options: [
     ...defineFlags({
       "-since DURATION":
-        "How far to look back: 10m, 24h. 1h by default. An agent keeps its last 4,096 records or more.",
-      "-all": "Show the whole time line, not only its end.",
+        "How far back to search, such as 10m or 24h (default 1h). Each agent keeps at least its last 4,096 events.",
+      "-all": "Show the full timeline instead of only the most recent events.",
     }),
     formatOption,
     ...rpcOptions,
   ],
   positionals: "member",
+  epilogue: "Example:\n\n  gossipd why -since 10m web1",
   run: async (args, terminal) => {
     const [node, ...extra] = args.positionals;
     if (node === undefined || node === "" || extra.length > 0) {
-      throw new OperatorError("One name of a member must be given: gossipd why NODE");
+      throw new OperatorError("Expected exactly one member name: gossipd why NODE");
     }
     const format = parseOutputFormat(args);
     const since = args.duration("since") ?? defaultSince;
-    if (since <= 0) throw new OperatorError("-since must be more than nothing, such as 10m");
+    if (since <= 0) throw new OperatorError("-since must be a positive duration, such as 10m");
     const explain = async (agent: RpcClient): Promise<number> => {
       const report = await fetchWhyReport(agent, node, since);
       const { isExplained, text } = formatWhyReport(report, format, args.isEnabled("all"));
@@ -58,7 +64,7 @@ async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Pr
     const suggestion = await suggestName(node, members);
     const hint = suggestion === undefined ? "" : ` Did you mean ${escapeField(suggestion)}?`;
     throw new OperatorError(
-      `No member ${escapeField(node)} is known, and nobody has records of one.${hint}`,
+      `Unknown member ${escapeField(node)}: it is not in the member list or in any event history.${hint}`,
     );
   }
   const address = member && formatAddress(member.address);

@@ -1,3 +1,4 @@
+import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
@@ -62,7 +63,7 @@ export function renderTopFrame(
     "",
     titles,
   ];
-  return { header, body, footer: `q quits, s sorts (by ${order}), arrows scroll` };
+  return { header, body, footer: `q: quit  s: sort (${order})  arrows: scroll` };
 }
 
 const componentColumns = ["", "", "", ""].map((title) => ({ title }));
@@ -120,8 +121,8 @@ function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Da
 function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): string {
   const encryption = encrypted ? "encrypted" : "not encrypted";
   if (self === null)
-    return [escapeField(node), encryption, "an agent of Serf tells no more"].join("  ");
-  const state = self.joined ? (self.settled ? "settled" : "not settled") : "not joined";
+    return [escapeField(node), encryption, "Serf agent (limited details)"].join("  ");
+  const state = self.joined ? (self.settled ? "stable" : "converging") : "not joined";
   return [
     escapeField(node),
     self.address,
@@ -129,14 +130,14 @@ function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): str
     `up ${formatStatusAge(self.startedAt, now)}`,
     escapeControls(self.profile),
     encryption,
-    self.isolated ? "hears nobody" : state,
+    self.isolated ? "isolated" : state,
     ...(self.dns ?? []).map((address) => `dns ${address}`),
   ].join("  ");
 }
 
 function formatHealthLine({ health, members, self }: TopSnapshot): string {
   const line = [formatStatusSummary(members.map(getDisplayStatus))];
-  if (health !== null) line.push(`health ${health}${health === 0 ? " (well)" : ""}`);
+  if (health !== null) line.push(`health score ${health}${health === 0 ? " (healthy)" : ""}`);
   if (self !== null) {
     const { p50, p99 } = self.loopDelayMillis;
     line.push(`loop delay ${formatMillis(p50)} (p99 ${formatMillis(p99)})`);
@@ -156,10 +157,10 @@ function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus)
   const up = desiredServers.filter(({ served }) => served?.state === "ready" && served.up).length;
   return [
     { text: `balancer ${escapeField(name)}` },
-    { text: condition, styles: ok ? ["green"] : ["red"] },
+    { text: condition === "in step" ? "in sync" : condition, styles: ok ? ["green"] : ["red"] },
     {
       text: lacksServerState
-        ? `${desiredServers.length} served`
+        ? `${desiredServers.length} in rotation`
         : `${up} of ${desiredServers.length} up`,
     },
     { text: escapeControls(reason ?? ""), styles: ["red"] },
@@ -170,22 +171,22 @@ function toHandlerCells(state: HandlerState, now: Date): Cell[] {
   const { counts, lastRun, resting, running, script, waiting } = state;
   const idleState = resting === null ? "idle" : `retry ${resting.attempt}`;
   const activity =
-    running === null ? idleState : `runs for ${formatStatusAge(running.startedAt, now)}`;
-  const queue = waiting === 0 ? "" : `, ${waiting} waiting`;
+    running === null ? idleState : `running for ${formatStatusAge(running.startedAt, now)}`;
+  const queue = waiting === 0 ? "" : `, ${waiting} queued`;
   const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
   return [
     { text: `handler ${escapeControls(script)}` },
     { text: `${activity}${queue}`, styles: resting === null ? [] : ["yellow"] },
-    { text: `${counts.runs} runs${failed}` },
+    { text: `${pluralize(counts.runs, "run")}${failed}` },
     createLastRunCell(lastRun, now),
   ];
 }
 
 function createLastRunCell(run: HandlerRun | null, now: Date): Cell {
   if (run === null) return { text: "" };
-  const summary = `last ${run.result} ${formatStatusAge(run.startedAt, now)} ago`;
+  const summary = `last run ${formatStatusAge(run.startedAt, now)} ago: ${run.result}`;
   if (run.failure === null) return { text: summary };
-  return { text: `${summary}: ${escapeControls(run.failure)}`, styles: ["red"] };
+  return { text: `${summary} (${escapeControls(run.failure)})`, styles: ["red"] };
 }
 
 function formatMillis(time: Millis | null): string {

@@ -1,4 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";
@@ -56,9 +57,12 @@ function formatTextReport(
   formatter: PhraseFormatter,
   all: boolean,
 ) {
-  const parts = [formatHeadline(report, formatter), formatCauses(report, explanation, formatter)];
-  if (explanation.rows.length > 0) parts.push(formatTimeline(explanation, formatter, all));
-  return `${[...parts, formatResponders(report, formatter)].join("\n\n")}\n`;
+  const sections = [
+    formatHeadline(report, formatter),
+    formatCauses(report, explanation, formatter),
+  ];
+  if (explanation.rows.length > 0) sections.push(formatTimeline(explanation, formatter, all));
+  return `${[...sections, formatResponders(report, formatter)].join("\n\n")}\n`;
 }
 
 function formatJsonReport(
@@ -101,8 +105,8 @@ function formatJsonReport(
 
 function formatHeadline({ address, node, status }: WhyReport, formatter: PhraseFormatter): string {
   const name = formatter.name(node);
-  if (status === undefined) return `${name} is no member that the agent knows (any more).`;
-  return `${name} is ${escapeControls(status)}, at ${address ?? "an unknown address"}.`;
+  if (status === undefined) return `${name} is not in the agent's member list.`;
+  return `${name} (${address ?? "an unknown address"}): ${escapeControls(status)}`;
 }
 
 function formatCauses(
@@ -114,13 +118,13 @@ function formatCauses(
   if (newest === undefined) return formatNoIncidents(report);
   const { advice, because, confidence, summary } = newest.verdict;
   const lines = [
-    `Why: ${summary} (${confidence})`,
+    `Cause: ${summary} (${confidence})`,
     `  ${formatIncidentPeriod(newest, formatter)}`,
     ...because.map((reason) => `  - ${reason}`),
-    ...(advice === undefined ? [] : [`  To do: ${advice}`]),
+    ...(advice === undefined ? [] : [`  Next step: ${advice}`]),
   ];
   if (earlier.length > 0) {
-    lines.push("", "Before that:");
+    lines.push("", "Earlier incidents:");
     for (const incident of earlier.slice(0, 10)) {
       const { confidence: earlierConfidence, summary: earlierSummary } = incident.verdict;
       lines.push(
@@ -132,16 +136,16 @@ function formatCauses(
 }
 
 function formatNoIncidents({ collected, since, status }: WhyReport): string {
-  if (collected.reports.length === 0) return "Nobody who keeps records answered.";
+  if (collected.reports.length === 0) return "No member with an event history responded.";
   if (status === "alive" || status === undefined) {
-    return `Nothing was the matter with it in the last ${formatDuration(since)}, as far as is on record.`;
+    return `No incidents were recorded in the last ${formatDuration(since)}.`;
   }
-  return "That is so for longer than the records of those go back who answered.";
+  return "No incidents were recorded: the status changed before the start of the available event history.";
 }
 
 function formatIncidentPeriod({ incident }: ExplainedIncident, formatter: PhraseFormatter): string {
   const begin = formatter.clock(incident.begin);
-  if (!incident.over) return `since ${begin}, and still`;
+  if (!incident.over) return `ongoing since ${begin}`;
   if (incident.end - incident.begin < 1_000) return `at ${begin}`;
   return `${begin} to ${formatter.clock(incident.end)} (${formatter.duration(incident.end - incident.begin)})`;
 }
@@ -154,7 +158,10 @@ function formatTimeline({ rows }: Explanation, formatter: PhraseFormatter, all: 
     formatReporters(row.who, formatter),
     escapeControls(formatTimelineRow(row, formatter)),
   ]);
-  const heading = omitted === 0 ? "Time line:" : `Time line (-all shows ${omitted} earlier ones):`;
+  const heading =
+    omitted === 0
+      ? "Timeline:"
+      : `Timeline (${pluralize(omitted, "earlier event")} hidden; use -all to show everything):`;
   return `${heading}\n${formatColumns(cells)}`;
 }
 
@@ -174,13 +181,12 @@ function formatResponders({ collected, since }: WhyReport, formatter: PhraseForm
   const { reports, recordless, silent } = collected;
   const formatNames = (names: readonly string[]): string => formatter.names(names);
   const responders = formatNames(reports.map(({ from }) => from));
-  const lines = [`Asked for the last ${formatDuration(since)}. Answered: ${responders}.`];
+  const lines = [`Searched the last ${formatDuration(since)}. Reports from: ${responders}.`];
   if (recordless.length > 0) {
-    lines.push(`Keep no records (Serf, or an older gossipd): ${formatNames(recordless)}.`);
+    lines.push(`No event history (Serf or an older gossipd): ${formatNames(recordless)}.`);
   }
-  if (silent.length > 0) lines.push(`Did not answer: ${formatNames(silent)}.`);
+  if (silent.length > 0) lines.push(`No response from: ${formatNames(silent)}.`);
   const partial = reports.filter(({ whole }) => !whole).map(({ from }) => from);
-  if (partial.length > 0)
-    lines.push(`Had more to tell than was asked for: ${formatNames(partial)}.`);
+  if (partial.length > 0) lines.push(`Truncated reports from: ${formatNames(partial)}.`);
   return lines.join("\n");
 }

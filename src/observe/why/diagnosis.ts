@@ -85,7 +85,7 @@ export class PhraseFormatter {
     const shown = unique.slice(0, unique.length > maxNames ? maxNames - 1 : maxNames);
     const parts = shown.map((name) => this.name(name));
     if (unique.length > shown.length) parts.push(`${unique.length - shown.length} others`);
-    const last = parts.pop() ?? "nobody";
+    const last = parts.pop() ?? "none";
     return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
   }
 

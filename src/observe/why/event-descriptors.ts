@@ -81,8 +81,9 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     },
     describe({ by, exchanged, node, unheard }, fmt) {
       const name = fmt.name(node);
-      if (unheard) return `suspects ${name}, to itself: it hears nobody at all`;
-      if (exchanged === true) return `suspects ${name}, as a full exchange told it`;
+      if (unheard)
+        return `suspects ${name} locally (no peer is reachable, so this is not broadcast)`;
+      if (exchanged === true) return `suspects ${name} after a push/pull sync`;
       return `${fmt.name(by)} suspects ${name}`;
     },
     // An isolated member does not broadcast its suspicion, so no other member can have seen it.
@@ -90,7 +91,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   confirmed: {
     fields: { node: isShortString, by: isShortString, confirmations: count },
-    describe: ({ by, node }, fmt) => `${fmt.name(by)} suspects ${fmt.name(node)} as well`,
+    describe: ({ by, node }, fmt) => `${fmt.name(by)} confirms the suspicion of ${fmt.name(node)}`,
     weight: () => 1,
     groupKey: ({ by }) => by,
   },
@@ -103,8 +104,8 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     },
     describe: ({ after, node, why }, fmt) =>
       why === "refuted"
-        ? `${fmt.name(node)} refuted: it is alive, after ${fmt.duration(after)} as a suspect`
-        : `suspects ${fmt.name(node)} no longer: it had heard nobody at all for ${fmt.duration(after)}`,
+        ? `${fmt.name(node)} refuted the suspicion after ${fmt.duration(after)}`
+        : `dropped its suspicion of ${fmt.name(node)} after being isolated for ${fmt.duration(after)}`,
     groupKey: ({ incarnation, why }) => `${why} ${incarnation}`,
   },
   gone: {
@@ -128,9 +129,9 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       incarnation: count,
     },
     describe({ address, before, from, node }, fmt) {
-      const description = before === undefined ? "is new" : `is back (it was ${before})`;
-      const previousAddress = from === undefined ? "" : ` instead of ${from}`;
-      return `${fmt.name(node)} ${description}, at ${address}${previousAddress}`;
+      const description = before === undefined ? "joined" : `rejoined (previous status: ${before})`;
+      const previousAddress = from === undefined ? "" : ` (previous address: ${from})`;
+      return `${fmt.name(node)} ${description} at ${address}${previousAddress}`;
     },
     groupKey: ({ address, incarnation }) => `${incarnation} ${address}`,
   },
@@ -142,13 +143,13 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   strayed: {
     fields: { node: isShortString, held: isShortString, seen: isShortString },
     describe: ({ held, node, seen }, fmt) =>
-      `${fmt.name(node)} is at ${seen}, and the others look for it at ${held}`,
+      `${fmt.name(node)} is at ${seen} but advertises ${held}`,
     groupKey: ({ held, seen }) => `${held} ${seen}`,
   },
   contested: {
     fields: { node: isShortString, held: isShortString, claimed: isShortString },
     describe: ({ claimed, held, node }, fmt) =>
-      `two agents have the name ${fmt.name(node)}: ${held} and ${claimed} both answer by it`,
+      `name conflict: ${held} and ${claimed} both respond as ${fmt.name(node)}`,
     groupKey: ({ claimed, held }) => `${held} ${claimed}`,
   },
   accused: {
@@ -160,21 +161,20 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       incarnation: count,
     },
     describe: ({ by, node, of }, fmt) =>
-      `${fmt.name(node)} hears that ${fmt.name(by)} takes it for ${of}, and refutes that`,
+      `${fmt.name(node)} refutes a ${of} message from ${fmt.name(by)}`,
   },
   health: {
     fields: { node: isShortString, score: count },
     describe({ node, score }, fmt) {
-      const health = score === 0 ? "good again" : `${score} (0 is good)`;
-      return `${fmt.name(node)} rates its own health as ${health}`;
+      const health = score === 0 ? "recovered" : `degraded (score ${score})`;
+      return `local health of ${fmt.name(node)} ${health}`;
     },
     weight: () => 2,
     repeatKey: ({ node, score }) => `${score} ${node}`,
   },
   told: {
     fields: { event: oneOf(...memberEvents), nodes: isNameList, count },
-    describe: (event) =>
-      `tells handlers and streams: ${event.event}${formatCountSuffix(event.count)}`,
+    describe: (event) => `emitted ${event.event}${formatCountSuffix(event.count)}`,
     weight: () => 1,
     groupKey: ({ event }) => event,
   },
@@ -189,7 +189,8 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       failure: optional(isShortString),
     },
     describe: (event, fmt) =>
-      `ran ${fmt.name(event.script)} for ${event.event}${formatCountSuffix(event.count)}, ${fmt.duration(event.took)}${formatFailureSuffix(event)}`,
+      `ran handler ${fmt.name(event.script)} for ${event.event}${formatCountSuffix(event.count)} ` +
+      `in ${fmt.duration(event.took)}${formatFailureSuffix(event)}`,
     weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   applied: {
@@ -204,21 +205,22 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       failure: optional(isShortString),
     },
     describe: (event, fmt) =>
-      `balancer ${fmt.name(event.balancer)} ${applyMethodLabels[event.way]}${formatCountSuffix(event.count)}, ${fmt.duration(event.took)} (${event.cause})${formatFailureSuffix(event)}`,
+      `balancer ${fmt.name(event.balancer)} ${applyMethodLabels[event.way]}${formatCountSuffix(event.count)} ` +
+      `in ${fmt.duration(event.took)} (trigger: ${event.cause})${formatFailureSuffix(event)}`,
     weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   stalled: {
     fields: { node: isShortString, how: oneOf("paused", "busy", "clock"), took: time },
     describe: ({ how, node, took }, fmt) =>
-      `${fmt.name(node)} ${stallLabels[how]} for ${fmt.duration(took)} until then`,
+      `${fmt.name(node)} resumed after ${stallLabels[how]} ${fmt.duration(took)}`,
   },
   started: {
     fields: { node: isShortString, address: isShortString },
-    describe: ({ address, node }, fmt) => `the agent of ${fmt.name(node)} starts, at ${address}`,
+    describe: ({ address, node }, fmt) => `agent ${fmt.name(node)} started at ${address}`,
   },
   leaving: {
     fields: { node: isShortString },
-    describe: ({ node }, fmt) => `${fmt.name(node)} begins to leave`,
+    describe: ({ node }, fmt) => `${fmt.name(node)} started a graceful leave`,
   },
 };
 
@@ -249,48 +251,47 @@ export function parseAgentEvent(value: Readonly<Record<string, unknown>>): Agent
 }
 
 const applyMethodLabels = {
-  none: "looked and changed nothing",
-  runtime: "applied the change at run time",
-  reload: "applied the change by a reload",
+  none: "found nothing to change",
+  runtime: "applied changes through the runtime API",
+  reload: "applied changes with a reload",
 } as const;
 
 const stallLabels = {
-  paused: "stood still",
-  busy: "was busy",
-  clock: "was suspended, or its clock was set,",
+  paused: "being paused for",
+  busy: "being busy for",
+  clock: "a suspend or clock jump lasting",
 } as const;
 
 function describeProbe(probe: AgentEventOfKind<"probe">, fmt: PhraseFormatter): string {
   const { helpers, nacks, node, outcome, took } = probe;
-  if (outcome === "late")
-    return `ping of ${fmt.name(node)} answered late, after ${fmt.duration(took)}`;
-  const parts = [`ping of ${fmt.name(node)} not answered`];
+  if (outcome === "late") return `late ack from ${fmt.name(node)} after ${fmt.duration(took)}`;
+  const parts = [`no ack from ${fmt.name(node)}`];
   // A refused connection ends the probe before the relays can respond.
   if (helpers.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
     const relayResult =
-      outcome === "helped" ? "one of them got an answer" : describeNacks(helpers.length, nacks);
-    parts.push(`asked ${fmt.names(helpers)}: ${relayResult}`);
+      outcome === "helped" ? "ack received" : describeNacks(helpers.length, nacks);
+    parts.push(`indirect probe via ${fmt.names(helpers)}: ${relayResult}`);
   }
   if (probe.tcp !== "untried") parts.push(`TCP: ${tcpOutcomeLabels[probe.tcp]}`);
-  if (probe.unheard) parts.push("nobody at all was heard meanwhile");
+  if (probe.unheard) parts.push("no packets received from any member");
   if ((probe.delay ?? 0) * 5 >= took)
-    parts.push(`own timers came ${fmt.duration(probe.delay ?? 0)} late`);
-  if (probe.heard === true) parts.push("but packets of it came meanwhile");
+    parts.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
+  if (probe.heard === true) parts.push("other packets from it still arrived");
   return parts.join("; ");
 }
 
 function describeNacks(relayCount: number, nacks: number): string {
-  if (nacks === 0) return "nothing came of that";
-  if (nacks >= relayCount) return "no answer either";
-  return `${nacks} got no answer either, of the rest nothing was heard`;
+  if (nacks === 0) return "no response";
+  if (nacks >= relayCount) return "no ack";
+  return `no ack (only ${nacks} of ${relayCount} relays responded)`;
 }
 
 const tcpOutcomeLabels = {
-  acked: "answered",
-  silent: "connected, no answer",
-  closed: "connected, and closed without an answer",
+  acked: "ack received",
+  silent: "connected but no ack",
+  closed: "connection closed without an ack",
   refused: "connection refused",
-  unreachable: "no connection",
+  unreachable: "unreachable",
 } as const;
 
 function describeGone(
@@ -298,17 +299,17 @@ function describeGone(
   fmt: PhraseFormatter,
 ): string {
   const name = fmt.name(node);
-  if (state === "left") return `${name} left${by === node ? " on purpose" : ""}`;
-  const agreed = confirmations === 0 ? "" : ` (${pluralize(confirmations, "other")} agreed)`;
-  if (why === "told") return `${name} failed, says ${fmt.name(by)}`;
-  const reason = why === "refused" ? "its host refuses connections" : "it did not refute in time";
-  return `${name} failed: ${reason}${agreed}`;
+  if (state === "left") return `${name} left${by === node ? " gracefully" : ""}`;
+  const agreed = confirmations === 0 ? "" : ` (${pluralize(confirmations, "confirmation")})`;
+  if (why === "told") return `${name} declared failed by ${fmt.name(by)}`;
+  const reason = why === "refused" ? "connection refused" : "suspicion timed out";
+  return `${name} declared failed: ${reason}${agreed}`;
 }
 
 function formatCountSuffix(count: number): string {
-  return count > 1 ? ` of ${count} members` : "";
+  return count > 1 ? ` (${count} members)` : "";
 }
 
 function formatFailureSuffix({ failure }: { readonly failure?: string | undefined }): string {
-  return failure === undefined ? "" : `: FAILED: ${failure}`;
+  return failure === undefined ? "" : `; failed: ${failure}`;
 }

@@ -114,7 +114,7 @@ function diagnoseIncident(evidence: Evidence, fmt: PhraseFormatter): Diagnosis {
     diagnoseRestart(evidence, fmt, name, departure) ??
     diagnoseJoin(evidence, fmt, name) ??
     departure;
-  const summary = `What was seen of ${name} fits no cause that is known here.`;
+  const summary = `The observations of ${name} do not match a known cause.`;
   const unknown: RuleResult = { cause: "unknown", confidence: "possible", summary, because: [] };
   const { cause, confidence, members = [], ...details } = match ?? unknown;
   const because = details.because.filter((reason) => reason !== false);

@@ -22,13 +22,13 @@ const joinPropagationTime = 5_000;
 export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
   const result = (firstAddress: string, secondAddress: string) => ({
     cause: "contested" as const,
-    summary: `Two agents have the name ${name}: at ${firstAddress} and at ${secondAddress}.`,
-    advice: "Give each agent a name of its own (-node).",
+    summary: `Two agents are using the name ${name}, at ${firstAddress} and ${secondAddress}.`,
+    advice: "Give each agent a unique name with -node.",
   });
   const conflicts = evidence.all("contested");
   if (conflicts[0] !== undefined) {
     const { claimed, held } = conflicts[0].deed;
-    const reason = `${fmt.names(getReporters(conflicts))} asked at both addresses by that name, and both answered`;
+    const reason = `both addresses answered probes for that name from ${fmt.names(getReporters(conflicts))}`;
     return { ...result(held, claimed), confidence: "certain", because: [reason] };
   }
   const moves = evidence.all("moved");
@@ -37,7 +37,7 @@ export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
   );
   if (moveBack === undefined) return undefined;
   const { from, to } = moveBack.deed;
-  const reason = `it was seen to move to and fro between ${from} and ${to}, ${fmt.times(moves.length)}`;
+  const reason = `its address alternated between ${from} and ${to} (changed ${fmt.times(moves.length)})`;
   return { ...result(from, to), confidence: "likely", because: [reason] };
 };
 
@@ -57,10 +57,10 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
     return {
       cause: "moved",
       confidence: "certain",
-      summary: `${name} got another address while it ran: ${to} instead of ${from}.`,
+      summary: `The address of ${name} changed from ${from} to ${to} while the agent was running.`,
       because: [
-        `it says so itself since ${fmt.clock(selfReported.at)}`,
-        observers.length > 0 && `${fmt.names(observers)} saw it there`,
+        `it reported the change at ${fmt.clock(selfReported.at)}`,
+        observers.length > 0 && `${fmt.names(observers)} saw it at the new address`,
       ],
     };
   }
@@ -73,14 +73,17 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "moved",
     confidence: isSelfReported ? "certain" : "likely",
-    summary: `${name} is at ${seen}, and the others look for it at ${held}.`,
+    summary: `${name} is at ${seen} but advertises ${held}.`,
     because: [
       isSelfReported
-        ? `its host has got another address, as it says itself since ${fmt.clock(last.at)}`
-        : `packets of it came to ${fmt.names(reporters)} from there: its host has got another address, or there is address translation on the way`,
-      "it advertises the address that it was started with",
+        ? `it reported at ${fmt.clock(last.at)} that its host's address had changed`
+        : `${fmt.names(reporters)} received its packets from that address, so its host's address ` +
+          "has changed or it is behind NAT",
+      "it still advertises the address that it started with",
     ],
-    advice: `On the host of ${name}: start the agent with the address at which others reach it (-bind, -advertise), or without any, and it follows its host.`,
+    advice:
+      `Restart the agent on ${name} with a reachable address in -bind or -advertise, or omit ` +
+      "the address so that it follows the host's.",
   };
 };
 
@@ -92,14 +95,15 @@ export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) =
   if (last === undefined) return undefined;
   const to = getNewAddress(last);
   const reporters = getReporters(moves.filter((move) => getNewAddress(move) === to));
-  const timing = reappearances.length > 0 ? "after it was gone" : "before it was missed";
+  const timing =
+    reappearances.length > 0 ? "after it had gone down" : "before any failure was detected";
   return {
     cause: "moved",
     confidence: "certain",
-    summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
+    summary: `${name} restarted at a new address, ${to} (previously ${last.deed.from}).`,
     because: [
       `${fmt.names(reporters)} saw it at ${to} ${timing}`,
-      departure !== undefined && `before: ${departure.summary.replace(/\.$/, "")}`,
+      departure !== undefined && `before the restart: ${departure.summary.replace(/\.$/, "")}`,
       ...(departure?.because ?? []),
     ],
   };
@@ -107,26 +111,23 @@ export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) =
 
 /** Matches an agent that restarted at the same address. */
 export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
-  const stopReason = departure?.cause === "left" ? "left on purpose" : "was stopped or killed";
+  const stopReason = departure?.cause === "left" ? "left gracefully" : "was stopped or killed";
   const result = (confidence: RuleResult["confidence"], reason: string): RuleResult => ({
     cause: "restarted",
     confidence,
-    summary: `${name} ${stopReason} and was started again, at the same address.`,
+    summary: `${name} ${stopReason}, then restarted at the same address.`,
     because: [reason, ...(departure?.because ?? [])],
   });
   const start = evidence.all("started").at(-1);
   if (start !== undefined && wasKnownBeforeStart(evidence, start)) {
-    return result("certain", `its agent is new since ${fmt.clock(start.at)}`);
+    return result("certain", `its agent started at ${fmt.clock(start.at)}`);
   }
   // A Serf agent does not report its own start, so infer the restart from its reappearance.
   const reappearances = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
   if (evidence.selfReport !== undefined || reappearances[0] === undefined) return undefined;
   if (departure?.cause !== "left" && departure?.cause !== "process-gone") return undefined;
   const reporters = fmt.names(getReporters(reappearances));
-  return result(
-    "likely",
-    `it is back since ${fmt.clock(reappearances[0].at)}, as ${reporters} saw`,
-  );
+  return result("likely", `${reporters} saw it rejoin at ${fmt.clock(reappearances[0].at)}`);
 };
 
 /** Matches a graceful leave. */
@@ -142,11 +143,11 @@ export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "left",
     confidence: "certain",
-    summary: `${name} left on purpose.`,
+    summary: `${name} left the cluster gracefully.`,
     because: [
       observers.size === 0
-        ? `it began to leave at ${fmt.clock(first.at)}`
-        : `it said so itself at ${fmt.clock(first.at)}, and ${fmt.names(observers)} heard that`,
+        ? `it started leaving at ${fmt.clock(first.at)}`
+        : `${fmt.names(observers)} received its leave message at ${fmt.clock(first.at)}`,
     ],
   };
 };
@@ -159,12 +160,12 @@ export const diagnoseJoin: DiagnosisRule = (evidence, fmt, name) => {
   const isRejoin = arrivals.some(({ deed }) => deed.before !== undefined);
   const reason =
     arrivals.length === 0
-      ? "its agent was started"
-      : `${fmt.names(getReporters(arrivals))} saw it come`;
+      ? "its agent started"
+      : `${fmt.names(getReporters(arrivals))} saw it join`;
   return {
     cause: "joined",
     confidence: "certain",
-    summary: `${name} ${isRejoin ? "came back" : "joined"}.`,
+    summary: `${name} ${isRejoin ? "rejoined" : "joined"} the cluster.`,
     because: [`${reason} at ${fmt.clock(incident.begin)}`],
   };
 };

@@ -15,12 +15,13 @@ export const diagnoseOutboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "one-way",
     confidence: "certain",
-    summary: `Packets to ${name} arrived, packets from it did not: a one-way cut.`,
+    summary: `One-way network failure: ${name} could receive packets, but its outgoing packets were lost.`,
     because: [
-      `it heard at ${fmt.clock(refutation.at)} that ${fmt.name(refutation.deed.by)} accused it, and answered`,
-      "none of the others heard that answer",
+      `at ${fmt.clock(refutation.at)} it learned that ${fmt.name(refutation.deed.by)} suspected ` +
+        "it, and sent a refutation",
+      "no other member received the refutation",
     ],
-    advice: `Look at what filters or routes packets from ${name}: firewall, address translation, security group.`,
+    advice: `Check the firewall, NAT and security group rules for traffic from ${name}.`,
   };
 };
 
@@ -46,12 +47,12 @@ export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "one-way",
     confidence: wasIsolated ? "certain" : "likely",
-    summary: `Packets from ${name} arrive at the others, packets to it do not: a one-way cut.`,
+    summary: `One-way network failure: ${name} can send packets, but packets sent to it are lost.`,
     because: [
-      `${fmt.names(reporters)} heard it while pings to it got lost`,
-      wasIsolated && "it says itself that it heard nobody",
+      `${fmt.names(reporters)} received packets from it while probes to it failed`,
+      wasIsolated && "it reports receiving no packets from any member",
     ],
-    advice: `Look at what filters or routes packets to ${name}: firewall, address translation, security group.`,
+    advice: `Check the firewall, NAT and security group rules for traffic to ${name}.`,
   };
 };
 
@@ -67,12 +68,12 @@ export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "cut-off",
     confidence: lostAll ? "certain" : "likely",
-    summary: `${name} was cut off from the network, on its side.`,
+    summary: `${name} was isolated from the network.`,
     because: [
-      `it lost ${fmt.names(lost)} itself${wasIsolated ? ", and heard nobody at all" : ""}`,
-      detectors.length > 0 && `${fmt.names(detectors)} got no answer of it either`,
+      `it lost contact with ${fmt.names(lost)}${wasIsolated ? " and received no packets from any member" : ""}`,
+      detectors.length > 0 && `probes from ${fmt.names(detectors)} to it also failed`,
     ],
-    advice: `Look at the link, switch port and network settings of ${name}.`,
+    advice: `Check the network link, switch port and network settings of ${name}.`,
   };
 };
 
@@ -95,14 +96,14 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
     cause: "partition",
     confidence: confirmingReports.length > 0 ? "certain" : "likely",
     members: sameSide,
-    summary: `The network was split: ${farSide} on one side, ${nearSide} on the other.`,
+    summary: `A network partition separated ${farSide} from ${nearSide}.`,
     because: [
-      `${nearSide} lost ${farSide} at about the same time`,
+      `${nearSide} lost contact with ${farSide} at about the same time`,
       confirmingReports.length > 0
-        ? `${fmt.names(getReporters(confirmingReports))} lost ${detectorReports.length === 1 ? "it" : "them"} in turn, but not each other`
-        : "none of those answered, so it may also be that they lost power or network together",
+        ? `${fmt.names(getReporters(confirmingReports))} lost contact with the other side but not with each other`
+        : "no member on that side confirmed this, so a shared power or network outage is also possible",
     ],
-    advice: "Look at what connects the two sides: switch, router, tunnel, zone.",
+    advice: "Check the switches, routers and tunnels between the two sides.",
   };
 };
 
@@ -117,15 +118,15 @@ export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "host-gone",
     confidence: reporters.length > 1 ? "likely" : "possible",
-    summary: `Nothing ${over ? "was" : "is"} heard of the host of ${name}: off, hanging, or cut off.`,
+    summary: `The host of ${name} ${over ? "was" : "is"} unreachable: powered off, hung or disconnected.`,
     because: [
       reporters.length > 0
-        ? `neither pings nor connections of ${fmt.names(reporters)} were answered`
+        ? `UDP probes and TCP connections from ${fmt.names(reporters)} got no response`
         : `${fmt.names(failures.map(({ deed }) => deed.by))} declared it failed`,
-      relays.size > 0 && `nor were pings of helpers (${fmt.names(relays)})`,
+      relays.size > 0 && `indirect probes via ${fmt.names(relays)} also failed`,
       describeLastAck(evidence, fmt),
     ],
-    advice: over ? undefined : `See whether the host of ${name} is up, and its network.`,
+    advice: over ? undefined : `Check that the host of ${name} is up and connected to the network.`,
   };
 };
 

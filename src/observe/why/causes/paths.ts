@@ -19,12 +19,13 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
     return {
       ...base,
       confidence: "certain",
-      summary: `${accuser} accused ${name} because ${accuser} itself stood still.`,
+      summary: `${accuser} wrongly suspected ${name} because ${accuser} itself was stalled.`,
       because: [
-        `${accuser} says that it ${stall.deed.how === "busy" ? "was busy" : "got no processor time"} for ${fmt.duration(stall.deed.took)}, until ${fmt.clock(stall.at)}`,
-        "nobody else lost it",
+        `${accuser} reports that it ${stall.deed.how === "busy" ? "was busy" : "got no CPU time"} ` +
+          `for ${fmt.duration(stall.deed.took)}, until ${fmt.clock(stall.at)}`,
+        `no other member suspected ${name}`,
       ],
-      advice: `Look at the host of ${accuser}.`,
+      advice: `Check the host of ${accuser} for CPU starvation or pauses.`,
     };
   }
   const late = evidence.probes("lost").find(({ deed }) => (deed.delay ?? 0) * 2 >= deed.took);
@@ -32,12 +33,12 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
     return {
       ...base,
       confidence: "likely",
-      summary: `${accuser} accused ${name} because ${accuser} itself was late.`,
+      summary: `${accuser} wrongly suspected ${name} because ${accuser} itself was running slowly.`,
       because: [
-        `its own timers came ${fmt.duration(late.deed.delay)} late then, so an answer may have waited there`,
-        "nobody else lost it",
+        `its timers fired ${fmt.duration(late.deed.delay)} late, so it may not have processed the ack in time`,
+        `no other member suspected ${name}`,
       ],
-      advice: `Look at the processor load of ${accuser}.`,
+      advice: `Check the CPU load on ${accuser}.`,
     };
   }
   const losses = evidence.getPeerLosses(report).filter(({ how }) => how === "lost");
@@ -53,14 +54,14 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
   return {
     ...base,
     confidence: wasIsolated ? "certain" : "likely",
-    summary: `${accuser} was cut off itself, and could not reach ${name} for that.`,
+    summary: `${accuser} could not reach ${name} because ${accuser} itself was isolated.`,
     because: [
       wasIsolated
-        ? `${accuser} heard nobody at all then`
-        : `${accuser} lost ${fmt.names(losses.map((loss) => loss.node))} as well`,
-      "nobody else lost it",
+        ? `${accuser} received no packets from any member at the time`
+        : `${accuser} also lost contact with ${fmt.names(losses.map((loss) => loss.node))}`,
+      `no other member suspected ${name}`,
     ],
-    advice: `Look at the link of ${accuser}.`,
+    advice: `Check the network link of ${accuser}.`,
   };
 };
 
@@ -74,9 +75,9 @@ export const diagnoseRefutedSuspicion: DiagnosisRule = (evidence, fmt, name) => 
     members: accusers,
     summary:
       accusers.length === 1
-        ? `Packets between ${fmt.names(accusers)} and ${name} got lost for a moment.`
-        : `${name} did not answer for a moment.`,
-    because: [`${fmt.names(accusers)} accused it, and it refuted that`],
+        ? `There was brief packet loss between ${fmt.names(accusers)} and ${name}.`
+        : `${name} was briefly unresponsive.`,
+    because: [`${fmt.names(accusers)} suspected it, and it refuted the suspicion`],
   };
 };
 
@@ -97,7 +98,7 @@ export const diagnosePairwiseLoss: DiagnosisRule = (evidence, fmt, name) => {
   if (ackedPeers.length === 0) return undefined;
   const result = diagnoseSinglePath(evidence, fmt, prober, failedProbes);
   if (result.cause === "accuser") return result;
-  const meanwhile = `${fmt.names(ackedPeers)} had answers of ${name} meanwhile`;
+  const meanwhile = `${fmt.names(ackedPeers)} received acks from ${name} during that time`;
   return { ...result, because: [...result.because, meanwhile] };
 };
 
@@ -120,12 +121,12 @@ export const diagnoseLossyPaths: DiagnosisRule = (evidence, fmt, name) => {
     confidence: countFacts(helped) > reporters.length ? "likely" : "possible",
     members: isWidespread ? [] : reporters,
     summary: isWidespread
-      ? `Packets to or from ${name} get lost now and then.`
-      : `Packets between ${fmt.names(reporters)} and ${name} get lost; others reach it.`,
+      ? `There is intermittent packet loss to or from ${name}.`
+      : `There is packet loss between ${fmt.names(reporters)} and ${name}; other members are unaffected.`,
     because: describeProbeFailures(helped, fmt),
     advice: isWidespread
-      ? `Look at the link of ${name}.`
-      : `Look at the way between ${fmt.names(reporters)} and ${name}: routes, firewalls, a lossy link.`,
+      ? `Check the network link of ${name}.`
+      : `Check the routes, firewalls and links between ${fmt.names(reporters)} and ${name}.`,
   };
 };
 
@@ -140,8 +141,8 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
     .getAckedPeers(begin, end + 60_000)
     .filter((peer) => !reporters.includes(peer));
   const because = [
-    `pings of ${fmt.names(reporters)} over UDP got lost, ${fmt.times(count)}, and over TCP they were answered`,
-    ackedPeers.length > 0 && `${fmt.names(ackedPeers)} reached it over UDP as well`,
+    `UDP probes from ${fmt.names(reporters)} failed ${fmt.times(count)}, but TCP probes succeeded`,
+    ackedPeers.length > 0 && `${fmt.names(ackedPeers)} could still reach it over UDP`,
   ];
   const [prober] = reporters;
   const otherLostPeers =
@@ -151,9 +152,12 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
       cause: "accuser",
       confidence: "likely",
       members: [prober],
-      summary: `UDP to and from ${fmt.name(prober)} is blocked, not that of ${name}.`,
-      because: [...because, `${fmt.name(prober)} has the same with ${fmt.names(otherLostPeers)}`],
-      advice: `Let UDP through to the gossip port of ${fmt.name(prober)}, in both directions.`,
+      summary: `UDP is blocked at ${fmt.name(prober)}, not at ${name}.`,
+      because: [
+        ...because,
+        `${fmt.name(prober)} has the same problem with ${fmt.names(otherLostPeers)}`,
+      ],
+      advice: `Allow UDP on the gossip port of ${fmt.name(prober)}, in both directions.`,
     };
   }
   const between =
@@ -164,7 +168,8 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
     members: ackedPeers.length > 0 ? reporters : [],
     summary: `UDP is blocked ${between}; TCP works.`,
     because,
-    advice: `Let UDP through to the gossip port, as well as TCP, in both directions (firewall, security group).`,
+    advice:
+      "Allow both UDP and TCP on the gossip port, in both directions, in firewalls and security groups.",
   };
 };
 
@@ -183,18 +188,18 @@ function diagnoseSinglePath(
       cause: "accuser",
       confidence: "likely",
       members: [prober],
-      summary: `Packets get lost at ${proberName}, not at ${name}.`,
-      because: [...because, `${proberName} has the same with ${fmt.names(otherLostPeers)}`],
-      advice: `Look at the link of ${proberName}.`,
+      summary: `The packet loss is at ${proberName}, not at ${name}.`,
+      because: [...because, `${proberName} has the same problem with ${fmt.names(otherLostPeers)}`],
+      advice: `Check the network link of ${proberName}.`,
     };
   }
   return {
     cause: "path",
     confidence: countFacts(failedProbes) > 1 ? "likely" : "possible",
     members: [prober],
-    summary: `Packets between ${proberName} and ${name} get lost, in one direction or both.`,
+    summary: `There is packet loss between ${proberName} and ${name}, in one or both directions.`,
     because,
-    advice: `Look at the way between ${proberName} and ${name}: routes, firewalls, a lossy link.`,
+    advice: `Check the routes, firewalls and links between ${proberName} and ${name}.`,
   };
 }
 
@@ -207,12 +212,12 @@ function describeProbeFailures(
   const relays = helped.flatMap(({ deed }) => deed.helpers);
   const probesWithTraffic = failedProbes.filter(({ deed }) => deed.heard === true);
   return [
-    `pings of ${reporters} got lost, ${fmt.times(countFacts(failedProbes))}`,
+    `direct probes from ${reporters} failed ${fmt.times(countFacts(failedProbes))}`,
     relays.length > 0 &&
-      `helpers (${fmt.names(relays)}) had an answer, ${fmt.times(countFacts(helped))}`,
+      `indirect probes via ${fmt.names(relays)} succeeded ${fmt.times(countFacts(helped))}`,
     failedProbes.some(({ deed }) => deed.tcp === "acked") &&
-      "TCP passed, so it is UDP that gets lost",
+      "TCP probes succeeded, so only UDP is affected",
     probesWithTraffic.length > 0 &&
-      `packets of it came to ${fmt.names(getReporters(probesWithTraffic))} meanwhile`,
+      `${fmt.names(getReporters(probesWithTraffic))} still received packets from it`,
   ];
 }

@@ -9,7 +9,7 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
   const reporters = getReporters([...refusals, ...deadDeclarations]);
   if (reporters.length === 0) return undefined;
   const because = [
-    `its host refused the connections of ${fmt.names(reporters)}`,
+    `its host refused connections from ${fmt.names(reporters)}`,
     describeLastAck(evidence, fmt),
   ];
   if (ranThroughout(evidence)) {
@@ -17,9 +17,9 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
       cause: "path",
       confidence: "likely",
       members: reporters,
-      summary: `Something refuses TCP connections to ${name}, though its agent ran all the time.`,
-      because: [...because, `its agent ran on, as it says itself`],
-      advice: `Look for a firewall that rejects TCP to the gossip port of ${name}.`,
+      summary: `TCP connections to ${name} are being refused although its agent kept running.`,
+      because: [...because, "it reports that its agent was running throughout"],
+      advice: `Check for a firewall rule that rejects TCP to the gossip port of ${name}.`,
     };
   }
   const { over } = evidence.incident;
@@ -27,11 +27,11 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "process-gone",
     confidence: deadDeclarations.length > 0 ? "certain" : "likely",
-    summary: `The agent of ${name} ${verb} not running; its host ${verb} there.`,
+    summary: `The agent on ${name} ${verb} not running, but its host ${verb} up.`,
     because,
     advice: over
       ? undefined
-      : `On the host of ${name}: see why the process ended (killed, out of memory, crashed), and start it.`,
+      : `Find out why the agent on ${name} exited (killed, out of memory or crashed), then restart it.`,
   };
 };
 
@@ -44,12 +44,12 @@ export const diagnoseForeignListener: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "stranger",
     confidence: "likely",
-    summary: `Something else listens where ${name} was, or it has another key.`,
+    summary: `Another program is listening at the address of ${name}, or its agent uses a different encryption key.`,
     because: [
-      `connections of ${fmt.names(getReporters(closed))} were taken and closed without an answer`,
+      `connections from ${fmt.names(getReporters(closed))} were accepted and then closed without a response`,
       describeLastAck(evidence, fmt),
     ],
-    advice: `See on the host of ${name} what listens on its gossip port, and compare keys and labels.`,
+    advice: `Check which process listens on the gossip port of ${name}, and compare encryption keys and labels.`,
   };
 };
 
@@ -64,16 +64,16 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
   if (longest !== undefined && stallsExplainOutage(stalls, evidence)) {
     const { how, took } = longest.deed;
     const because = [
-      `it says so itself: ${stallDescriptions[how]} for ${fmt.duration(took)}, until ${fmt.clock(longest.at)}`,
+      `it reports that ${stallDescriptions[how]} for ${fmt.duration(took)}, until ${fmt.clock(longest.at)}`,
       describeSilentConnections(evidence, fmt),
     ];
     if (how === "busy") {
-      const summary = `${name} was too busy to answer.`;
-      const advice = `On the host of ${name}: look at the processor load, and at what the agent was doing (log).`;
+      const summary = `${name} was too busy to respond.`;
+      const advice = `Check the CPU load and the agent's log on ${name}.`;
       return { cause: "overloaded", confidence: "certain", summary, because, advice };
     }
-    const summary = `${name} stood still: its process${how === "clock" ? " or machine" : ""} was paused.`;
-    const advice = `On the host of ${name}: look for SIGSTOP, a suspended or migrated virtual machine, a frozen container, swapping.`;
+    const summary = `${name} stalled because its process${how === "clock" ? " or host" : ""} was paused.`;
+    const advice = `Check ${name} for SIGSTOP, a suspended or migrated virtual machine, a frozen container or swapping.`;
     return { cause: "paused", confidence: "certain", summary, because, advice };
   }
   const silent = evidence.failedProbes("silent");
@@ -83,10 +83,10 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
     cause: "paused",
     confidence: "likely",
     summary: evidence.incident.over
-      ? `The process of ${name} stood still.`
-      : `The process of ${name} is there and does nothing: stopped, frozen, or hanging.`,
+      ? `The agent process on ${name} stalled.`
+      : `The agent process on ${name} exists but is unresponsive: stopped, frozen or hung.`,
     because: [describeSilentConnections(evidence, fmt), describeLastAck(evidence, fmt)],
-    advice: `On the host of ${name}: look for SIGSTOP (state T), a frozen container, a debugger, a disk that hangs.`,
+    advice: `Check ${name} for a stopped process (state T), a frozen container, an attached debugger or blocked disk I/O.`,
   };
 };
 
@@ -100,11 +100,11 @@ export const diagnoseSlowAcks: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "overloaded",
     confidence: reporters.length > 1 ? "likely" : "possible",
-    summary: `${name} answered late: overloaded, or a slow network.`,
+    summary: `${name} responded slowly because of overload or network latency.`,
     because: [
-      `acks came late to ${fmt.names(reporters)}, ${fmt.times(count)}, after up to ${fmt.duration(worst)}`,
+      `${fmt.names(reporters)} received a late ack ${fmt.times(count)}, taking up to ${fmt.duration(worst)}`,
     ],
-    advice: "Look at the processor load there, and at the network between these members.",
+    advice: `Check the CPU load on ${name} and the network latency between these members.`,
   };
 };
 
@@ -130,9 +130,9 @@ function stallsExplainOutage(
 }
 
 const stallDescriptions = {
-  paused: "it got no processor time",
-  busy: "it was at work and got to nothing else",
-  clock: "its clock jumped, as after a suspend,",
+  paused: "it got no CPU time",
+  busy: "its event loop was blocked",
+  clock: "it was suspended (or its clock jumped)",
 } as const;
 
 /**
@@ -150,7 +150,7 @@ function ranThroughout({ incident, selfReport }: Evidence): boolean {
 function describeSilentConnections(evidence: Evidence, fmt: PhraseFormatter): string | false {
   const reporters = getReporters(evidence.failedProbes("silent"));
   if (reporters.length === 0) return false;
-  return `its kernel took the connections of ${fmt.names(reporters)}, and nothing answered on them`;
+  return `its host accepted connections from ${fmt.names(reporters)}, but the agent did not respond`;
 }
 
 /**
@@ -164,5 +164,5 @@ export function describeLastAck(evidence: Evidence, fmt: PhraseFormatter): strin
     .filter(({ at }) => at <= missedAt)
     .sort((a, b) => b.at - a.at);
   if (last === undefined) return false;
-  return `its last answer to a ping was at ${fmt.clock(last.at)}, to ${fmt.name(last.from)} in ${fmt.duration(last.rtt)}`;
+  return `its last ack reached ${fmt.name(last.from)} at ${fmt.clock(last.at)} (round trip ${fmt.duration(last.rtt)})`;
 }
