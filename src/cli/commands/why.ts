@@ -33,7 +33,6 @@ export const whyCommand: Command = {
     ...rpcOptions,
   ],
   positionals: "member",
-  epilogue: "Example:\n\n  gossipd why -since 10m web1",
   run: async (args, terminal) => {
     const [node, ...extra] = args.positionals;
     if (node === undefined || node === "" || extra.length > 0) {
