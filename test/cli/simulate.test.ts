@@ -69,7 +69,7 @@ describe("simulate text output", () => {
   test("produces the same results for the same seed", async () => {
     const again = await runSimulate("-nodes=6,10", ...small);
     const figures = ({ stdout }: CommandResult): string | undefined =>
-      stdout.split("THE SIMULATION")[0];
+      stdout.split("SIMULATION COST")[0];
     expect(figures(again)).toBe(figures(result));
   });
 });

@@ -49,7 +49,7 @@ test("reports an exit as a failure when no prerequisite is missing", async () =>
   const found = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
   expect(found).toContain("not running: ended by SIGKILL");
   expect(found).toContain("exceeding its memory limit");
-  expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it is not started again");
+  expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it will not be restarted");
 });
 
 test("suggests the config file whose name appears on the command line", async () => {

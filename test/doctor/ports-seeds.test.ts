@@ -34,7 +34,7 @@ test("names the process that holds a TCP port", async () => {
   const port = await listen();
   const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
   expect(found).toContain(`TCP port ${port} is already in use by node`);
-  expect(found).toContain(`process ${process.pid}`);
+  expect(found).toContain(`PID ${process.pid}`);
   expect(found).toContain(`-bind ${host}:${port + 1}`);
 });
 

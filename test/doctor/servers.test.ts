@@ -69,7 +69,9 @@ test("suggests another open port at the same address", async () => {
   const fromTag = formatProblems(
     await runCheck(ip, wrong, withWeb1({ tags: new Map([["port", String(wrong)]]) })),
   );
-  expect(fromTag).toContain(`on web1: gossipd tags -set port=${right}`);
+  expect(fromTag).toContain(
+    `on web1: if the service uses port ${right}, run: gossipd tags -set port=${right}`,
+  );
   const withReservedPort = await runCheck(ip, wrong, { reservedPorts: new Set([right]) });
   // Another local program may listen on a wildcard address and be suggested, so check only this
   // port.

@@ -290,7 +290,7 @@ backend cache
       rmSync(config);
       const gone = await runDoctor(rpcFlags());
       expect(listFailures(refused)[0]).toMatch(
-        /^proxy-config: .*HAProxy refuses .*unknown keyword 'bindd'/,
+        /^proxy-config: .*HAProxy rejected .*unknown keyword 'bindd'/,
       );
       expect(formatFindings(refused)).toContain(`change line 4 of ${config}: bindd *:80`);
       expect(listFailures(gone)[0]).toBe(`proxy-config: ${config}: file does not exist`);
