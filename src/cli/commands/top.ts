@@ -37,7 +37,13 @@ export const topCommand: Command = {
     formatOption,
     ...rpcOptions,
   ],
-  epilogue: `Keys:\n\n  q, Esc, Ctrl-C                 Quit\n  s                              Change the sort order\n  Arrows, PgUp, PgDn, Home, End  Scroll\n\nSet NO_COLOR to disable colours.\n\nExample:\n\n  gossipd top -tag role=web -sort rtt`,
+  epilogue: `Keys:
+
+  q, Esc, Ctrl-C                 Quit
+  s                              Change the sort order
+  Arrows, PgUp, PgDn, Home, End  Scroll
+
+Set NO_COLOR to disable colours.`,
   run: async (args, terminal) => {
     let order = parseSortOrder(args);
     const interval = args.duration("interval") ?? defaultInterval;
