@@ -121,7 +121,10 @@ export function handleDead(
   member.suspicion = undefined;
   members.setState(member, newState, now);
   neighbours.remove(member);
-  host.log.debug({ member: member.name, incarnation, from }, `member is ${member.state}`);
+  host.log.debug(
+    { member: member.name, incarnation, from },
+    member.state === "left" ? "member left" : "member is dead",
+  );
   const state = newState === "dead" ? "failed" : newState;
   host.observe?.({ kind: "gone", node, state, by: from, why: reason, incarnation, confirmations });
   delegate.membership.handleLeave(now, member);
