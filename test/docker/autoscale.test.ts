@@ -147,7 +147,7 @@ test("the pool keeps serving while the controller is down and is adopted after i
   });
   expect(lost).toEqual([]);
   const kinds = (await stack.events()).map(({ kind, text }) => `${kind} ${text}`);
-  expect(kinds).toContain("started takes over 4 that run");
+  expect(kinds).toContain("started adopted 4 running containers");
   expect(kinds.filter((kind) => /^st(?:art|op) /.test(kind))).toEqual([]);
 });
 

@@ -13,22 +13,22 @@ const nodes = ["cache1", "cache2", "cache3", "cache4"];
 /** The finding and remedy that doctor must report for each misconfigured node. */
 const expectedFindings: Readonly<Record<string, readonly string[]>> = {
   cache1: [
-    "program /opt/cache/sbin/cache_server\nthere is no such file",
+    "program /opt/cache/sbin/cache_server\nfile does not exist",
     "mkdir -p /opt/cache/sbin && cp /opt/cache/bin/cache_server /opt/cache/sbin/cache_server",
   ],
   cache2: [
-    "--config /opt/cache/config/cache_config.yaml\nthere is no such file",
+    "--config /opt/cache/config/cache_config.yaml\nfile does not exist",
     "cp /opt/cache/config/node2.yaml /opt/cache/config/cache_config.yaml",
   ],
   cache3: [
-    "--data-dir /var/lib/cache/node3/data\nthere is no such folder",
+    "--data-dir /var/lib/cache/node3/data\ndirectory does not exist",
     "mkdir -p /var/lib/cache/node3/data",
-    "there is no folder /var/lib/cache/node3/wal",
+    "directory /var/lib/cache/node3/wal does not exist",
     "mkdir -p /var/lib/cache/node3/wal",
   ],
   cache4: [
-    "listens on port 9084, but its check -check-tcp 127.0.0.1:8084 and the tag port=8084",
-    "line 3 of /opt/cache/config/node4.yaml says listen_port: 9084",
+    "listening on port 9084, but the health check -check-tcp 127.0.0.1:8084 and the member's tag port=8084",
+    'line 3 of /opt/cache/config/node4.yaml contains "listen_port: 9084"',
     "sed -i '3s/9084/8084/' /opt/cache/config/node4.yaml",
   ],
 };
@@ -124,8 +124,8 @@ test("doctor on the balancer reports each node's problem and remedy", async () =
       expect(report).toContain(`${prefix}${phrase}`);
     }
   }
-  expect(report).toContain("HAProxy answers 503");
-  expect(report).toContain("no member of it is ready: cache1 is starting");
+  expect(report).toContain("HAProxy returns 503");
+  expect(report).toContain("no member is ready: cache1 (starting)");
   recordResult({
     stack: "cache",
     scenario: "All four nodes misconfigured",
@@ -240,8 +240,8 @@ test("doctor names all killed nodes, and they serve again after a restart", asyn
   const millis = performance.now() - startedAt;
   await timeUntil("the balancer sees no alive node", async () => (await readStates()).length === 0);
   const report = (await diagnose(project, "balancer")).failures.map(formatFinding).join("\n\n");
-  for (const service of nodes) expect(report).toContain(`${service} is failed`);
-  expect(report).toContain("start them again: docker start");
+  for (const service of nodes) expect(report).toContain(`${service} (failed)`);
+  expect(report).toContain("restart them, for example with docker start");
   await docker("start", ...containers);
   await timeUntil("all nodes are ready", isReady, { interval: 250 });
   await timeUntil("a request succeeds", async () => (await fetchStatus()) === 200, {

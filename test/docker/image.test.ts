@@ -113,7 +113,7 @@ describe("gossipd health", () => {
     );
     const starting = await host.tryExec("gossipd", "health");
     expect(starting.ok).toBe(false);
-    expect(starting.output).toContain("web is not healthy: its state is starting");
+    expect(starting.output).toContain("web is unhealthy: the application has not passed");
     await host.exec("gossipd", "tags", "-set", "state=ready");
     await host.exec("gossipd", "health");
     const times: number[] = [];
@@ -144,7 +144,7 @@ describe("gossipd health", () => {
       env: { GOSSIPD_RETRY_JOIN: "lb" },
     });
     await timeUntil("the agent responds", async () =>
-      (await web.tryExec("gossipd", "health")).output.includes("nobody whom it is to join"),
+      (await web.tryExec("gossipd", "health")).output.includes("not joined to the cluster"),
     );
     await hosts.start("lb", { networks: [network] });
     await timeUntil(
@@ -318,7 +318,7 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
   );
   const [first, second] = pods as [Host, Host, Host];
   await timeUntil("the pod waits for its application", async () =>
-    (await first.tryExec("gossipd", "health", "-ready")).output.includes("state is starting"),
+    (await first.tryExec("gossipd", "health", "-ready")).output.includes("(state starting)"),
   );
   await Promise.all(pods.map((pod) => pod.exec("sh", "-c", ": >/dev/shm/listen")));
   await timeUntil("all pods are ready", async () => {

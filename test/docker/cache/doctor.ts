@@ -36,7 +36,8 @@ export interface RemedyCommand {
 export function extractRemedyCommands(failures: readonly Finding[]): readonly RemedyCommand[] {
   return failures.flatMap(({ remedy }) =>
     remedy.flatMap((line) => {
-      const [, service, command] = /^on ([\w-]+): (?!what it said)(.+)$/s.exec(line) ?? [];
+      const [, service, command] =
+        /^on ([\w-]+): (?!check the application|if \d+ is)(.+)$/s.exec(line) ?? [];
       return service === undefined || command === undefined ? [] : [{ service, command }];
     }),
   );
