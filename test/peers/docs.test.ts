@@ -25,7 +25,10 @@ const canRunPages =
   missingNamespaces() === undefined;
 
 describe.runIf(canRunPages)("shell commands in the documentation", () => {
-  const pages = docPages.filter((page) => readDocScript(page).steps.length > 0);
+  // The benchmark commands keep every core busy for minutes. test/docs checks their names and flags.
+  const pages = docPages.filter(
+    (page) => page !== "docs/benchmarks.md" && readDocScript(page).steps.length > 0,
+  );
 
   test.concurrent.for(pages)("all commands in %s succeed in order", async (page, { signal }) => {
     const { code, output } = await runInSandbox(readDocScript(page), signal);
