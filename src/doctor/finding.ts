@@ -57,8 +57,6 @@ export interface Finding {
   readonly hostSteps?: ReadonlySet<string>;
 }
 
-export type FindingList = readonly Finding[];
-
 /** A remedy step for a named host, where the local agent's RPC address does not apply. */
 export interface HostStep {
   readonly host: string;

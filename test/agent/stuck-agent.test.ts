@@ -14,7 +14,7 @@ test("times out clients of a stopped agent and serves them after it resumes", as
   const commands = [["members"], ["join", "127.0.0.1"], ["leave"]];
   const results = await Promise.all(commands.map((args) => agent.cli(args)));
   agent.signal("SIGCONT");
-  const error = "Error connecting to Serf agent: no answer from the agent within 10 s\n";
+  const error = "Error connecting to Serf agent: no response from the agent within 10s\n";
   for (const result of results) expect(result).toEqual({ code: 1, stdout: error, stderr: "" });
   expect(await agent.cli(["members"])).toMatchObject({ code: 0 });
 });

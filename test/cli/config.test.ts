@@ -69,9 +69,9 @@ describe("config check", () => {
       lines: [
         "",
         "The configuration is valid.",
+        `Warning: handler member-join=${plain} x: not executable`,
+        `Warning: handler user:x=${missing}: file does not exist`,
         "Warning: the value of -tag (tags) includes literal quotes; remove them if they are unintended (flag -tag)",
-        `Warning: handler member-join=${plain} x: is not executable`,
-        `Warning: handler user:x=${missing}: there is no such file`,
         "Warning: the value of rpc_auth includes literal quotes; remove them if they are unintended (environment GOSSIPD_RPC_AUTH)",
       ],
     });

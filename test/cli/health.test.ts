@@ -35,7 +35,7 @@ test.for([
   ["ready", {}, "3 members alive, state ready"],
   ["draining", {}, "3 members alive, state draining"],
   ["maint", {}, "3 members alive, state maint"],
-  ["", { isolated: true }, "3 members alive, but it hears nobody"],
+  ["", { isolated: true }, "3 members alive, but no peer is reachable"],
 ] as const)("health passes for the state '%s' with %j", async ([state, overrides, detail]) => {
   const fakeAgent = await startFakeAgent(state, overrides);
   expect(await runCliCommand(fakeAgent, "health")).toEqual(
@@ -44,13 +44,13 @@ test.for([
 });
 
 test.for([
-  ["starting", {}, "its state is starting, the application has not passed its checks"],
-  ["", { joined: false }, "nobody whom it is to join has answered yet"],
-  ["starting", { joined: false }, "nobody whom it is to join has answered yet"],
+  ["starting", {}, "the application has not passed its health checks (state starting)"],
+  ["", { joined: false }, "not joined to the cluster"],
+  ["starting", { joined: false }, "not joined to the cluster"],
 ] as const)("health fails for the state '%s' with %j", async ([state, overrides, detail]) => {
   const fakeAgent = await startFakeAgent(state, overrides);
   expect(await runCliCommand(fakeAgent, "health")).toEqual(
-    failureResult(`web is not healthy: ${detail}\n`),
+    failureResult(`web is unhealthy: ${detail}\n`),
   );
 });
 
@@ -68,7 +68,7 @@ test("health passes for a responsive Serf agent unless its state is starting", a
   const fakeAgent = await startFakeAgent("");
   fakeAgent.api.statsSections = createStats("", "go1.21");
   expect(await runCliCommand(fakeAgent, "health")).toEqual(
-    successResult("web is healthy: it answers\n"),
+    successResult("web is healthy: responding to RPC\n"),
   );
   fakeAgent.api.statsSections = createStats("starting", "go1.21");
   expect((await runCliCommand(fakeAgent, "health")).code).toBe(1);
@@ -98,7 +98,7 @@ test("health gives up on an unresponsive agent after -timeout", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
   expect(await runCommandLine(["health", "-timeout=200ms"], terminal)).toBe(1);
   expect(terminal.stdout).toBe(
-    "Error connecting to Serf agent: no answer from the agent within 0.2 s\n",
+    "Error connecting to Serf agent: no response from the agent within 200ms\n",
   );
 });
 

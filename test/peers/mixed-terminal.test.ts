@@ -50,7 +50,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test("top shows basic data for a Serf agent and details for a gossipd agent", async () => {
       const serf = (await getAgent("s1").cli(["top"], "gossipd")).stdout;
       expect(serf).toMatch(
-        /^s1 {2}not encrypted {2}an agent of Serf tells no more\n3 members: 3 alive/,
+        /^s1 {2}not encrypted {2}Serf agent \(limited details\)\n3 members: 3 alive/,
       );
       expect(serf).toMatch(/\ng1 {4}127\S+ {2}alive +[\d.]+ms +- +- +kind=gossipd,note=é 'x'\n/);
       const gossipd = (await getAgent("g1").cli(["top"], "gossipd")).stdout;

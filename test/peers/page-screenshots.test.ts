@@ -19,7 +19,7 @@ import type { ScriptedAgent } from "../support/scripted-agent.js";
  */
 const shouldSave = process.env.GOSSIPD_PICTURES === "1";
 const directory = shouldSave
-  ? fileURLToPath(new URL("../../src/page/screenshots/", import.meta.url))
+  ? fileURLToPath(new URL("../../docs/images/", import.meta.url))
   : join(tmpdir(), `gossipd-pictures-${process.pid}`);
 
 interface Screenshot {

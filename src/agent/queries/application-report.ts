@@ -1,6 +1,6 @@
 import type { Bytes } from "../../base/units.js";
 import { checkApplication } from "../../doctor/application.js";
-import type { Finding, FindingList } from "../../doctor/finding.js";
+import type { Finding } from "../../doctor/finding.js";
 import type { ReachResponse } from "../../observe/reachability.js";
 import type { ApplicationProblem, ApplicationState } from "../../observe/setup.js";
 import { defaultSearchPath } from "../../system/paths.js";
@@ -27,7 +27,7 @@ export function diagnoseApplication(state: ApplicationState, portTag: string | u
  */
 export function encodeApplicationReport(
   response: ReachResponse,
-  findings: FindingList,
+  findings: readonly Finding[],
   skip: number,
   maxBytes: number,
 ): Bytes {

@@ -1,9 +1,9 @@
+import type { Finding } from "../../doctor/finding.js";
 import { OperatorError } from "../../base/errors.js";
 import { asNumberInRange, parseObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
-import type { FindingList } from "../../doctor/finding.js";
 import {
   type PortState,
   type Reachability,
@@ -47,7 +47,9 @@ export function registerDoctorQueries(
 ): void {
   const { application, keyring, members, self, setup } = deps;
   let inFlight = 0;
-  let cachedReport: { readonly at: number; readonly found: Promise<FindingList> } | undefined;
+  let cachedReport:
+    | { readonly at: number; readonly found: Promise<readonly Finding[]> }
+    | undefined;
 
   topics.on("setup", setup);
   topics.on("application", () => ({ application: application() ?? null }));

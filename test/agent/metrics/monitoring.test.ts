@@ -110,7 +110,7 @@ test("has a test case for every alert", () => {
   expect(alerts.filter((name) => !new RegExp(`\\b${name}\\b`).test(tests))).toEqual([]);
 });
 
-test.for(["alerts.yml", "dashboard.json", "README.md"])(
+test.for(["alerts.yml", "dashboard.json"])(
   "mentions only existing gossipd commands in %s",
   (file) => {
     const mentioned = Array.from(

@@ -216,7 +216,7 @@ test("shortens a finding that does not fit into one response", async () => {
   const state = { ...stateWithMissingDirs(0), command: ["/bin/sleep", `--data-dir=${long}`] };
   const { query } = setUpDoctor([], state);
   const finding = (await query({ application: 0 }))?.application?.faults[0];
-  expect(finding).toMatchObject({ found: "there is no such folder", remedy: [] });
+  expect(finding).toMatchObject({ found: "directory does not exist", remedy: [] });
 });
 
 test("answers at most four reach queries concurrently", async () => {

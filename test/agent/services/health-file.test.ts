@@ -40,10 +40,10 @@ function setUpHealthFile(overrides: Partial<HealthInput> = {}) {
 }
 
 test.for([
-  [{}, "web is healthy: it answers"],
-  [{ state: "ready" }, "web is healthy: it answers, state ready"],
-  [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: it answers"],
-  [{ name: "two\nlines" }, "two\\nlines is healthy: it answers"],
+  [{}, "web is healthy: responding to RPC"],
+  [{ state: "ready" }, "web is healthy: responding to RPC, state ready"],
+  [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: responding to RPC"],
+  [{ name: "two\nlines" }, "two\\nlines is healthy: responding to RPC"],
 ] as const)("prints the agent's health message from the file for %j", ([health, text]) => {
   expect(setUpHealthFile(health).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
 });
