@@ -266,7 +266,9 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   fakeAgent.api.topics = new Map([...(fakeAgent.api.topics ?? []), ["members", { members: [] }]]);
   await eventually("the screen is redrawn", () => getFrame()[1]?.startsWith("0 members"));
   await fakeAgent.server.close();
-  await eventually("the disconnect is shown", () => getFrame().at(-1)?.startsWith("agent unreachable: "));
+  await eventually("the disconnect is shown", () =>
+    getFrame().at(-1)?.startsWith("agent unreachable: "),
+  );
   screen.listener?.onKey("q");
   expect(await exitCode).toBe(0);
   expect(screen.listener).toBeUndefined();

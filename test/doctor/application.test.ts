@@ -38,17 +38,17 @@ const tcpCheck = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:$
 
 test("reports a missing program first, followed by the exit status and the next restart", async () => {
   const dir = new TestDirectory();
-  const found = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
-  expect(summarizeFindings(found)).toEqual([
+  const findings = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
+  expect(summarizeFindings(findings)).toEqual([
     "fail: file does not exist",
     "warn: not running: exit status 1, restarted 3 times; it will be restarted in 4s",
   ]);
 });
 
 test("reports an exit as a failure when no prerequisite is missing", async () => {
-  const found = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
-  expect(found).toContain("not running: ended by SIGKILL");
-  expect(found).toContain("exceeding its memory limit");
+  const report = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
+  expect(report).toContain("not running: ended by SIGKILL");
+  expect(report).toContain("exceeding its memory limit");
   expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it will not be restarted");
 });
 
@@ -57,8 +57,8 @@ test("suggests the config file whose name appears on the command line", async ()
   for (const node of ["node1", "node2", "node3"]) dir.writeFile(`config/${node}.yaml`, "");
   const config = `${dir.path}/config/cache_config.yaml`;
   const command = ["/bin/sleep", "--config", config, "--node-id", "node2"];
-  const found = formatProblems(await runCheck({ command }));
-  expect(found).toContain(`cp ${dir.path}/config/node2.yaml ${config}`);
+  const report = formatProblems(await runCheck({ command }));
+  expect(report).toContain(`cp ${dir.path}/config/node2.yaml ${config}`);
 });
 
 test("checks the program inside a sh -c command", async () => {
@@ -79,13 +79,13 @@ test("reports a port mismatch with the config line or argument that causes it", 
     nextStart: null,
     checks: [tcpCheck(expectedPort)],
   };
-  const found = formatProblems(await runCheck(state, expectedPort));
-  expect(found).toContain(
+  const report = formatProblems(await runCheck(state, expectedPort));
+  expect(report).toContain(
     `listening on port ${port}, but the health check -check-tcp 127.0.0.1:${expectedPort} and the member's tag port=${expectedPort} expect port ${expectedPort}`,
   );
-  expect(found).toContain(`line 2 of ${config} contains "listen_port: ${port}"`);
-  expect(found).toContain(`sed -i '2s/${port}/${expectedPort}/' ${config}`);
-  expect(found).toContain(`kill ${child.pid}`);
+  expect(report).toContain(`line 2 of ${config} contains "listen_port: ${port}"`);
+  expect(report).toContain(`sed -i '2s/${port}/${expectedPort}/' ${config}`);
+  expect(report).toContain(`kill ${child.pid}`);
   const withoutRestart = formatProblems(await runCheck({ ...state, restart: "no" }, expectedPort));
   expect(withoutRestart).not.toContain(`kill ${child.pid}`);
   const portInArgs = { ...state, command: ["/bin/sleep", "--port", String(port)] };
@@ -122,11 +122,11 @@ test("reports a failing health check with its error and skips one that has not r
 test("downgrades a missing path to a warning while the application is ready", async () => {
   const { child, port } = await spawnListener();
   const command = ["/bin/sleep", "--data-dir", "/nowhere/at/all"];
-  const found = await runCheck(
+  const findings = await runCheck(
     { phase: "running", pid: child.pid ?? null, command, isReady: true },
     port,
   );
-  expect(summarizeFindings(found)).toEqual(["warn: directory does not exist", "ok: running"]);
+  expect(summarizeFindings(findings)).toEqual(["warn: directory does not exist", "ok: running"]);
 });
 
 test.for([

@@ -45,9 +45,9 @@ async function runCheck(
 }
 
 test("trusts an in-sync agent about a proxy that doctor cannot access", async () => {
-  const found = await runCheck([inSyncStatus], false);
-  expect(found).not.toMatch(/^(fail|warn)/m);
-  expect(found).toContain("healthy, according to the agent");
+  const report = await runCheck([inSyncStatus], false);
+  expect(report).not.toMatch(/^(fail|warn)/m);
+  expect(report).toContain("healthy, according to the agent");
 });
 
 test.for([

@@ -103,10 +103,10 @@ const createReachResponse = (overrides: object): object => ({
 
 test("puts -- before a member name that looks like a flag in remedies", async () => {
   const refused: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
-  const found = formatProblems(
+  const report = formatProblems(
     await runCheck({ name: "-prune", status: "failed", reach: refused }),
   );
-  expect(found).toContain("gossipd force-leave -- -prune");
+  expect(report).toContain("gossipd force-leave -- -prune");
 });
 
 test("prefixes ./ to a file name that looks like a flag in remedies", () => {
@@ -123,10 +123,10 @@ test("reports no problems when all members respond", async () => {
 });
 
 test.for([
-  { ms: 60_000, says: "ahead of" },
-  { ms: -60_000, says: "behind" },
-])("warns about a clock skew of $ms ms", async ({ ms, says }) => {
-  const found = formatProblems(
+  { ms: 60_000, expectedText: "ahead of" },
+  { ms: -60_000, expectedText: "behind" },
+])("warns about a clock skew of $ms ms", async ({ ms, expectedText }) => {
+  const report = formatProblems(
     await runCheck({
       response: createReachResponse({
         get now() {
@@ -135,8 +135,10 @@ test.for([
       }),
     }),
   );
-  expect(found).toMatch(new RegExp(`the clock on web1 is (59|60)\\.\\ds ${says} the local clock`));
-  expect(found).toContain("timedatectl");
+  expect(report).toMatch(
+    new RegExp(`the clock on web1 is (59|60)\\.\\ds ${expectedText} the local clock`),
+  );
+  expect(report).toContain("timedatectl");
 });
 
 test("warns when a peer sees a different number of alive members", async () => {
@@ -169,8 +171,8 @@ test("ignores malformed reach responses", async () => {
     createReachResponse({ reach: { address: 1 } }),
     createReachResponse({ port: { listens: "x" } }),
   ]) {
-    const found = await runCheck({ response });
-    expect(formatProblems(found)).toBe("");
+    const findings = await runCheck({ response });
+    expect(formatProblems(findings)).toBe("");
   }
 });
 
@@ -196,9 +198,9 @@ test("reports a changed address instead of a firewall when a failed member sends
     seen: "10.0.0.2:1",
   } as const;
   const back = { kind: "appeared", node: "web1", address: "10.0.0.1:1", incarnation: 3 } as const;
-  const found = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
-  expect(found).toContain("marked as failed; its packets come from 10.0.0.2:1");
-  expect(found).not.toContain("firewall");
+  const report = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
+  expect(report).toContain("marked as failed; its packets come from 10.0.0.2:1");
+  expect(report).not.toContain("firewall");
   const later = formatProblems(
     await runCheck({ status: "failed", reach, events: [strayed, back] }),
   );
@@ -208,12 +210,17 @@ test("reports a changed address instead of a firewall when a failed member sends
 test("probes 64 failed members concurrently and lists the rest", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
   const reach: Reachability = { ...reachable, tcp: "refused", udp: "refused" };
-  const found = await runCheck({ alone: true, failedNames: names, reach, minConcurrentProbes: 64 });
-  const probed = found.filter(({ found: summary }) =>
+  const findings = await runCheck({
+    alone: true,
+    failedNames: names,
+    reach,
+    minConcurrentProbes: 64,
+  });
+  const probed = findings.filter(({ found: summary }) =>
     summary.includes("not responding (connection refused)"),
   );
   expect(probed).toHaveLength(64);
-  expect(formatProblems(found)).toContain(
+  expect(formatProblems(findings)).toContain(
     "6 more members marked as failed: web64, web65, web66, web67, web68, web69",
   );
 });
@@ -228,15 +235,15 @@ test("counts partially installed keys without printing them", async () => {
       ["b", 1],
     ]),
   };
-  const found = await runCheck({ encrypted: true, keys: partial });
-  expect(formatProblems(found)).toContain("1 of 2 keys is not installed on all 2 members");
-  expect(JSON.stringify(found)).not.toContain(key);
+  const findings = await runCheck({ encrypted: true, keys: partial });
+  expect(formatProblems(findings)).toContain("1 of 2 keys is not installed on all 2 members");
+  expect(JSON.stringify(findings)).not.toContain(key);
 });
 
 test("fails for a lone agent with seeds and only warns for one without", async () => {
   expect(summarizeFindings(await runCheck({ alone: true }))).toContain(
     "warn: the agent has no live peers",
   );
-  const found = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
-  expect(found).toContain("has not joined any of its seeds: seed.internal");
+  const report = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
+  expect(report).toContain("has not joined any of its seeds: seed.internal");
 });

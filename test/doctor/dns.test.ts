@@ -22,11 +22,11 @@ test("passes when the system resolver returns the member's address", async () =>
 
 test("suggests resolver configuration when the lookup fails", async () => {
   const lookup = () => Promise.reject(new Error("ENOTFOUND"));
-  const found = formatProblems(await checkDnsResolution(resolution, lookup));
-  expect(found).toContain(`the system resolver cannot resolve ${name}`);
-  expect(found).toContain("does not forward my.cluster");
-  expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
-  expect(found).toContain("server=/my.cluster/127.0.0.1#8600");
+  const report = formatProblems(await checkDnsResolution(resolution, lookup));
+  expect(report).toContain(`the system resolver cannot resolve ${name}`);
+  expect(report).toContain("does not forward my.cluster");
+  expect(report).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
+  expect(report).toContain("server=/my.cluster/127.0.0.1#8600");
 });
 
 test("skips the check without a DNS server or a valid host name", async () => {

@@ -54,26 +54,26 @@ describe("checkHandler", () => {
       const tools = new TestDirectory();
       tools.writeFile("socat", "#!/bin/sh\n");
       const path = `${process.env.PATH}:/usr/sbin:${tools.path}`;
-      const found = await runCheck(handlersDir + name, "/", path);
-      expect(summarizeFindings(found)).toEqual(["ok: executable"]);
+      const findings = await runCheck(handlersDir + name, "/", path);
+      expect(summarizeFindings(findings)).toEqual(["ok: executable"]);
     },
   );
 
   test("reports a missing script and suggests a similar file", async () => {
     const dir = new TestDirectory();
     const existing = dir.writeFile("haproxy.sh", "#!/bin/sh\necho\n");
-    const found = await runCheck(existing.replace("haproxy.sh", "haprxy.sh"));
-    expect(summarizeFindings(found)).toEqual(["fail: file does not exist"]);
-    expect(formatProblems(found)).toContain(`a similar file exists: ${existing}`);
+    const findings = await runCheck(existing.replace("haproxy.sh", "haprxy.sh"));
+    expect(summarizeFindings(findings)).toEqual(["fail: file does not exist"]);
+    expect(formatProblems(findings)).toContain(`a similar file exists: ${existing}`);
     const deeper = await runCheck(`${dir.path}/no/where/x.sh`);
     expect(formatProblems(deeper)).toContain(`the directory ${dir.path}/no does not exist`);
   });
 
   test("suggests chmod +x for a script that is not executable", async () => {
     const script = new TestDirectory().writeFile("h.sh", "#!/bin/sh\necho\n", 0o644);
-    const found = await runCheck(script);
-    expect(summarizeFindings(found)).toEqual(["fail: not executable"]);
-    expect(formatProblems(found)).toContain(`chmod +x ${script}`);
+    const findings = await runCheck(script);
+    expect(summarizeFindings(findings)).toEqual(["fail: not executable"]);
+    expect(formatProblems(findings)).toContain(`chmod +x ${script}`);
     expect(summarizeFindings(await runCheck(`sh ${script}`))).toEqual(["ok: executable"]);
   });
 
@@ -101,9 +101,9 @@ describe("checkHandler", () => {
     ['#!/bin/sh\ncat <<< "$x"\n', 2],
     ["#!/bin/sh\n# [[ in a comment\nawk '[[ x'\ndeclare -A map\n", 4],
   ] as const)("reports the bashism in the /bin/sh script %j", async ([text, line]) => {
-    const found = await runCheck(new TestDirectory().writeFile("h.sh", text));
-    expect(formatProblems(found)).toMatch(new RegExp(`line ${line} uses bash syntax`));
-    expect(formatProblems(found)).toMatch(/change line 1 of .* to: #!.*bash/);
+    const findings = await runCheck(new TestDirectory().writeFile("h.sh", text));
+    expect(formatProblems(findings)).toMatch(new RegExp(`line ${line} uses bash syntax`));
+    expect(formatProblems(findings)).toMatch(/change line 1 of .* to: #!.*bash/);
     const withBash = await runCheck(
       new TestDirectory().writeFile("h.sh", text.replace("/bin/sh", "/bin/bash")),
     );
@@ -111,10 +111,10 @@ describe("checkHandler", () => {
   });
 
   test("reports a syntax error with the shell's message", async () => {
-    const found = await runCheck(
+    const findings = await runCheck(
       new TestDirectory().writeFile("h.sh", "#!/bin/sh\nif true; then\necho\n"),
     );
-    expect(formatProblems(found)).toMatch(/reports a syntax error: .*(unexpected|fi)/);
+    expect(formatProblems(findings)).toMatch(/reports a syntax error: .*(unexpected|fi)/);
   });
 
   test("reports a missing tool and a missing output directory", async () => {
@@ -123,9 +123,9 @@ describe("checkHandler", () => {
       "h.sh",
       `#!/bin/sh\necho reload | socat - /x\necho x > ${dir.path}/nodes/$1\n`,
     );
-    const found = formatProblems(await runCheck(script, "/", dir.mkdir("empty")));
-    expect(found).toContain("line 2 calls socat");
-    expect(found).toContain(`mkdir -p ${dir.path}/nodes`);
+    const report = formatProblems(await runCheck(script, "/", dir.mkdir("empty")));
+    expect(report).toContain("line 2 calls socat");
+    expect(report).toContain(`mkdir -p ${dir.path}/nodes`);
     dir.mkdir("nodes");
     dir.writeFile("empty/socat", "#!/bin/sh\n");
     expect(formatProblems(await runCheck(script, "/", `${dir.path}/empty`))).toBe("");

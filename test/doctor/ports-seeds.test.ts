@@ -32,10 +32,10 @@ test("passes for free ports and releases them afterwards", async () => {
 
 test("names the process that holds a TCP port", async () => {
   const port = await listen();
-  const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
-  expect(found).toContain(`TCP port ${port} is already in use by node`);
-  expect(found).toContain(`PID ${process.pid}`);
-  expect(found).toContain(`-bind ${host}:${port + 1}`);
+  const report = formatProblems(await checkPortsAvailable("gossip", { host, port }));
+  expect(report).toContain(`TCP port ${port} is already in use by node`);
+  expect(report).toContain(`PID ${process.pid}`);
+  expect(report).toContain(`-bind ${host}:${port + 1}`);
 });
 
 test("reports a port that is in use for UDP only", async () => {
@@ -43,17 +43,17 @@ test("reports a port that is in use for UDP only", async () => {
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
-  const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
-  expect(found).toContain(`UDP port ${port} is already in use`);
-  expect(found).not.toContain("TCP port");
+  const report = formatProblems(await checkPortsAvailable("gossip", { host, port }));
+  expect(report).toContain(`UDP port ${port} is already in use`);
+  expect(report).not.toContain("TCP port");
 });
 
 test("lists the local addresses when the bind address is not local", async () => {
-  const found = formatProblems(
+  const report = formatProblems(
     await checkPortsAvailable("gossip", { host: "192.0.2.7", port: 7_946 }),
   );
-  expect(found).toContain("192.0.2.7 is not an address of this host");
-  expect(found).toContain("127.0.0.1");
+  expect(report).toContain("192.0.2.7 is not an address of this host");
+  expect(report).toContain("127.0.0.1");
 });
 
 const createKeyring = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
@@ -91,8 +91,8 @@ test("reports an unresolvable seed, a closed port and a listener that is not an 
 
 test("downgrades unreachable seeds to warnings when one seed responds", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
-  const found = await checkSeeds([seed, "nowhere"], createDeps());
-  expect(found.map(({ result }) => result).sort()).toEqual(["ok", "warn"]);
+  const findings = await checkSeeds([seed, "nowhere"], createDeps());
+  expect(findings.map(({ result }) => result).sort()).toEqual(["ok", "warn"]);
 });
 
 test("distinguishes mismatched keys from encryption on only one side", async () => {
@@ -113,10 +113,10 @@ test("distinguishes mismatched keys from encryption on only one side", async () 
 });
 
 test("passes an IPv6 address to nc without brackets in the remedy", async () => {
-  const found = await checkSeeds(["db"], {
+  const findings = await checkSeeds(["db"], {
     encrypted: false,
     resolveSeed: async () => [{ ip: parseTestIp("2001:db8::1"), port: 7_946 }],
     probe: async (target) => ({ address: formatAddress(target), tcp: "silent", udp: "silent" }),
   });
-  expect(formatProblems(found)).toContain("nc -vz 2001:db8::1 7946");
+  expect(formatProblems(findings)).toContain("nc -vz 2001:db8::1 7946");
 });

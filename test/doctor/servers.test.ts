@@ -55,10 +55,10 @@ test("warns about a server that closes connections immediately", async () => {
 });
 
 test("reports a closed port as a service that is not running", async () => {
-  const found = formatProblems(await runCheck(ip, closedPort, withWeb1()));
-  expect(found).toContain("connection refused: nothing is listening");
-  expect(found).toContain("start the service on web1");
-  expect(found).toContain("on web1: gossipd doctor -service");
+  const report = formatProblems(await runCheck(ip, closedPort, withWeb1()));
+  expect(report).toContain("connection refused: nothing is listening");
+  expect(report).toContain("start the service on web1");
+  expect(report).toContain("on web1: gossipd doctor -service");
 });
 
 test("suggests another open port at the same address", async () => {
@@ -88,14 +88,14 @@ test("reports a service that listens only on 127.0.0.1", async () => {
 test("reports an unresolvable host name with its config line", async () => {
   // The label is too long for a DNS query, so the lookup fails locally.
   const name = `${"x".repeat(64)}.invalid`;
-  const found = formatProblems(await runCheck(name, 80));
-  expect(found).toContain(`cannot resolve ${name}`);
-  expect(found).toContain("in line 9 of x.cfg");
+  const report = formatProblems(await runCheck(name, 80));
+  expect(report).toContain(`cannot resolve ${name}`);
+  expect(report).toContain("in line 9 of x.cfg");
 });
 
 test("mentions that the server's member has failed", async () => {
-  const found = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
-  expect(found).toContain("the agent on web1 is not running either (status failed)");
+  const report = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
+  expect(report).toContain("the agent on web1 is not running either (status failed)");
 });
 
 test("reports a member's application problems once, instead of generic advice", async () => {
@@ -109,9 +109,11 @@ test("reports a member's application problems once, instead of generic advice", 
     queryApplicationProblems: async () => [problem],
   });
   const deps = { ...withWeb1(), applications };
-  const found = formatProblems(await runCheck(ip, closedPort, deps));
-  expect(found).toContain("web1: program /opt/x\nfile does not exist\n\non web1: cp /opt/y /opt/x");
-  expect(found).not.toContain("doctor -service");
+  const report = formatProblems(await runCheck(ip, closedPort, deps));
+  expect(report).toContain(
+    "web1: program /opt/x\nfile does not exist\n\non web1: cp /opt/y /opt/x",
+  );
+  expect(report).not.toContain("doctor -service");
   expect(formatProblems(await runCheck(ip, closedPort, deps))).not.toContain("/opt/x");
 });
 

@@ -21,25 +21,25 @@ test("reports every missing path of a service with a remedy", async () => {
   const dir = new TestDirectory();
   const similar = dir.writeFile("config/node1.yaml", "");
   const { path } = dir;
-  const found = formatProblems(
+  const report = formatProblems(
     await runCheck(
       `${path}/bin/cache_server --config ${path}/config/cache_config.yaml --data-dir ${path}/data --log-file=${path}/logs/x.log`,
       dir,
     ),
   );
-  expect(found).toContain(`program ${path}/bin/cache_server\nfile does not exist`);
-  expect(found).toContain(`the directory ${path}/bin does not exist`);
-  expect(found).toContain(`cp ${similar} ${path}/config/cache_config.yaml`);
-  expect(found).toContain(`mkdir -p ${path}/data`);
-  expect(found).toContain(`mkdir -p ${path}/logs`);
+  expect(report).toContain(`program ${path}/bin/cache_server\nfile does not exist`);
+  expect(report).toContain(`the directory ${path}/bin does not exist`);
+  expect(report).toContain(`cp ${similar} ${path}/config/cache_config.yaml`);
+  expect(report).toContain(`mkdir -p ${path}/data`);
+  expect(report).toContain(`mkdir -p ${path}/logs`);
 });
 
 test("ignores the options after an HAProxy socket path", async () => {
   const dir = new TestDirectory();
   const program = dir.writeFile("bin/haproxy", "#!/bin/sh\nexec sleep 9\n");
   const socket = dir.writeFile("master.sock", "");
-  const found = await runCheck(`${program} -W -db -S ${socket},mode,600,level,admin`, dir);
-  expect(formatProblems(found)).not.toContain("file does not exist");
+  const findings = await runCheck(`${program} -W -db -S ${socket},mode,600,level,admin`, dir);
+  expect(formatProblems(findings)).not.toContain("file does not exist");
 });
 
 test("finds a misplaced program elsewhere in the same tree", async () => {
@@ -55,26 +55,28 @@ test("passes a service whose files exist and whose port is open", async () => {
   const config = dir.writeFile("a.yaml", "port: 1\n", 0o644);
   const port = await listen();
   const data = dir.mkdir("data");
-  const found = await runCheck(
+  const findings = await runCheck(
     `${program} --config ${config} --port ${port} --data-dir ${data}`,
     dir,
   );
-  expect(summarizeFindings(found)).toEqual([`ok: listening on port ${port}`]);
+  expect(summarizeFindings(findings)).toEqual([`ok: listening on port ${port}`]);
 });
 
 test.for([
-  { name: "not executable", mode: 0o644, text: "#!/bin/sh\necho\n", says: "chmod +x" },
-  { name: "with Windows line endings", mode: 0o755, text: "#!/bin/sh\r\n", says: "CRLF" },
+  { name: "not executable", mode: 0o644, text: "#!/bin/sh\necho\n", expectedText: "chmod +x" },
+  { name: "with Windows line endings", mode: 0o755, text: "#!/bin/sh\r\n", expectedText: "CRLF" },
   {
     name: "without its interpreter",
     mode: 0o755,
     text: "#!/opt/none/python3\n",
-    says: "was not found",
+    expectedText: "was not found",
   },
-  { name: "empty", mode: 0o755, text: "", says: "is empty" },
-])("reports a program that is $name", async ({ mode, says, text }) => {
+  { name: "empty", mode: 0o755, text: "", expectedText: "is empty" },
+])("reports a program that is $name", async ({ mode, expectedText, text }) => {
   const dir = new TestDirectory();
-  expect(formatProblems(await runCheck(dir.writeFile("server", text, mode), dir))).toContain(says);
+  expect(formatProblems(await runCheck(dir.writeFile("server", text, mode), dir))).toContain(
+    expectedText,
+  );
 });
 
 test("reports a binary built for another C library", async () => {
@@ -88,8 +90,8 @@ test("reports a binary built for another C library", async () => {
   elf.writeBigUInt64LE(128n, 72);
   elf.writeBigUInt64LE(30n, 96);
   elf.write("/lib/ld-musl-nowhere.so.1\0", 128, "latin1");
-  const found = formatProblems(await runCheck(dir.writeFile("server", elf), dir));
-  expect(found).toContain("the dynamic loader /lib/ld-musl-nowhere.so.1 is missing");
+  const report = formatProblems(await runCheck(dir.writeFile("server", elf), dir));
+  expect(report).toContain("the dynamic loader /lib/ld-musl-nowhere.so.1 is missing");
 });
 
 test("checks paths in a config file, and certificates only when TLS is enabled", async () => {
@@ -98,11 +100,11 @@ test("checks paths in a config file, and certificates only when TLS is enabled",
   const text = (tls: boolean) =>
     `storage:\n  data_directory: "${dir.path}/data"\nenable_ssl: ${tls}\nssl_cert_file: ${dir.path}/c.crt\n`;
   const config = dir.writeFile("a.yaml", text(true), 0o644);
-  const found = formatProblems(await runCheck(`${server} -c ${config}`, dir));
-  expect(found).toContain(
+  const report = formatProblems(await runCheck(`${server} -c ${config}`, dir));
+  expect(report).toContain(
     `${config}, line 2: data_directory\ndirectory ${dir.path}/data does not exist`,
   );
-  expect(found).toContain(`file ${dir.path}/c.crt does not exist`);
+  expect(report).toContain(`file ${dir.path}/c.crt does not exist`);
   dir.writeFile("a.yaml", text(false), 0o644);
   expect(formatProblems(await runCheck(`${server} -c ${config}`, dir))).not.toContain("c.crt");
 });
@@ -121,16 +123,16 @@ test("reports a closed port and lists the open ones", async () => {
   const server = dir.writeFile("server", "#!/bin/sh\necho\n");
   const config = dir.writeFile("a.yaml", "network:\n  listen_port: 9\n", 0o644);
   const openPort = await listen();
-  const found = formatProblems(await runCheck(`${server} --config ${config}`, dir));
-  expect(found).toContain("nothing is listening on port 9");
-  expect(found).toContain(String(openPort));
+  const report = formatProblems(await runCheck(`${server} --config ${config}`, dir));
+  expect(report).toContain("nothing is listening on port 9");
+  expect(report).toContain(String(openPort));
 });
 
 test("reports the exit status and output of a trial run", async () => {
   const dir = new TestDirectory();
   const server = dir.writeFile("server", "#!/bin/sh\necho cannot bind: in use >&2\nexit 3\n");
-  const found = formatProblems(await runCheck(server, dir, true));
-  expect(found).toContain(
+  const report = formatProblems(await runCheck(server, dir, true));
+  expect(report).toContain(
     "exited during a trial run with status 3\nlast output: cannot bind: in use",
   );
 });

@@ -15,21 +15,21 @@ async function expectServerHealthy({ url }: HttpFixture): Promise<void> {
 }
 
 test.for([
-  { what: "garbage", sent: "\x16\x03\x01\x02garbage\r\n\r\n" },
-  { what: "another protocol", sent: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" },
-  { what: "no host", sent: "GET /healthz HTTP/1.1\r\n\r\n" },
+  { label: "garbage", sent: "\x16\x03\x01\x02garbage\r\n\r\n" },
+  { label: "another protocol", sent: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" },
+  { label: "no host", sent: "GET /healthz HTTP/1.1\r\n\r\n" },
   {
-    what: "two lengths",
+    label: "two lengths",
     sent: formatGetRequest("/", "Content-Length: 1\r\nContent-Length: 2\r\n"),
   },
   {
-    what: "a smuggled request",
+    label: "a smuggled request",
     sent: formatGetRequest("/", "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n"),
   },
-  { what: "a header with a newline", sent: formatGetRequest("/", "X: a\n b\x00\r\n") },
-  { what: "a host that is none", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\n\r\n" },
-  { what: "a target that is none", sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\n\r\n" },
-])("rejects $what and keeps serving other clients", async ({ sent }) => {
+  { label: "a header with a newline", sent: formatGetRequest("/", "X: a\n b\x00\r\n") },
+  { label: "an invalid Host header", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\n\r\n" },
+  { label: "an invalid request target", sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\n\r\n" },
+])("rejects $label and keeps serving other clients", async ({ sent }) => {
   const fixture = await startHttpFixture();
   const client = await RawHttpClient.open(fixture.address);
   client.send(sent);
@@ -42,12 +42,12 @@ test.for([
 });
 
 test.for([
-  { what: "host", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\nConnection: close\r\n\r\n" },
+  { label: "host", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\nConnection: close\r\n\r\n" },
   {
-    what: "target",
+    label: "target",
     sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
   },
-])("rejects an invalid $what with a JSON 400 error", async ({ sent }) => {
+])("rejects an invalid $label with a JSON 400 error", async ({ sent }) => {
   const fixture = await startHttpFixture();
   const client = await RawHttpClient.open(fixture.address);
   client.send(sent);

@@ -88,20 +88,30 @@ class FakeProcess implements CheckedProcess {
 }
 
 test.for([
-  { what: "of a member that is here", before: {}, now: 99_000, falls: false },
-  { what: "of a member that died just now", before: { state: "dead" }, now: 9_000, falls: false },
-  { what: "of a member that died long ago", before: { state: "dead" }, now: 31_000, falls: true },
-  { what: "of a member that moved", before: { address: address2 }, now: 1, falls: true },
+  { label: "of a live member", before: {}, now: 99_000, mayDecrease: false },
+  {
+    label: "of a member that died just now",
+    before: { state: "dead" },
+    now: 9_000,
+    mayDecrease: false,
+  },
+  {
+    label: "of a member that died long ago",
+    before: { state: "dead" },
+    now: 31_000,
+    mayDecrease: true,
+  },
+  { label: "of a member that moved", before: { address: address2 }, now: 1, mayDecrease: true },
 ] as const)(
-  "incarnationCheck allows a decrease only where permitted: incarnation $what",
-  ({ before, now, falls }) => {
+  "incarnationCheck allows a decrease only where permitted: incarnation $label",
+  ({ before, now, mayDecrease }) => {
     const process = new FakeProcess();
     const check = incarnationCheck(process, 30_000);
     process.setMember("b", { incarnation: 7, ...before });
     check(0);
     process.setMember("b", { incarnation: 6 });
     const runCheck = (): void => check(now);
-    if (falls) expect(runCheck).not.toThrow();
+    if (mayDecrease) expect(runCheck).not.toThrow();
     else expect(runCheck).toThrow("a held b");
   },
 );
@@ -125,20 +135,20 @@ test("clockCheck rejects a clock below the recovered snapshot value", () => {
 });
 
 test.for([
-  { what: "members", parts: { stats: { ...baseStats, members: 4 } } },
-  { what: "queued claims", parts: { queuedClaims: 7 } },
-  { what: "queued events", parts: { stats: { ...baseStats, eventQueue: 11 } } },
-  { what: "queued queries", parts: { stats: { ...baseStats, queryQueue: 14 } } },
-  ...Object.keys(baseCounts).map((what) => ({
-    what,
-    parts: { holdings: { ...baseCounts, [what]: 10_000 } },
+  { label: "members", parts: { stats: { ...baseStats, members: 4 } } },
+  { label: "queued claims", parts: { queuedClaims: 7 } },
+  { label: "queued events", parts: { stats: { ...baseStats, eventQueue: 11 } } },
+  { label: "queued queries", parts: { stats: { ...baseStats, queryQueue: 14 } } },
+  ...Object.keys(baseCounts).map((label) => ({
+    label,
+    parts: { holdings: { ...baseCounts, [label]: 10_000 } },
   })),
-])("checkBounds rejects too many $what", ({ parts, what }) => {
+])("checkBounds rejects too many $label", ({ parts, label }) => {
   const bounds = { names: 3, messages: 10 };
   const process = new FakeProcess();
   expect(() => checkBounds(process, bounds)).not.toThrow();
   Object.assign(process, parts);
-  expect(() => checkBounds(process, bounds)).toThrow(what);
+  expect(() => checkBounds(process, bounds)).toThrow(label);
 });
 
 test("checkSelf rejects a node that marks itself dead unless it is leaving", () => {

@@ -22,17 +22,22 @@ test.for(seeds(3))(
   },
 );
 
-const benignCases: readonly (Case & { readonly what: string })[] = [
-  { what: "packets get lost", scenario: { kind: "calm" }, loss: 0.1 },
-  { what: "processes stand still", scenario: { kind: "pause", time: seconds(2) } },
-  { what: "processes are blocked", scenario: { kind: "block", time: seconds(2) } },
-  { what: "all refuse connections", scenario: { kind: "calm" }, refusing: 1 },
-  { what: "all refuse, and packets get lost", scenario: { kind: "calm" }, refusing: 1, loss: 0.05 },
-  { what: "one restarts at once", scenario: { kind: "restart", after: 300 } },
-  { what: "all restart at once", scenario: { kind: "restart storm", after: 300 } },
+const benignCases: readonly (Case & { readonly label: string })[] = [
+  { label: "packets are lost", scenario: { kind: "calm" }, loss: 0.1 },
+  { label: "processes are paused", scenario: { kind: "pause", time: seconds(2) } },
+  { label: "processes are blocked", scenario: { kind: "block", time: seconds(2) } },
+  { label: "all refuse connections", scenario: { kind: "calm" }, refusing: 1 },
+  {
+    label: "all refuse connections and packets are lost",
+    scenario: { kind: "calm" },
+    refusing: 1,
+    loss: 0.05,
+  },
+  { label: "one member restarts immediately", scenario: { kind: "restart", after: 300 } },
+  { label: "all members restart immediately", scenario: { kind: "restart storm", after: 300 } },
 ];
 
-test.for(benignCases)("reports no false failure when $what", ({ what, ...testCase }) => {
+test.for(benignCases)("reports no false failure when $label", ({ label, ...testCase }) => {
   for (const seed of seeds(2)) {
     const { falsePositives, staleFailures } = measureDetection({
       ...cluster,
@@ -40,8 +45,8 @@ test.for(benignCases)("reports no false failure when $what", ({ what, ...testCas
       seed,
       refusals: true,
     });
-    expect({ what, seed, falseAlarms: falsePositives, lateAlarms: staleFailures }).toEqual({
-      what,
+    expect({ label, seed, falseAlarms: falsePositives, lateAlarms: staleFailures }).toEqual({
+      label,
       seed,
       falseAlarms: 0,
       lateAlarms: 0,

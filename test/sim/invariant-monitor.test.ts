@@ -102,9 +102,9 @@ test("reports no disagreement for a converged cluster", () => {
   expect(findDisagreement({ live: processes, nodes: world.nodes, tags: noTags })).toBeUndefined();
 });
 
-test.for<{ what: string; spoil: (createFixture: Fixture) => void; text: string }>([
+test.for<{ label: string; spoil: (createFixture: Fixture) => void; text: string }>([
   {
-    what: "a member that is here and seen as failed",
+    label: "a running member marked as failed",
     spoil: ({ world }) => {
       world.pause(world.node(2));
       world.run(minutes(1));
@@ -113,18 +113,18 @@ test.for<{ what: string; spoil: (createFixture: Fixture) => void; text: string }
     text: "n1 holds n3 for failed, and it is here",
   },
   {
-    what: "a member that is unknown to another",
+    label: "a member that is unknown to another",
     spoil: ({ world }) => {
       world.start(world.add("n4"));
     },
     text: "n1 holds n4 for unknown, and it is here",
   },
   {
-    what: "a member that is gone and seen as alive",
+    label: "a stopped member marked as alive",
     spoil: ({ world }) => world.crash(world.node(2)),
     text: "n1 holds n3 for alive, and it is gone",
   },
-])("reports a disagreement for $what", ({ spoil, text }) => {
+])("reports a disagreement for $label", ({ spoil, text }) => {
   const fixture = createFixture(3);
   fixture.world.observer = undefined;
   spoil(fixture);

@@ -142,119 +142,121 @@ class GoingSilent extends Serf {
   }
 }
 
-test.for<{ what: string; serf: (...args: SerfArgs) => Serf; rule: string; text: string | RegExp }>([
-  {
-    what: "tells of an event twice",
-    serf: (...args) =>
-      new (withEventsChanged((event) => (event.kind === "user" ? [event, event] : [event])))(
-        ...args,
-      ),
-    rule: "events come at most once",
-    text: /was told deploy twice/,
-  },
-  {
-    what: "does not tell all of an event",
-    serf: (config, host) =>
-      config.name === "n2"
-        ? new (withEventsChanged((event) => (event.kind === "user" ? [] : [event])))(config, host)
-        : new Serf(config, host),
-    rule: "all agree in the end",
-    text: "n2 was not told deploy",
-  },
-  {
-    what: "tells of a member twice",
-    serf: (...args) => new (withEventsChanged((event) => [event, event]))(...args),
-    rule: "what is told of members makes sense",
-    text: /was told member-join of n1, which was here/,
-  },
-  {
-    what: "lets incarnations fall",
-    serf: (...args) => new DecreasingIncarnations(...args),
-    rule: "incarnations never fall",
-    text: /held n1 alive at \d, now alive at \d/,
-  },
-  {
-    what: "turns its clock back",
-    serf: (...args) => new DecreasingClock(...args),
-    rule: "Lamport clocks only grow",
-    text: /became 3/,
-  },
-  {
-    what: "never forgets a timer",
-    serf: (...args) => new LeakingTimers(...args),
-    rule: "bounds hold",
-    text: /of at most 136 timers/,
-  },
-  {
-    what: "gives itself up",
-    serf: (...args) => new DeclaringSelfDead(...args),
-    rule: "nobody gives itself up",
-    text: /holds itself for dead/,
-  },
-  {
-    what: "sends packets that are too long",
-    serf: (...args) =>
-      new (withOutputsChanged((output) =>
-        output.kind === "packet" ? [{ ...output, payload: new Uint8Array(1_406) }] : [output],
-      ))(...args),
-    rule: "packets keep their budget",
-    text: /sent 1406 bytes/,
-  },
-  {
-    what: "never has said all",
-    serf: (...args) => new NeverDrainingQueue(...args),
-    rule: "all agree in the end",
-    text: /still has 1 messages to gossip/,
-  },
-  {
-    what: "never says that it has done what it was told",
-    serf: (...args) => new NeverCompleting(...args),
-    rule: "all agree in the end",
-    text: "tags of n1 has not ended",
-  },
-  {
-    what: "says twice that it has done what it was told",
-    serf: (...args) => new CompletingTwice(...args),
-    rule: "commands end once",
-    text: "tags of n1 ended twice",
-  },
-  {
-    what: "has other tags than it was told to",
-    serf: (...args) => new SettingWrongTags(...args),
-    rule: "all agree in the end",
-    text: /holds n1 to have tag tag=db, it is web/,
-  },
-  {
-    what: "ends although nobody else has its name",
-    serf: (...args) =>
-      new (withOutputsChanged((output) =>
-        output.kind === "event" && output.event.kind === "user"
-          ? [output, { kind: "stop", reason: "the name is in use" }]
-          : [output],
-      ))(...args),
-    rule: "nobody loses a name without a rival",
-    text: /the name is in use/,
-  },
-  {
-    what: "does not keep its keys",
-    serf: (config, host) => new Serf(config, { ...host, saveKeyring: () => {} }),
-    rule: "all agree in the end",
-    text: /has the keys k1, on its disk are k0/,
-  },
-  {
-    what: "throws",
-    serf: (...args) => new Throwing(...args),
-    rule: "nothing throws",
-    text: /x is not a function/,
-  },
-  {
-    what: "falls silent",
-    serf: (config, host) =>
-      config.name === "n1" ? new GoingSilent(config, host) : new Serf(config, host),
-    rule: "joins succeed when all is well",
-    text: "n3 reached nobody",
-  },
-])("the invariant checks catch a mutant that $what", ({ serf, rule, text }) => {
+test.for<{ label: string; serf: (...args: SerfArgs) => Serf; rule: string; text: string | RegExp }>(
+  [
+    {
+      label: "emits an event twice",
+      serf: (...args) =>
+        new (withEventsChanged((event) => (event.kind === "user" ? [event, event] : [event])))(
+          ...args,
+        ),
+      rule: "events come at most once",
+      text: /was told deploy twice/,
+    },
+    {
+      label: "emits an incomplete event",
+      serf: (config, host) =>
+        config.name === "n2"
+          ? new (withEventsChanged((event) => (event.kind === "user" ? [] : [event])))(config, host)
+          : new Serf(config, host),
+      rule: "all agree in the end",
+      text: "n2 was not told deploy",
+    },
+    {
+      label: "emits a member event twice",
+      serf: (...args) => new (withEventsChanged((event) => [event, event]))(...args),
+      rule: "what is told of members makes sense",
+      text: /was told member-join of n1, which was here/,
+    },
+    {
+      label: "decreases an incarnation",
+      serf: (...args) => new DecreasingIncarnations(...args),
+      rule: "incarnations never fall",
+      text: /held n1 alive at \d, now alive at \d/,
+    },
+    {
+      label: "turns its clock back",
+      serf: (...args) => new DecreasingClock(...args),
+      rule: "Lamport clocks only grow",
+      text: /became 3/,
+    },
+    {
+      label: "leaks timers",
+      serf: (...args) => new LeakingTimers(...args),
+      rule: "bounds hold",
+      text: /of at most 136 timers/,
+    },
+    {
+      label: "marks itself as dead",
+      serf: (...args) => new DeclaringSelfDead(...args),
+      rule: "nobody gives itself up",
+      text: /holds itself for dead/,
+    },
+    {
+      label: "sends packets that are too long",
+      serf: (...args) =>
+        new (withOutputsChanged((output) =>
+          output.kind === "packet" ? [{ ...output, payload: new Uint8Array(1_406) }] : [output],
+        ))(...args),
+      rule: "packets keep their budget",
+      text: /sent 1406 bytes/,
+    },
+    {
+      label: "never drains its broadcast queue",
+      serf: (...args) => new NeverDrainingQueue(...args),
+      rule: "all agree in the end",
+      text: /still has 1 messages to gossip/,
+    },
+    {
+      label: "never completes a command",
+      serf: (...args) => new NeverCompleting(...args),
+      rule: "all agree in the end",
+      text: "tags of n1 has not ended",
+    },
+    {
+      label: "completes a command twice",
+      serf: (...args) => new CompletingTwice(...args),
+      rule: "commands end once",
+      text: "tags of n1 ended twice",
+    },
+    {
+      label: "applies the wrong tags",
+      serf: (...args) => new SettingWrongTags(...args),
+      rule: "all agree in the end",
+      text: /holds n1 to have tag tag=db, it is web/,
+    },
+    {
+      label: "stops without a name conflict",
+      serf: (...args) =>
+        new (withOutputsChanged((output) =>
+          output.kind === "event" && output.event.kind === "user"
+            ? [output, { kind: "stop", reason: "the name is in use" }]
+            : [output],
+        ))(...args),
+      rule: "nobody loses a name without a rival",
+      text: /the name is in use/,
+    },
+    {
+      label: "does not persist its keys",
+      serf: (config, host) => new Serf(config, { ...host, saveKeyring: () => {} }),
+      rule: "all agree in the end",
+      text: /has the keys k1, on its disk are k0/,
+    },
+    {
+      label: "throws",
+      serf: (...args) => new Throwing(...args),
+      rule: "nothing throws",
+      text: /x is not a function/,
+    },
+    {
+      label: "stops sending",
+      serf: (config, host) =>
+        config.name === "n1" ? new GoingSilent(config, host) : new Serf(config, host),
+      rule: "joins succeed when all is well",
+      text: "n3 reached nobody",
+    },
+  ],
+)("the invariant checks catch a mutant that $label", ({ serf, rule, text }) => {
   const { failure } = runTrial(plan, serf);
   expect(failure?.rule).toBe(rule);
   expect(failure?.message).toMatch(text);

@@ -44,43 +44,43 @@ test("tail latency delays some packets by up to 50 times the latency", () => {
   expect(Math.max(...delays)).toBeLessThanOrEqual(50);
 });
 
-test.for<{ what: string; fault: NetworkFault; there: number; back: number; tcp: boolean }>([
+test.for<{ label: string; fault: NetworkFault; there: number; back: number; tcp: boolean }>([
   {
-    what: "a partition lets nothing through, one way",
+    label: "a one-way partition drops packets in one direction",
     fault: { kind: "partition", period: 0, ...oneWay },
     there: 0,
     back: 1_000,
     tcp: false,
   },
   {
-    what: "a partition lets nothing through, both ways",
+    label: "a two-way partition drops packets in both directions",
     fault: { kind: "partition", period: 0, ...bothWays },
     there: 0,
     back: 0,
     tcp: false,
   },
   {
-    what: "a flapping partition is there half of the time",
+    label: "a flapping partition is active half of the time",
     fault: { kind: "partition", period: 100, ...oneWay },
     there: 500,
     back: 1_000,
     tcp: false,
   },
   {
-    what: "a filter stops one protocol",
+    label: "a filter stops one protocol",
     fault: { kind: "filter", protocol: "udp", ...oneWay },
     there: 0,
     back: 1_000,
     tcp: true,
   },
   {
-    what: "a filter stops the other protocol",
+    label: "a filter stops the other protocol",
     fault: { kind: "filter", protocol: "tcp", ...oneWay },
     there: 1_000,
     back: 1_000,
     tcp: false,
   },
-])("$what", ({ fault, there, back, tcp }) => {
+])("$label", ({ fault, there, back, tcp }) => {
   const net = createNetwork();
   net.injectFault(0, fault);
   expect(countArrivals(net, 0, 1)).toBe(there);

@@ -83,10 +83,10 @@ export class PhraseFormatter {
   names(names: Iterable<string>): string {
     const unique = [...new Set(names)];
     const shown = unique.slice(0, unique.length > maxNames ? maxNames - 1 : maxNames);
-    const parts = shown.map((name) => this.name(name));
-    if (unique.length > shown.length) parts.push(`${unique.length - shown.length} others`);
-    const last = parts.pop() ?? "none";
-    return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
+    const labels = shown.map((name) => this.name(name));
+    if (unique.length > shown.length) labels.push(`${unique.length - shown.length} others`);
+    const last = labels.pop() ?? "none";
+    return labels.length === 0 ? last : `${labels.join(", ")} and ${last}`;
   }
 
   /** Formats a count as `once`, `twice` or `12 times`. */

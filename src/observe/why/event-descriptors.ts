@@ -265,19 +265,19 @@ const stallLabels = {
 function describeProbe(probe: AgentEventOfKind<"probe">, fmt: PhraseFormatter): string {
   const { helpers, nacks, node, outcome, took } = probe;
   if (outcome === "late") return `late ack from ${fmt.name(node)} after ${fmt.duration(took)}`;
-  const parts = [`no ack from ${fmt.name(node)}`];
+  const clauses = [`no ack from ${fmt.name(node)}`];
   // A refused connection ends the probe before the relays can respond.
   if (helpers.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
     const relayResult =
       outcome === "helped" ? "ack received" : describeNacks(helpers.length, nacks);
-    parts.push(`indirect probe via ${fmt.names(helpers)}: ${relayResult}`);
+    clauses.push(`indirect probe via ${fmt.names(helpers)}: ${relayResult}`);
   }
-  if (probe.tcp !== "untried") parts.push(`TCP: ${tcpOutcomeLabels[probe.tcp]}`);
-  if (probe.unheard) parts.push("no packets received from any member");
+  if (probe.tcp !== "untried") clauses.push(`TCP: ${tcpOutcomeLabels[probe.tcp]}`);
+  if (probe.unheard) clauses.push("no packets received from any member");
   if ((probe.delay ?? 0) * 5 >= took)
-    parts.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
-  if (probe.heard === true) parts.push("other packets from it still arrived");
-  return parts.join("; ");
+    clauses.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
+  if (probe.heard === true) clauses.push("other packets from it still arrived");
+  return clauses.join("; ");
 }
 
 function describeNacks(relayCount: number, nacks: number): string {
