@@ -40,7 +40,7 @@ export const applyCommand: Command = {
   ],
   epilogue: `To run it as an event handler of a gossipd or Serf agent:
 
-  -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb.json'`,
+  -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb/lb.json'`,
   run: withErrorExitCode(1, async (args, terminal) => {
     const config = await loadLbConfig(args, terminal);
     const timeout = args.duration("timeout") ?? defaultTimeout;

@@ -41,9 +41,7 @@ export class AdminOverrides {
     }
     this.#byNode.set(node, { admission, until });
     const lifetime =
-      until === undefined
-        ? "until the override is removed"
-        : `for ${formatDuration(Math.round(until - now))}`;
+      until === undefined ? "until the override is removed" : `for ${formatLifetime(until - now)}`;
     return `${node}: set to ${admission} ${lifetime}`;
   }
 
@@ -77,4 +75,11 @@ export class AdminOverrides {
       this.#byNode.set(node.value, { admission, until });
     }
   }
+}
+
+/** Rounds up to whole seconds, so that the time a command took to arrive does not show. */
+function formatLifetime(remaining: Millis): string {
+  return formatDuration(
+    remaining < 1_000 ? Math.round(remaining) : Math.ceil(remaining / 1_000) * 1_000,
+  );
 }
