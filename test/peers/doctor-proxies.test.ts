@@ -104,7 +104,9 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     await runCli("gossipd", ["lb", "pause", `-rpc-addr=${lb.rpc}`]);
     try {
       await eventually("it is paused", async () =>
-        formatFindings(await diagnoseRunning()).includes("balancer edge\npaused, so membership changes"),
+        formatFindings(await diagnoseRunning()).includes(
+          "balancer edge\npaused, so membership changes",
+        ),
       );
       expect(formatFindings(await diagnoseRunning())).toContain(
         `gossipd lb resume -rpc-addr=${lb.rpc} -balancer edge`,
