@@ -143,7 +143,7 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
     const { ip: address, within } = hosts[1];
     webs.push(await WebProcess.start({ name: "m1", ip: address, port: 8081, within }));
     const wrongPort = formatFindings(await runDoctorOnHost(writeProxyConfig(8080)));
-    expect(wrongPort).toContain("the port may be wrong: 8081 is open on m1, and 8080 is not");
+    expect(wrongPort).toContain("the port may be wrong: 8081 is open on m1, but 8080 is not");
     expect(wrongPort).toContain(
       "on m1: if the service uses port 8081, run: gossipd tags -set port=8081",
     );
