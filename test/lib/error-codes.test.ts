@@ -49,10 +49,10 @@ test("the code of an OperatorError is not mistaken for an errno name", () => {
   expect(errnoCode(new OperatorError("x"))).toBeUndefined();
 });
 
-test("docs/library.md lists exactly the declared codes", () => {
+test("docs/reference/library.md lists exactly the declared codes", () => {
   const codesIn = (path: string) =>
     new Set(readFileSync(new URL(path, import.meta.url), "utf8").match(/GOSSIPD_ERR_\w+/g));
-  expect(codesIn("../../docs/library.md")).toEqual(codesIn("../../src/base/errors.ts"));
+  expect(codesIn("../../docs/reference/library.md")).toEqual(codesIn("../../src/base/errors.ts"));
 });
 
 test.for([

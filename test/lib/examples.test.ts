@@ -5,7 +5,7 @@ import { freshIp } from "#harness/loopback.js";
 import { readCodeBlocks } from "../support/doc-pages.js";
 import { startEmbeddedAgent } from "./embedded-agent.js";
 
-const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/library.md", "js");
+const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/reference/library.md", "js");
 
 const root = new URL("../../", import.meta.url);
 
@@ -26,14 +26,14 @@ async function runExample(program: string): Promise<{ code: number | null; lines
   return { code, lines: output.trimEnd().split("\n").sort() };
 }
 
-test("the two-member example in docs/library.md joins, sends an event and a query, and leaves", async () => {
+test("the two-member example in docs/reference/library.md joins, sends an event and a query, and leaves", async () => {
   expect(await runExample(membersExample)).toEqual({
     code: 0,
     lines: ["lb is at 127.0.0.1", "load of web1: 0.7", "web1 deploys v2", "web1 is at 127.0.0.1"],
   });
 });
 
-test("the client example in docs/library.md lists an agent's members", async () => {
+test("the client example in docs/reference/library.md lists an agent's members", async () => {
   const { rpcAddress, self } = await startEmbeddedAgent({
     rpcAddr: `${freshIp()}:0`,
     tags: { role: "web" },

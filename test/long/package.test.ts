@@ -85,8 +85,8 @@ test.for([
   { module: "nodenext" },
   { module: "node16" },
   { module: "esnext", moduleResolution: "bundler" },
-])("the examples in docs/library.md compile in strict mode with %j", (options) => {
-  const programs = readCodeBlocks("docs/library.md", "js").map((text, index) => [
+])("the examples in docs/reference/library.md compile in strict mode with %j", (options) => {
+  const programs = readCodeBlocks("docs/reference/library.md", "js").map((text, index) => [
     `example${index}.ts`,
     text,
   ]);

@@ -1,0 +1,79 @@
+import type { Member } from "../../../src/base/member.js";
+import {
+  buildHandlerEnvironment,
+  buildHandlerInput,
+  type HandlerEvent,
+  inheritedEnvironment,
+  secretVariables,
+} from "../../../src/handlers/script/handler-input.js";
+import { code, codeBlock, type Sections, table } from "./markdown.js";
+
+/** The generator fails if the agent sets a variable that is not described here, or the reverse. */
+const descriptions: Readonly<Record<string, string>> = {
+  SERF_EVENT: "Event type: one of the five `member-*` types, `user`, `query` or `state`.",
+  SERF_SELF_NAME: "Name of the local member.",
+  SERF_SELF_ROLE: "The local member's `role` tag, or an empty string.",
+  SERF_TAG_NAME:
+    "One variable for each tag of the local member. `NAME` is the tag's name in upper case, with `_` in place of any character other than a letter or digit.",
+  SERF_RPC_ADDR:
+    "The agent's RPC address, so that `gossipd members` in a script queries the agent that runs it. A value in the agent's own environment takes precedence. Not set by Serf.",
+  SERF_USER_EVENT: "Name of the user event.",
+  SERF_USER_LTIME: "Lamport time of the user event.",
+  SERF_QUERY_NAME: "Name of the query.",
+  SERF_QUERY_LTIME: "Lamport time of the query.",
+  SERF_MEMBER_PORTS:
+    "One `NAME<TAB>ADDRESS:PORT` line for each member on stdin, with its gossip port. Truncated at 64 KiB. Not set by Serf.",
+  SERF_MEMBER_PORTS_OMITTED:
+    "Number of members missing from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
+};
+
+function createMember(name: string, host: number, tags: Readonly<Record<string, string>>): Member {
+  const address = { ip: Uint8Array.of(10, 0, 0, host), port: 7946 };
+  return {
+    name,
+    address,
+    status: "alive",
+    tags: new Map(Object.entries(tags)),
+  } as unknown as Member;
+}
+
+export function renderHandlers(): Sections {
+  const web1 = createMember("web1", 2, { role: "web", port: "8080" });
+  const members = [web1, createMember("worker1", 3, { zone: "a" })];
+  const renderInput = (language: string, event: HandlerEvent): string =>
+    codeBlock(language, new TextDecoder().decode(buildHandlerInput(event)));
+  return {
+    variables: renderVariables(web1),
+    secrets: Array.from(secretVariables, (name) => `- ${code(name)}`).join("\n"),
+    columns: renderInput("text", { kind: "state", json: false, members }),
+    json: renderInput("json", { kind: "state", json: true, members: [web1] }),
+  };
+}
+
+function renderVariables(member: Member): string {
+  // There are enough members to truncate SERF_MEMBER_PORTS.
+  const members = new Array<Member>(10_000).fill(member);
+  const events = Object.entries({
+    "Member events": { kind: "member-join", members },
+    "state handlers": { kind: "state", members },
+    "User events": { kind: "user", name: "deploy", ltime: 1 },
+    Queries: { kind: "query", name: "load", ltime: 1 },
+  });
+  const self = createMember("lb1", 1, { name: "" });
+  const inherited = inheritedEnvironment({}, "127.0.0.1:7373");
+  const usage = new Map<string, string[]>();
+  for (const [label, event] of events) {
+    const environment = buildHandlerEnvironment(event as HandlerEvent, self, inherited);
+    for (const name of Object.keys(environment))
+      usage.set(name, [...(usage.get(name) ?? []), label]);
+  }
+  const [actual, described] = [[...usage.keys()].sort(), Object.keys(descriptions).sort()];
+  if (actual.join() !== described.join()) {
+    throw new Error(`the agent sets [${actual}], but the descriptions cover [${described}]`);
+  }
+  const rows = Object.entries(descriptions).map(([name, description]) => {
+    const labels = usage.get(name) ?? [];
+    return [code(name), labels.length === events.length ? "All" : labels.join(", "), description];
+  });
+  return table(["Variable", "Set for", "Value"], rows);
+}

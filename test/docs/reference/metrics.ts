@@ -1,0 +1,64 @@
+import { Registry } from "prom-client";
+import {
+  clientFamilies,
+  handlerFamilies,
+  processFamilies,
+} from "../../../src/agent/prometheus/agent-families.js";
+import { balancerFamilies } from "../../../src/agent/prometheus/balancer-families.js";
+import { registerEventMetrics } from "../../../src/agent/prometheus/event-metrics.js";
+import {
+  type MetricFamilies,
+  type MetricSource,
+  parseMetricKey,
+} from "../../../src/agent/prometheus/family.js";
+import { gossipFamilies } from "../../../src/agent/prometheus/gossip-families.js";
+import { code, prose, type Sections, sentence, table } from "./markdown.js";
+
+interface Metric {
+  readonly name: string;
+  readonly type: string;
+  readonly labelNames: readonly string[];
+  readonly help: string;
+}
+
+export function renderMetrics(): Sections {
+  const fromEvents = listEventMetrics();
+  const isHandlerMetric = ({ name }: Metric): boolean => name.startsWith("gossipd_handler_");
+  return {
+    gossip: renderTable([
+      ...listMetrics(gossipFamilies),
+      ...fromEvents.filter((metric) => !isHandlerMetric(metric)),
+    ]),
+    handlers: renderTable([...listMetrics(handlerFamilies), ...fromEvents.filter(isHandlerMetric)]),
+    balancers: renderTable(listMetrics(balancerFamilies)),
+    clients: renderTable(listMetrics(clientFamilies)),
+    process: renderTable(listMetrics(processFamilies)),
+  };
+}
+
+function listMetrics(families: MetricFamilies): Metric[] {
+  return Object.entries(families).map(([key, { help }]) => {
+    const { name, labels } = parseMetricKey(key);
+    return { name, type: name.endsWith("_total") ? "counter" : "gauge", labelNames: labels, help };
+  });
+}
+
+function listEventMetrics(): Metric[] {
+  const registry = new Registry();
+  const ignore = (): void => undefined;
+  const history = { since: () => [], subscribe: ignore, subscribeToRoundTrips: ignore };
+  registerEventMetrics({ history } as unknown as MetricSource, registry);
+  return registry.getMetricsAsArray() as unknown as Metric[];
+}
+
+function renderTable(metrics: readonly Metric[]): string {
+  const rows = metrics
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    .map(({ name, type, labelNames, help }) => [
+      code(name),
+      type,
+      labelNames.map(code).join(", "),
+      prose(sentence(help)),
+    ]);
+  return table(["Metric", "Type", "Labels", "Description"], rows);
+}
