@@ -137,8 +137,8 @@ export class Agent {
     };
     const onExit = (): void => {
       if (!this.#isActive) return;
-      // Skip the drain, but wait for the join. A peer that learns of this member only after its
-      // leave would mark it as failed.
+      // Skip the drain, but wait for an in-flight join. A peer that learns of this member only
+      // after its leave would mark it as failed.
       this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#notifyLeave());
       onLeave();
     };
@@ -154,7 +154,8 @@ export class Agent {
     const { lbComponent, liveSettings, dns, log } = this.context;
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const levelError = liveSettings.reload(config);
-    // The load balancer's file can change while its path, and so the settings, stay the same.
+    // Always reload the load balancer configuration, because its file may have changed even if no
+    // setting did.
     void lbComponent
       .reload(() => loadLbConfig(config, warn))
       .then((result) => {
@@ -207,8 +208,8 @@ export class Agent {
    * Idempotent.
    */
   stop(): Promise<void> {
-    // Set this first, because an application in restart backoff reports its exit synchronously from
-    // within `#shutdown`.
+    // Set the flag before calling `#shutdown`, because an application in restart backoff reports
+    // its exit synchronously during that call.
     this.#isStopping = true;
     this.#stopped ??= this.#shutdown();
     return this.#stopped;
@@ -216,7 +217,7 @@ export class Agent {
 
   async #shutdown(): Promise<void> {
     const { app, driver, log, logs, serf } = this.context;
-    // This is a no-op after a leave, which has already stopped the application.
+    // After a graceful leave the application has already been stopped, so this call does nothing.
     await app?.stop(undefined);
     log.info({}, "requesting serf shutdown");
     // Abort any leave that is in progress.

@@ -21,7 +21,7 @@ export interface Component {
    * then on.
    */
   onLeave?(): void;
-  /** Releases the component's resources. All later components have already stopped. */
+  /** Releases the component's resources. Components stop in reverse start order. */
   stop?(): void | Promise<void>;
 }
 

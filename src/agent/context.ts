@@ -62,7 +62,10 @@ export interface AgentResources {
 export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** The logger of the `agent` component. */
   readonly log: Log;
-  /** The Serf state machine. Read it directly, but send it input only through `driver`. */
+  /**
+   * The Serf state machine. Components may read its state directly, but must send input through
+   * `driver`.
+   */
   readonly serf: Serf;
   /** Runs `serf` on the real sockets and clock. */
   readonly driver: Driver;
@@ -70,7 +73,7 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
   readonly liveSettings: LiveSettings;
-  /** The RPC and HTTP listen addresses. The listeners fill them in when they start. */
+  /** The RPC and HTTP listen addresses, set by the listeners once they are bound. */
   readonly listeners: ListenAddresses;
   /** The current bind and advertise addresses, which can change when the host's address does. */
   readonly addressMonitor: AddressMonitor;

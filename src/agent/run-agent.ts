@@ -105,9 +105,9 @@ export async function runAgent(
 class AgentRunner {
   readonly #inputs: ConfigInputs;
   readonly #terminal: AgentTerminal;
-  /** Uses the text format until the configuration has been loaded. */
+  /** The terminal output, which uses the text format until the configuration has been loaded. */
   #output: AgentOutput;
-  /** Prints directly instead of logging, so that no log level hides the warning. */
+  /** Prints a warning directly instead of logging it, so that no log level can hide it. */
   readonly #warn: Warn = (warning) => this.#output.status("warn", warning);
   readonly #outcome = deferred<AgentOutcome>();
   /** Whether the outcome has been decided and shutdown is in progress. */
@@ -232,8 +232,8 @@ class AgentRunner {
   #onAppExit(agent: Agent): void {
     agent.context.logs.open();
     this.#leave(agent, "Application exited, leaving the cluster...");
-    // Container images such as nginx and HAProxy use a STOPSIGNAL that we only forward. Warn that
-    // the drain was skipped.
+    // Warn if a forwarded signal probably caused the exit, because the drain was then skipped. The
+    // nginx and HAProxy images, for example, use a STOPSIGNAL that the agent only forwards.
     const forwarded = this.#lastForwarded;
     if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
     const { signal } = forwarded;

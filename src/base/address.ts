@@ -4,7 +4,7 @@ import type { Bytes } from "./units.js";
  * A member's IP address and port.
  *
  * `ip` is 4 or 16 bytes long, exactly as advertised. An IPv4 address can be encoded in either
- * length. We treat the two encodings as equal ({@link sameIp}), but Serf agents compare the raw
+ * length. We treat the two encodings as equal ({@link isSameIp}), but Serf agents compare the raw
  * bytes, so a forwarded address must keep its encoding. Only this file inspects the encoding.
  */
 export interface Address {

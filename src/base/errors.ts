@@ -140,7 +140,7 @@ export function withPrefix<T>(prefix: string, step: () => T): T {
   }
 }
 
-/** Async version of {@link withPrefix}. */
+/** Async version of {@link withErrorPrefix}. */
 export async function withPrefixAsync<T>(prefix: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();

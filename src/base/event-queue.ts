@@ -9,7 +9,10 @@ import type { Instant } from "./units.js";
  * thousands of simulated packets in flight.
  */
 export class EventQueue<Item> {
-  /** The arrays never shrink, so their length is the peak queue length. */
+  /**
+   * Due times in heap order. Like the other arrays, it never shrinks, so its length is the peak
+   * queue length.
+   */
   readonly #times: Instant[] = [];
   readonly #sequences: number[] = [];
   readonly #slots: number[] = [];

@@ -26,7 +26,7 @@ const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)
 
 /**
  * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
- * reads an operator's file must report the ignored data with `warnOfTrailingData`.
+ * reads an operator's file must report the ignored data with `warnAboutTrailingData`.
  *
  * Throws {@link OperatorError} if the text is blank, is in another format, is truncated or has a
  * syntax error, whose position the message then gives. The message never quotes the input.
@@ -49,7 +49,10 @@ export function parseFirstJson(text: string): unknown {
   }
 }
 
-/** Returns undefined if only whitespace follows the first JSON value, or if that value is invalid. */
+/**
+ * Locates any data that follows the first JSON value. Returns undefined if only whitespace follows,
+ * or if the value is invalid.
+ */
 export function findTrailingData(text: string): TrailingData | undefined {
   const valueStart = text.search(/[^ \t\r\n]/);
   const valueEnd = valueStart < 0 ? undefined : findValueEnd(text, valueStart);

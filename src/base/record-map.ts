@@ -1,8 +1,8 @@
 /**
  * A table of mutable records, keyed by member name.
  *
- * An implementation may share records between tables, so a caller must get a record from
- * {@link writable} before it modifies the record.
+ * An implementation may share records between tables, so a caller must get a record from {@link
+ * getMutable} before it modifies the record.
  */
 export interface RecordMap<Value> {
   readonly size: number;
@@ -14,7 +14,10 @@ export interface RecordMap<Value> {
   values(): Iterable<Value>;
 }
 
-/** A table that shares nothing, so all of its records are writable. */
+/**
+ * A {@link RecordMap} that shares no records with other tables, so they can be modified without
+ * copying.
+ */
 export class OwnedRecordMap<Value> extends Map<string, Value> implements RecordMap<Value> {
   getMutable(name: string, record: Value): Value {
     return this.get(name) ?? record;

@@ -11,10 +11,10 @@ export interface JsonFile {
 }
 
 /**
- * Calls `warn` if a JSON file has data after its first value, which `parseFirstJson` ignores.
+ * Calls `warn` if a JSON file has data after its first value, which `parseFirstJsonValue` ignores.
  *
- * This is not an error because Serf starts with such a file. The ignored data may hold secrets, so the
- * warning quotes nothing from it except known keys.
+ * This is not an error because Serf starts with such a file. The ignored data may hold secrets, so
+ * the warning quotes nothing from it except known keys.
  */
 export function warnOfTrailingData({ knownKeys, path, text }: JsonFile, warn?: Warn): void {
   const trailing = findTrailingData(text);

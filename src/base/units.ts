@@ -16,7 +16,7 @@ export const seconds = (count: number): Millis => count * 1_000;
 export const minutes = (count: number): Millis => count * 60_000;
 export const hours = (count: number): Millis => count * 3_600_000;
 
-/** Go and the wire format express durations in nanoseconds. */
+/** Nanoseconds per millisecond. Go and the wire format express durations in nanoseconds. */
 export const nanosPerMilli = 1e6;
 
 /**

@@ -33,7 +33,10 @@ export class HelpWanted extends Error {
  */
 export class UsageError extends Error {
   override readonly name = "UsageError";
-  /** Text that mentions the flags whose help should be printed with the error. */
+  /**
+   * Any text, by default the message. The usage that is printed with the error documents each flag
+   * that this text mentions.
+   */
   readonly flags: string;
 
   /** The message may be empty in cases where Serf prints only the usage. */
@@ -57,7 +60,7 @@ const nameAndPayloadCount = 2;
  * a positional argument is treated as positional. A command's `tail` and the arguments after an
  * unknown subcommand are not parsed.
  *
- * Throws {@link FlagError} or {@link HelpWanted}.
+ * Throws {@link FlagError} or {@link HelpRequestedError}.
  */
 export function parseArguments(
   { options, subcommands, tail }: Pick<Command, "options" | "subcommands" | "tail">,
@@ -189,7 +192,7 @@ export async function createUnknownSubcommandError(
   command: Command,
   name: string,
 ): Promise<UsageError> {
-  // Imported lazily because only typos need it.
+  // The suggestion code is imported lazily, because it is needed only for mistyped commands.
   const { suggestCommand } = await import("./suggestions.js");
   const input = `${command.name} ${name}`;
   const siblings = (command.subcommands ?? []).map((subcommand) => subcommand.name);
@@ -199,8 +202,8 @@ export async function createUnknownSubcommandError(
 }
 
 /**
- * Returns the known name closest to `input`. The matcher is imported lazily because only typos need
- * it.
+ * Returns the known name closest to `input`, or undefined if none is close. The matcher is imported
+ * lazily, because it is needed only for mistyped names.
  */
 export async function suggestName(input: string, known: readonly { readonly name: string }[]) {
   const { suggest } = await import("../base/suggest.js");

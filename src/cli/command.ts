@@ -61,7 +61,7 @@ export function defineFlags(
   });
 }
 
-/** Marks flags as {@link OptionSpec.inherited}. */
+/** Marks flags as {@link FlagSpec.inherited}, which omits them from the command's help. */
 export function inheritFlags(options: readonly OptionSpec[]): readonly OptionSpec[] {
   return options.map((option) => ({ ...option, inherited: true }));
 }
@@ -117,7 +117,7 @@ export interface Terminal {
   onTerminate(handler: () => void): void;
 }
 
-/** A terminal for full-screen interfaces. */
+/** A terminal that can be switched to full-screen mode, as `top` and `members -watch` do. */
 export interface Screen {
   readonly columns: number;
   readonly rows: number;
@@ -172,7 +172,7 @@ export interface Command {
 export interface Subcommand {
   readonly name: string;
   readonly summary: string;
-  /** The command's `name` is fully qualified, such as `config check`. */
+  /** The subcommand's definition. Its `name` includes the parent command, as in `config check`. */
   readonly command: Command;
 }
 

@@ -1,6 +1,6 @@
 /** A sample invocation, shown in a command's help and in the man page. */
 export interface Example {
-  /** What the invocation does, as an imperative phrase. */
+  /** An imperative phrase that describes the example, such as "Generate an encryption key". */
   readonly title: string;
   /** The command line after the program name, in shell syntax. */
   readonly args: string;

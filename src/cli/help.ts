@@ -58,7 +58,7 @@ function toCommanderOption(option: OptionSpec): Option {
   return new Option(`--${option.flag}${value}`, option.help + repeat);
 }
 
-/** Prints flags with a single dash, as Serf does. */
+/** Formats a flag for the help page with a single dash, as Serf does. */
 function optionTerm(option: Option): string {
   return option.flags.slice(1).replace(/[<>]/g, "");
 }

@@ -171,7 +171,7 @@ async function runCommand(
   terminal: Terminal,
 ): Promise<number> {
   try {
-    // A `-h` among the application's arguments belongs to the application.
+    // A `-h` among the arguments of a supervised application is passed on to that application.
     if (command.tail !== "application" && hasHelpFlag(argv)) throw new HelpWanted();
     return await command.run(parseArguments(command, argv), terminal);
   } catch (error) {

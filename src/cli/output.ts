@@ -75,7 +75,10 @@ export function escapeJsonCharacter(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
-/** Converts a map to an object with sorted keys, for {@link toJson}. */
+/**
+ * Converts a map to an object with sorted keys, which is the order in which Go encodes maps as
+ * JSON.
+ */
 export function toSortedObject<Value>(pairs: ReadonlyMap<string, Value>): Record<string, Value> {
   return Object.fromEntries(sortedByKey(pairs));
 }

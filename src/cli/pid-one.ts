@@ -59,10 +59,11 @@ const descriptorPath = /\/(?:dev|proc\/self)\/fd\/(?![012]\b)\d/;
 const shellIdentifier = /^[A-Za-z_]\w*$/;
 
 /**
- * Hands PID 1 over to an init, which starts the program again as its child.
+ * Hands PID 1 over to an init process, which starts gossipd again as its child.
  *
- * PID 1 inherits every orphan in its container, and Node.js reaps only its own children, so orphans would
- * remain as zombies. Call this first: the kernel drops signals to PID 1 that have no handler.
+ * PID 1 inherits every orphan in its container, and Node.js reaps only its own children, so orphans
+ * would remain as zombies. This must run before anything else, because the kernel drops signals
+ * that PID 1 has no handler for.
  */
 export function handOverPidOne(): void {
   if (process.platform !== "linux") return;
@@ -88,7 +89,8 @@ export function restartUnderInit(current: RestartableProcess, inits: readonly st
       current.execve(shell, ["sh", "-c", shellInit, "gossipd-init", ...command], env);
     }
   } catch {
-    // The permission model of Node.js can deny the exec. The program also works as PID 1, and warns.
+    // The Node.js permission model can deny the exec. In that case gossipd keeps running as PID 1
+    // and prints a warning later.
   }
 }
 
@@ -101,20 +103,25 @@ export function warnIfPidOne(warn: (text: string) => void): void {
 }
 
 function survivesExec(command: readonly string[], env: Environment): boolean {
-  // Node.js has replaced bytes that are not UTF-8. The originals exist only in this process.
+  // Node.js has replaced invalid UTF-8 in the arguments with U+FFFD, so an exec would lose the
+  // original bytes.
   if (command.some((argument) => argument.includes("\ufffd"))) return false;
   // Node.js marks inherited descriptors close-on-exec, which would break `-config-file <(...)`.
   return ![...command, ...Object.values(env)].some((text = "") => descriptorPath.test(text));
 }
 
-/** Some shells, dash among them, drop variables with names such as `spring.profiles.active`. */
+/**
+ * Whether a shell would pass on every variable in `env`. Some shells, such as dash, drop variables
+ * with names like `spring.profiles.active`.
+ */
 function survivesShell(env: Environment): boolean {
   return Object.keys(env).every((name) => shellIdentifier.test(name));
 }
 
 /**
- * A failed `process.execve` aborts the process instead of throwing, so the init is run once beforehand.
- * This detects a binary for another architecture or C library.
+ * Whether the init at `path` can run here; it may be built for another architecture or C library.
+ * It is run once as a test, because a failed `process.execve` aborts the process instead of
+ * throwing.
  */
 function isWorkingInit(path: string): boolean {
   return (

@@ -16,7 +16,10 @@ export const rpcOptions = defineFlags({
   "-rpc-auth TOKEN": "RPC authentication token. Defaults to SERF_RPC_AUTH, then GOSSIPD_RPC_AUTH.",
 });
 
-/** Like {@link defineFlags}, but appends {@link rpcOptions}. */
+/**
+ * Declares the flags of a command that connects to an agent: those in `table`, followed by {@link
+ * rpcFlags}.
+ */
 export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): readonly OptionSpec[] {
   return [...defineFlags(table), ...rpcOptions];
 }

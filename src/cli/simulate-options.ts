@@ -28,8 +28,8 @@ const networkNames = Object.keys(networks) as (keyof typeof networks)[];
 const startModes = ["cold", "settled"] as const;
 
 /**
- * Bounds on the cluster size. A smaller cluster has no peers, and a larger one runs out of
- * addresses.
+ * Bounds on the simulated cluster size. A member needs at least one peer, and the simulator has
+ * addresses for no more than a million members.
  */
 const [minNodes, maxNodes] = [2, 1_000_000];
 
@@ -46,7 +46,8 @@ const maxColdStartNodes = 200;
 const maxCompressingNodes = 100;
 
 /**
- * Maximum number of tracked pairs of a departing member and an observer. Each pair takes 9 bytes.
+ * Maximum number of (affected member, observer) pairs for which the simulator records detection
+ * times. Each pair takes 9 bytes.
  */
 const maxObserverPairs = 200_000_000;
 

@@ -11,7 +11,10 @@ import { fileURLToPath } from "node:url";
 /** The file name, line and column at the end of a stack frame, after the bundle's directory. */
 const frameLocation = /^\/([^/]+):(\d+):(\d+)(\)?)$/;
 
-/** Node's own formatter, which also adds the codes of its errors to the first line. */
+/**
+ * The default stack formatter of Node.js. It is reused because it adds the error code to the first
+ * line.
+ */
 const formatStack = Error.prepareStackTrace;
 
 // `node --frozen-intrinsics` makes the hook read-only.
@@ -51,7 +54,8 @@ function mapStack(stack: string): string {
 }
 
 function readSourceMap(path: string): SourceMap {
-  // After an upgrade the map describes another bundle than the one that runs, and would mislead.
+  // A package upgrade can replace the map while the process runs. The new map would give wrong
+  // locations for the running bundle.
   const startedAt = Date.now() - process.uptime() * 1_000;
   if (statSync(path).ctimeMs > startedAt) throw new Error(`${path} changed after start-up`);
   return new SourceMap(JSON.parse(readFileSync(path, "utf8")));

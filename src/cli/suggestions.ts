@@ -39,7 +39,10 @@ const commandSynonyms: Readonly<Record<string, readonly string[]>> = {
   "force-leave": ["remove", "rm", "delete", "evict", "prune", "deregister"],
 };
 
-/** The same for flags. An entry applies only to commands that have the flag. */
+/**
+ * For each flag, the names that users are likely to try instead. An entry applies only to commands
+ * that have the flag.
+ */
 const flagSynonyms: Readonly<Record<string, readonly string[]>> = {
   delete: ["unset", "remove"],
   remove: ["uninstall", "delete"],
@@ -62,7 +65,7 @@ export function suggestCommand(input: string, siblings: readonly string[]): stri
   return match === undefined ? undefined : parent + match;
 }
 
-/** Returns the one of `flags` that the user probably meant by the unknown flag `input`. */
+/** Returns the entry of `flags` that the user probably meant by the unknown flag `input`. */
 export function suggestFlag(input: string, flags: readonly string[]): string | undefined {
   const synonym = findSynonyms(flagSynonyms, input).find((flag) => flags.includes(flag));
   return synonym ?? suggestSpelling(input, flags);
@@ -72,7 +75,10 @@ function findSynonyms(table: typeof commandSynonyms, input: string): string[] {
   return Object.keys(table).filter((name) => table[name]?.includes(input.toLowerCase()));
 }
 
-/** Corrects a typo. A name and its negation are spelt alike, so opposites are excluded. */
+/**
+ * Returns the name closest in spelling to `input`. Opposites are excluded, so that `undrain` is
+ * never corrected to `drain`.
+ */
 function suggestSpelling(input: string, names: readonly string[]): string | undefined {
   const candidates = names.filter((name) => !areOpposites(input.toLowerCase(), name));
   return suggest(input, candidates);

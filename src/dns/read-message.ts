@@ -58,8 +58,8 @@ export function readMessage(packet: Bytes): DnsMessage | undefined {
 }
 
 /**
- * A sentinel that never escapes this file. It is reused because capturing a stack trace would cost
- * more than parsing the bad packet.
+ * Sentinel that the reader throws for a malformed packet and that `readDnsMessage` catches. It is
+ * reused because capturing a stack trace would cost more than parsing the packet.
  */
 const malformedError = new Error("malformed");
 

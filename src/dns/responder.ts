@@ -23,11 +23,11 @@ import {
 
 /** The data from which the DNS server responds. */
 export interface Zone {
-  /** The cluster domain, the same as in the naming config of {@link directory}. */
+  /** The cluster domain, which must match that of the name index. */
   readonly domain: string;
   /** TTL of all records, in seconds. */
   readonly ttl: number;
-  /** Undefined until the member list is known. */
+  /** The name index, or undefined until the member list is known. */
   readonly directory: NameIndex | undefined;
   readonly random: Random;
 }
@@ -67,7 +67,7 @@ export interface DnsResponse {
 interface DnsReply
   extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
   readonly rcode: Rcode;
-  /** Undefined for names outside this server's zones. */
+  /** Whether to set the AA flag. Omitted for names outside this server's zones. */
   readonly isAuthoritative?: boolean;
   readonly isTruncated?: boolean;
   readonly isProvisional?: boolean;

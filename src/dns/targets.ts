@@ -29,7 +29,7 @@ export interface DnsEligibility {
   readonly reason: string;
 }
 
-/** The same default weight as in balancer pools. */
+/** Weight of a member without a `weight` tag, which is the same as in balancer pools. */
 export const defaultWeight = 100;
 
 /**

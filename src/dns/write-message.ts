@@ -14,10 +14,13 @@ export interface OutgoingMessage {
   readonly questionSection: QuestionSection;
   /** Name of the first question, used as a compression target. */
   readonly name: string;
-  /** Always written in full. The caller must check with {@link getRecordSize} that they fit. */
+  /**
+   * The answer records, which are always written in full. The caller must check with {@link
+   * getRecordSize} that they fit.
+   */
   readonly answers: readonly DnsRecord[];
   readonly authorities?: readonly DnsRecord[];
-  /** Written in order for as long as they fit. */
+  /** The additional records. Those that do not fit are omitted. */
   readonly additionals?: readonly DnsRecord[];
   /**
    * Our UDP payload size and the upper bits of the rcode. If undefined, no OPT record is written.

@@ -58,7 +58,7 @@ export async function connectToAgent({ plan, target }: DoctorOptions): Promise<A
 
 /**
  * Checks that the agent is running and healthy. `connection` is the result of {@link
- * connectToAgent}, or its error.
+ * openAgentConnection}, or the error that it threw.
  */
 export function checkAgent(
   options: DoctorOptions,
@@ -70,7 +70,8 @@ export function checkAgent(
   const { self, setup, stats } = connection;
   const versionNote = setup === undefined ? " (Serf or an older gossipd)" : "";
   findings.ok(`running as member ${self}${versionNote}`);
-  // If a configuration was given, the configuration check has already reported this.
+  // If a configuration was given, the configuration check has already warned about unauthenticated
+  // RPC access.
   if (!options.plan.isConfigured && setup?.isRpcOpen === true) {
     findings
       .forSubject("RPC access")
@@ -98,7 +99,8 @@ function reportUnreachable(
   findings: FindingCollector,
 ): readonly Finding[] {
   const { plan, proxyConfigs, services, addressError } = options;
-  // A missing agent is only a warning when checking a configuration, or services alone.
+  // An unreachable agent is only a warning if the user is checking a configuration, or only
+  // `-service` commands, because neither needs one.
   const isAgentOptional = plan.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
   if (addressError !== undefined) {
     const variable = new FindingCollector("agent", "SERF_RPC_ADDR");

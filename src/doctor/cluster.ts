@@ -32,7 +32,10 @@ const maxQueriedPeers = 16;
 /** Maximum number of failed members to probe, all concurrently. The rest are only listed. */
 const maxProbedFailedMembers = 64;
 
-/** Maximum clock skew. With more, the logs of two machines cannot be correlated. */
+/**
+ * Maximum tolerated clock skew in milliseconds. A larger skew makes it hard to correlate the logs
+ * of two machines.
+ */
 const maxClockSkew = 1_000;
 
 /** Checks membership, connectivity between members, clock skew and encryption keys. */
@@ -251,7 +254,8 @@ async function checkOutbound(
 function checkClockSkew(responses: ReachResponses): readonly Finding[] {
   const findings = new FindingCollector("clock", "clocks");
   for (const [name, { response, sentAt, receivedAt }] of responses) {
-    // The peer read its clock at some point between our request and its response.
+    // The peer read its clock between `sentAt` and `receivedAt`, so only an offset outside that
+    // interval counts as skew.
     const ahead = response.now - receivedAt;
     const skew = Math.max(ahead, sentAt - response.now);
     if (skew <= maxClockSkew) continue;

@@ -57,7 +57,10 @@ export interface Finding {
   readonly hostSteps?: ReadonlySet<string>;
 }
 
-/** A remedy step for a named host, where the local agent's RPC address does not apply. */
+/**
+ * A remedy step to be performed on a named host. Its commands do not get the local agent's
+ * `-rpc-addr` flag.
+ */
 export interface HostStep {
   readonly host: string;
   readonly action: string;

@@ -22,8 +22,8 @@ import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./inspecti
 const socketTimeout = 3_000;
 
 /**
- * Allowed gap between HAProxy's start and the file's mtime, so that a file written during a reload
- * is not reported as stale.
+ * Tolerance in milliseconds when comparing HAProxy's start time with the config file's mtime, so
+ * that a file written during a reload is not reported as unloaded.
  */
 const mtimeTolerance = 2_000;
 

@@ -38,7 +38,7 @@ export type CheckTask = readonly [
   findings: readonly Finding[] | Promise<readonly Finding[]>,
 ];
 
-/** A configuration error, with the facts that determine the suggested fix. */
+/** A configuration error, with the details that determine the suggested fix. */
 export interface ConfigProblem {
   readonly line: string;
   /** The file that contains the invalid value, if known. */
@@ -48,15 +48,15 @@ export interface ConfigProblem {
 }
 
 /**
- * The configuration that an agent would start with, along with the parsers that only the agent's
- * code provides.
+ * The configuration that an agent would start with. It also carries the agent's own parsing and
+ * probing functions, which doctor does not import directly.
  */
 export interface AgentConfigSummary extends SeedDeps {
   /** Whether any flag, file or environment variable configures more than the RPC address. */
   readonly isConfigured: boolean;
   /**
-   * Appends the configuration flags of this invocation to `command`, for use in a remedy. Secret
-   * flags are omitted.
+   * Appends the configuration flags of this invocation to `command`, for use in a remedy. If any
+   * flag is a secret, it appends "(with the same flags)" instead.
    */
   withFlags(command: string): string;
   /** Configuration errors, one line each. */

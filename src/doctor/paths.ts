@@ -10,7 +10,7 @@ export function resolvePathIn(directory: string, path: string): string {
   return isAbsolute(path) ? path : join(directory, path);
 }
 
-/** Returns an empty list if the directory cannot be read. */
+/** Lists a directory's entries, or returns an empty list if it cannot be read. */
 function listDirectory(directory: string): readonly Dirent[] {
   return trySyscall(() => readdirSync(directory, { withFileTypes: true })) ?? [];
 }
@@ -78,7 +78,8 @@ export function findNearbyFile(path: string): string | undefined {
   while (getPathKind(ancestor) === "missing" && ancestor !== dirname(ancestor))
     ancestor = dirname(ancestor);
   const parent = dirname(ancestor);
-  // Avoid searching from the root or from a top-level directory above the path.
+  // The search normally starts one level above the nearest existing ancestor, unless that would be
+  // `/` or a top-level directory such as `/etc`.
   const start = parent === "/" || dirname(parent) === "/" ? ancestor : parent;
   if (start === "/" || start === "/tmp") return undefined;
   const name = basename(path);
@@ -147,7 +148,10 @@ export function checkReadableFile(
   return false;
 }
 
-/** Checks that a directory is writable, which replacing a file in it atomically requires. */
+/**
+ * Checks that a directory exists and is writable. Write access is needed to replace a file in it
+ * atomically.
+ */
 export function checkWritableDirectory(
   directory: string,
   purpose: string,

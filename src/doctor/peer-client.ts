@@ -32,7 +32,10 @@ const queryTimeout = 3_000;
  */
 const maxPages = 8;
 
-/** Queries other members, through the local agent, for facts that only they can observe. */
+/**
+ * Queries other members, through the local agent, for information that only they have, such as
+ * whether they can reach this node.
+ */
 export class PeerClient {
   readonly #agent: RpcClient;
   readonly #self: string;
@@ -48,7 +51,10 @@ export class PeerClient {
     this.#connect = connect;
   }
 
-  /** Has the local agent probe a member over TCP and UDP. Returns undefined if the agent cannot. */
+  /**
+   * Asks the local agent to probe a member over TCP and UDP. Returns undefined if the request fails
+   * or the agent does not support it.
+   */
   async probe(node: string): Promise<Reachability | undefined> {
     return (await this.#request("reach", { node }))?.reach ?? undefined;
   }
@@ -185,7 +191,10 @@ function createQuery(nodes: readonly string[], name: string) {
 const reachResults = ["answers", "refused", "unreachable", "silent", "mute"] as const;
 const listenStates = ["yes", "loopback", "no", "unknown"] as const;
 
-/** Validates every field, because any query handler on the member could have sent the response. */
+/**
+ * Parses a reachability response. Every field is validated, because any query handler on the member
+ * could have sent it.
+ */
 function parseReachResponse(payload: Uint8Array): ReachResponse | undefined {
   const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;

@@ -79,7 +79,8 @@ async function checkLbConfig(
   if (config instanceof Error) {
     const findings = new FindingCollector("config", "load balancer configuration");
     if (agentStatuses.length === 0) return findings.fail(config.message);
-    // The file may be unreadable only because the agent runs on another machine.
+    // The agent has loaded the file, so the error may only mean that the agent runs on another
+    // machine.
     findings.skip(`loaded by the agent, but not readable from here: ${config.message}`);
     return findings.addAll(agentStatuses.flatMap(checkReportedStatus));
   }
@@ -197,7 +198,10 @@ function formatReloadRemedy(masterSocket: string | undefined, pidFile: string | 
   return `kill -USR2 $(cat ${quotePath(pidFile ?? "/run/haproxy.pid")})   (or: systemctl reload haproxy)`;
 }
 
-/** Checks that a handler-managed HAProxy config lists the alive members. nginx is not supported. */
+/**
+ * Checks that a handler-managed HAProxy config lists the alive members. There is no such check for
+ * nginx.
+ */
 async function checkListedMembers(
   file: string,
   context: ProxyTaskContext,

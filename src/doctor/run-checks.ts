@@ -135,7 +135,8 @@ function resolveHandlers(
 
 function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> {
   const { agent, self, setup } = connection;
-  // An agent whose host has changed address is unreachable anyway, so do not blame the network.
+  // An agent whose host has changed address is unreachable for that reason, so reachability
+  // findings, which would blame the network, are dropped.
   const isRelevant = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
   yield ["cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
   if (setup === undefined) return;
@@ -160,7 +161,8 @@ function checkAgentConfig({
 }
 
 /**
- * Configuration errors already state the expected value, so the remedy only points to the source.
+ * Returns the remedy for a configuration error. The error already states the expected value, so the
+ * remedy points to where the value is set.
  */
 function suggestConfigRemedy(
   { file, isKeyError }: ConfigProblem,

@@ -45,14 +45,14 @@ const maxConcurrentDials = 32;
 const maxCheckedServers = 256;
 
 /**
- * `closed` means that the server accepted the connection and closed it immediately without sending
- * data.
+ * The outcome of a TCP connection attempt. `closed` means that the server accepted the connection
+ * and closed it immediately without sending data.
  */
 type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 
 /**
- * Time to hold a connection open to detect an immediate close. A service that sends data or waits
- * is healthy.
+ * Time in milliseconds to hold a connection open to detect an immediate close. A server that sends
+ * data or keeps the connection open counts as healthy.
  */
 const closeDetectionDelay = 60;
 
@@ -224,8 +224,8 @@ async function reportLocalRefused(
 }
 
 /**
- * `open` describes the host's other open ports. If `likely` has exactly one entry, that port is
- * suggested as the service.
+ * Reports that nothing listens on the server's port. `open` describes the host's other open ports.
+ * If `likely` has exactly one entry, it is suggested as the service's real port.
  */
 function reportClosedPort(
   context: ServerCheckContext,

@@ -30,8 +30,8 @@ export const streamHeaders = {
 } as const;
 
 /**
- * The open SSE streams. Each has a cursor into the event log and advances only when its socket has
- * drained. A client that stalls for too long is disconnected and can resume later.
+ * The open SSE streams. Each has a cursor into the replay buffer and advances only when its socket
+ * has drained. A client that stalls for too long is disconnected and can resume later.
  */
 export class EventStreams {
   readonly #log: EventLog;

@@ -165,7 +165,9 @@ export const readRoutes: readonly Route[] = [
   }),
 ];
 
-/** A typed wrapper around the agent's untyped `ask` API. */
+/**
+ * Sends an introspection request to the agent and returns the response with the type of that topic.
+ */
 export function requestTopic<Name extends TopicName>(
   c: RouteContext,
   topic: Name,

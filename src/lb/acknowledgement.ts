@@ -117,8 +117,8 @@ export async function waitForBalancerAcks(
 }
 
 /**
- * The latest response of each balancer on a member, with the time at which it first reported that
- * state.
+ * The latest response from each balancer on one member. `since` is the time at which the balancer
+ * first reported its current state.
  */
 type ResponsesByBalancer = ReadonlyMap<string, DrainResponse & { readonly since: Instant }>;
 
@@ -162,8 +162,9 @@ function collectAcks(members: QueriedMembers, target: DrainTarget, now: Instant)
   const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
   const isServed = responses.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, latest }]) => {
-    // A script may respond under a name that is not in the tag. If any name does match, ignore the
-    // balancers that the tag omits, because they balance no traffic.
+    // A handler script may respond under a balancer name that is not in the member's tag, and then
+    // all responses count. If any name matches the tag, the balancers that the tag omits are
+    // ignored, because they carry no traffic.
     const isNamed = latest.size === 0 || names.some((name) => latest.has(name));
     return (isNamed ? names : [...latest.keys()]).map((balancer) => {
       const { state, inUse = 0, since = now } = latest.get(balancer) ?? {};

@@ -16,7 +16,7 @@ import { ConfigRejectedError, type ProxyDeps, type ProxyDriver } from "./proxy.j
 import { runProgram } from "./run-program.js";
 import { shortHash } from "./text-hash.js";
 
-/** State store key that records what the last reload loaded. */
+/** State store key for the config version and servers that the last successful reload loaded. */
 const lastLoadKey = "command";
 
 interface LastLoad {
@@ -37,8 +37,8 @@ export function createCommandProxy(
   const { check, confirm, reload } = command;
   const names = config.pools.map(({ name }) => name);
   /**
-   * What was loaded before a failed reload. A rollback reloads that text, so it must record the
-   * same servers.
+   * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
+   * record the same servers again.
    */
   let beforeFailure: LastLoad | undefined;
   return {

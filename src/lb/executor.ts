@@ -15,7 +15,7 @@ import type { ProxyDriver } from "./proxy.js";
 import { formatErrorLine } from "./values.js";
 
 /**
- * Outer timeouts, on top of those of the drivers and their programs, so that no task can hang
+ * Backstop timeouts that apply in addition to the drivers' own timeouts, so that no task can hang
  * forever.
  */
 const proxyTimeout: Millis = seconds(10);

@@ -10,8 +10,8 @@ import type { HealthCheckTarget } from "./policy/decision.js";
 const retryDelay: Millis = 50;
 
 /**
- * Result of one attempt. "refused" means that nothing listens on the port, so an immediate retry is
- * pointless.
+ * Result of one health check attempt. "silent" is a timeout or an error response. "refused" means
+ * that nothing listens on the port, so an immediate retry is pointless.
  */
 type AttemptResult = { readonly fingerprint: string } | "silent" | "refused";
 

@@ -23,7 +23,7 @@ export interface LbHost {
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */
   readonly publishClaim?: (text: string) => void;
-  /** Replaces {@link openProxy} in tests. */
+  /** Replaces {@link openProxyDriver} in tests. */
   readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => ProxyDriver;
   /** Replaces {@link runHealthCheck} in tests. */
   readonly probe?: typeof runHealthCheck;
@@ -44,7 +44,7 @@ export type LbCommand = (BalancerCommand | PreferCommand) & {
   readonly balancer?: string | undefined;
 };
 
-/** The changes that a reconciliation would make for a cluster view, without applying them. */
+/** The file and runtime changes that a reconciliation would make for a cluster view. */
 export interface ReconcilePreview {
   readonly balancer: string;
   readonly file: string;

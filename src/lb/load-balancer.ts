@@ -19,7 +19,10 @@ import { areProxiesReachable, computeTrackValue, TrackFile } from "./report/trac
 import { InterfaceAddress } from "./vip/interface-address.js";
 import { VirtualIp } from "./vip/virtual-ip.js";
 
-/** Reload delay per balancer that sorts ahead of this one; see {@link staggerRank}. */
+/**
+ * Reload delay that is added for each balancer ahead of this one in the reload order (see {@link
+ * computeStaggerRank}).
+ */
 const staggerStep: Millis = 500;
 
 /** Polling interval while waiting for the state directory lock at startup. */
@@ -122,7 +125,8 @@ export class LoadBalancer {
   }
 
   /**
-   * Whether any pool can include the local member, in which case a single node counts as a cluster.
+   * Whether any pool can include the local member. If so, the balancer is useful even without other
+   * members.
    */
   get includesSelf(): boolean {
     return this.#config.balancers.some(({ pools }) => pools.some((pool) => pool.includeSelf));
@@ -173,8 +177,8 @@ export class LoadBalancer {
   }
 
   /**
-   * Returns each balancer's drain state for `node`. A peer balancer is reported as "serving" while
-   * it holds the virtual IP that this node is about to take over.
+   * Returns each local balancer's drain state for `node`. If `node` still holds the virtual IP and
+   * this node can take it over, the state is "serving", so that `node` waits for the handover.
    */
   drainStatus(node: string): readonly DrainResponse[] {
     const responses = this.#balancers.map((balancer) => balancer.drainStatus(node));

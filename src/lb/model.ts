@@ -21,7 +21,10 @@ export interface ClusterView {
   readonly self: string;
   /** All known members, in no particular order. */
   readonly members: readonly LbMember[];
-  /** Health of the local agent. Always reported as healthy over RPC. */
+  /**
+   * Health of the local agent. RPC does not expose the awareness score, so it is 0 in a view that
+   * is built over RPC.
+   */
   readonly health: {
     /** Whether the agent can reach no peers, which makes its view of other members unreliable. */
     readonly isolated: boolean;
@@ -75,7 +78,10 @@ export interface Server {
   readonly ip: string;
   /** TCP port, from 1 to 65535. */
   readonly port: number;
-  /** 0 to 256. For a server that is not ready, this is the weight it would have when ready. */
+  /**
+   * Weight from 0 to 256. For a server that is not ready, this is the weight that it will have once
+   * it is ready.
+   */
   readonly weight: number;
   readonly admission: AdminState;
   readonly cause: AdminStateCause;
@@ -124,7 +130,10 @@ export interface PoolHold {
   readonly until: Instant | undefined;
 }
 
-/** The state that a balancer should serve. Equal cluster views produce equal desired states. */
+/**
+ * The servers that a balancer should configure in its proxy. The policy computes them from the
+ * cluster view, health check results, operator overrides and its own history.
+ */
 export interface DesiredState {
   /** The pools, in configuration order. */
   readonly pools: readonly Pool[];
@@ -199,7 +208,8 @@ export interface ProxyPlan {
   /** One-line reason why a reload is required, or undefined if none is. */
   readonly reload: string | undefined;
   /**
-   * Pending operations that only need time, one line each, such as `web/s04: 3 requests under way`.
+   * One-line descriptions of the operations that are still in progress, such as `web/s04: 3
+   * requests in flight`.
    */
   readonly waits: readonly string[];
   /** Delay after which to check on {@link waits} again. */
@@ -234,7 +244,8 @@ export function isMoreRestricted(a: Server, b: Server): boolean {
 }
 
 /**
- * Indexes a pool's servers by {@link serverKey}. Returns an empty map if the pool does not exist.
+ * Indexes a pool's servers by {@link getServerKey}. Returns an empty map if the pool does not
+ * exist.
  */
 export function indexPoolServers(desired: DesiredState, pool: string): Map<string, Server> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];

@@ -21,12 +21,11 @@ export class ProxyBusyError extends OperatorError {}
  * HAProxy, nginx and other proxies.
  *
  * Drivers are level-triggered: each reconciliation observes the live state and plans from it. An
- * empty plan therefore confirms success, and lost changes are detected. Facts that the proxy cannot
- * report are kept in the state store.
+ * empty plan therefore confirms success, and lost changes are detected. State that the proxy cannot
+ * report is kept in the state store.
  *
- * `observe`, `render`, `check`, `perform` and `reload` do I/O, and only the last two change
- * anything. The other methods are synchronous and use only their arguments and the latest
- * observation.
+ * `observe`, `render`, `check`, `perform` and `reload` do I/O, and only the last two modify the
+ * proxy. The other methods are synchronous and use only their arguments and the latest observation.
  *
  * A configured pool that is missing from `desired.pools` is left untouched, both in the file and in
  * the running proxy.
@@ -68,15 +67,16 @@ export interface ProxyDriver {
   copyManagedBlocks?(text: string, source: string): string;
 
   /**
-   * Returns `text` without the already validated values that come from members. Texts with the same
-   * shape are validated only once, because validation takes longer than applying the change.
+   * Returns the structure of a config file: `text` with the member-specific values removed. Those
+   * values are already validated, so texts with the same structure are run through the proxy's slow
+   * validator only once.
    */
   shape(text: string): string;
 
   /**
    * Validates the staged file with the proxy's own validator, and also checks that new listen
-   * addresses can be bound. `live` is the text currently on disk. Throws OperatorError with the
-   * validator's output.
+   * addresses can be bound. `live` is the last known good text or, if there is none, the text on
+   * disk. Throws OperatorError with the validator's output.
    */
   check(staged: string, text: string, live: string | undefined): Promise<void>;
 

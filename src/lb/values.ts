@@ -14,8 +14,8 @@ export type Validated<T> =
 const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
 
 /**
- * Matches what JavaScript prints for a missing value. Members may not use these strings, because a
- * correct template would then fail the output check (see file/template.ts).
+ * Matches the strings that JavaScript prints for a missing value. They are rejected in names and
+ * tags, because they would make the output check of a correct template fail (see file/template.ts).
  */
 export const missingValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 

@@ -4,9 +4,13 @@ import { compareStrings } from "../base/compare-strings.js";
 export const vipClaimTag = "vip";
 
 /**
- * The states that a balancer can publish. It has the address in `holds`, and in `yields` it wants
- * to hand the address over. It can take over in `ready`, and in `held` only as a last resort, after
- * a recent loss. It cannot take over in `unfit`.
+ * The states that a balancer can publish in its virtual IP claim.
+ *
+ * - `holds`: it has the address.
+ * - `yields`: it has the address and wants to hand it over.
+ * - `ready`: it can take over.
+ * - `held`: it recently lost the address and takes over only as a last resort.
+ * - `unfit`: it cannot take over.
  */
 const claimStates = ["holds", "yields", "ready", "held", "unfit"] as const;
 
@@ -18,7 +22,8 @@ export type VirtualIpState = ClaimState | "taking" | "dropping" | "waiting";
 /** A balancer's published claim on a virtual IP. */
 export interface VirtualIpClaim {
   /**
-   * The address without its prefix length. Separate groups of balancers can each have their own.
+   * The virtual IP without its prefix length. Only balancers that claim the same address compete
+   * with each other.
    */
   readonly address: string;
   readonly state: ClaimState;

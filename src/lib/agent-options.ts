@@ -75,8 +75,8 @@ export interface AgentOptions {
    */
   readonly discover?: string | undefined;
   /**
-   * Network interface for mDNS. Default: respond on all interfaces, and query on the one with the
-   * default route.
+   * Network interface for mDNS. Default: the `interface` option if it is set. Otherwise the agent
+   * responds on all interfaces and queries on the one with the default route.
    */
   readonly mdnsInterface?: string | undefined;
   /** Whether to disable mDNS over IPv4. Default: false. */

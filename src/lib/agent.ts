@@ -46,7 +46,7 @@ import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
  * or {@link stop} is called.
  *
  * Failed operations throw or reject with an {@link OperatorError}. After the agent has stopped,
- * every method other than the read-only accessors fails in the same way.
+ * every method other than `leave`, `stop` and the synchronous accessors fails in the same way.
  *
  * @example
  * ```js
@@ -169,8 +169,8 @@ export class Agent {
   }
 
   /**
-   * Stops the agent immediately without notifying the cluster, so other members will see it as
-   * `failed`. Running handlers are allowed to finish.
+   * Stops the agent without notifying the cluster, so other members will see it as `failed`.
+   * Running handlers get three seconds to finish and are then terminated.
    */
   async stop(): Promise<void> {
     await this.#lifecycle.close("stopped");
@@ -232,9 +232,9 @@ export class Agent {
    *
    * @example
    * ```js
+   * const decoder = new TextDecoder();
    * for await (const reply of agent.query("load", "", { filterTags: { role: "web" } })) {
-   *   if (reply.type === "response") console.log(reply.from, new
-   *   TextDecoder().decode(reply.payload));
+   *   if (reply.type === "response") console.log(reply.from, decoder.decode(reply.payload));
    * }
    * ```
    */

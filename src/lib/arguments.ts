@@ -40,7 +40,10 @@ export function isStringRecord(value: unknown): value is Record<string, string> 
   return !(value instanceof Map) && isStringArray(Object.values(value));
 }
 
-/** The message omits the value because it may be a secret key. */
+/**
+ * Creates the error for an argument of the wrong type. The message omits the value, because it may
+ * be a secret key.
+ */
 function invalidTypeError(name: string, expected: string): OperatorError {
   return new OperatorError(`${JSON.stringify(name)} must be ${expected}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",

@@ -31,7 +31,10 @@ export function toPublicMember({ name, address, tags, status }: ClusterMember): 
   };
 }
 
-/** Throws {@link OperatorError} if a pattern is not a string. */
+/**
+ * Converts a public member filter to its RPC form. Throws {@link OperatorError} if a pattern is not
+ * a string.
+ */
 export function toRpcMemberFilter({
   name = "",
   status = "",
@@ -79,7 +82,10 @@ export function toClusterEvent(
   }
 }
 
-/** Throws {@link OperatorError} if an option is out of range or has the wrong type. */
+/**
+ * Converts the arguments of `query` to RPC parameters. Throws {@link OperatorError} if an option is
+ * out of range or has the wrong type.
+ */
 export function toRpcQuery(
   name: string,
   payload: Payload,
@@ -160,8 +166,8 @@ export function rethrowJoinError(cause: unknown): never {
 }
 
 /**
- * Rethrows an error of the embedded agent with the code that an RPC client would get for it. The
- * Serf layer reports errors in Serf's own words, which are the error strings of the RPC protocol.
+ * Rethrows an error from the embedded agent with the code that an RPC client would receive. The
+ * code is looked up by message, because the Serf layer uses the error strings of the RPC protocol.
  */
 export function rethrowWithRpcCode(thrown: unknown): never {
   const error = asOperatorError(thrown);

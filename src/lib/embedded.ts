@@ -116,7 +116,7 @@ export async function startEmbedded(
   }
 }
 
-/** Runs a step that validates settings. An error without a specific code is a configuration error. */
+/** Runs a configuration step. Errors without a specific code get `GOSSIPD_ERR_INVALID_CONFIG`. */
 async function loadingConfig<Result>(step: () => Result | Promise<Result>): Promise<Result> {
   try {
     return await step();
@@ -153,14 +153,20 @@ function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings 
   return values as PartialSettings;
 }
 
-/** Returns the option for a flag or setting that is named differently here, or else a similar name. */
+/**
+ * Suggests the option that the caller probably meant. If `name` is a flag or setting with a
+ * different name in the library, returns that name. Otherwise returns the most similar option.
+ */
 function suggestOptionName(name: string): string | undefined {
   const field = findOptionByFlag(name)?.field ?? name;
   const renamed = [...optionsByName].find(([, option]) => option.field === field)?.[0];
   return renamed ?? suggest(name, ["log", "logger", ...optionsByName.keys()]);
 }
 
-/** The message includes only numeric values, because any other value may be a secret key. */
+/**
+ * Creates the error for an invalid option. The message includes only numeric values, because any
+ * other value may be a secret key.
+ */
 function invalidOptionError(name: string, expected: string, value: unknown): OperatorError {
   const actual = typeof value === "number" ? `, got ${value}` : "";
   return new OperatorError(`option ${JSON.stringify(name)} must be ${expected}${actual}`, {

@@ -15,7 +15,7 @@ const maxBufferedEvents = 1_024;
 
 /** Dispatches cluster events to the application's listeners, filtered by event name. */
 export class ListenerRegistry {
-  /** Bounded only by the number of listeners that the application adds. */
+  /** The registered listeners, each wrapped with its event name filter. */
   readonly #entries = new Set<(event: ClusterEvent) => void>();
   /** Events received during startup, at most {@link maxBufferedEvents}. Undefined after `flush`. */
   #buffer: ClusterEvent[] | undefined = [];

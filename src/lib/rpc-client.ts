@@ -290,8 +290,8 @@ export class RpcClient {
 }
 
 /**
- * RPC stream filters are comma-separated, so a name that contains a comma cannot be sent. In that
- * case, subscribes to the whole event type and leaves the filtering to the client.
+ * Returns the RPC stream filter for an event name. Filters are comma-separated, so for a name that
+ * contains a comma this returns the whole event type and the client filters the events itself.
  */
 function toStreamFilter(name: EventName): string {
   return name.includes(",") ? name.slice(0, name.indexOf(":")) : name;

@@ -119,8 +119,9 @@ export class EventHistory {
 }
 
 /**
- * Returns true for events that are emitted to listeners but not stored. Queries that are answered
- * every second would evict everything else, and the handler journal already records them.
+ * Returns true for successful query handler runs, which are emitted to listeners but not stored. A
+ * query that is answered every second would evict all other entries, and the handler journal
+ * already records these runs.
  */
 function isTransient(event: AgentEvent): boolean {
   return (

@@ -67,8 +67,8 @@ export interface HandlerState {
   /** The run in progress, if any. */
   readonly running: HandlerRun | null;
   /**
-   * Number of members and messages queued for this handler or for another that shares its ordering.
-   * At most 1 for state handlers.
+   * Number of members and messages that are queued for this handler, or for another handler that
+   * shares its queue. At most 1 for state handlers.
    */
   readonly waiting: number;
   /** Set while the handler is backing off after a failure. */
@@ -104,7 +104,7 @@ export interface HandlerCounts {
 export interface RunDurationHistogram {
   readonly sumMillis: Millis;
   /**
-   * Non-cumulative counts, one per entry of {@link runDurationBounds}, plus a final overflow
+   * Non-cumulative counts, one per entry of {@link runDurationBucketBounds}, plus a final overflow
    * bucket.
    */
   readonly buckets: readonly number[];

@@ -7,7 +7,7 @@ export interface HealthInput {
   readonly name: string;
   /** Value of the agent's `state` tag, or an empty string if it has none. */
   readonly state: string;
-  /** Undefined for a Serf agent, which does not report this information. */
+  /** The agent's own status, or undefined for a Serf agent, which does not report it. */
   readonly self: Pick<SelfInfo, "joined" | "isolated" | "members"> | undefined;
 }
 
@@ -25,7 +25,10 @@ export function evaluateHealth(
   return { code: problem === undefined ? 0 : 1, text };
 }
 
-/** Returns the text that follows "NAME is", or undefined if the agent is healthy. */
+/**
+ * Describes why the agent is unhealthy or not ready, or returns undefined if it is neither. The
+ * text is printed after "NAME is".
+ */
 function findHealthProblem(
   { self, state }: HealthInput,
   requireReady: boolean,

@@ -7,7 +7,7 @@ import type { Millis } from "../base/units.js";
  */
 export interface MemberInfo {
   readonly name: string;
-  /** `ip:port`. */
+  /** Gossip address, as `ip:port`. */
   readonly address: string;
   readonly ip: string;
   readonly port: number;

@@ -44,7 +44,8 @@ export interface PortState {
 export const reachQuery = "gossipd-reach";
 
 /**
- * JSON payload of {@link reachQuery}. A responder only ever connects to addresses of known members.
+ * JSON payload of the reachability query. A responder only ever connects to addresses of known
+ * members.
  */
 export interface ReachRequest {
   /** Name of the member whose gossip address should be checked. */
@@ -55,18 +56,21 @@ export interface ReachRequest {
   readonly application?: number;
 }
 
-/** JSON response to {@link reachQuery}. */
+/** JSON response to a {@link ReachabilityRequest}. */
 export interface ReachResponse {
   /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: number;
   /** Number of members that the responder considers alive, including itself. */
   readonly alive: number;
-  /** Null if no member was requested or the responder does not know it. */
+  /**
+   * The reachability of the requested member, or null if none was requested or the responder does
+   * not know it.
+   */
   readonly reach: Reachability | null;
   readonly port: PortState | null;
   /**
-   * Null if the agent supervises no application. Undefined if it was not requested or the agent is
-   * an older version.
+   * The problems of the responder's application. Null if it supervises none, and undefined if they
+   * were not requested or the responder is an older version.
    */
   readonly application?: ApplicationReport | null;
 }

@@ -5,12 +5,13 @@
 export interface AgentSetup {
   readonly name: string;
   readonly pid: number;
-  /** Bind address and advertised address, as `ip:port`. */
+  /** Bind address, as `ip:port`. */
   readonly bound: string;
+  /** Advertised address, as `ip:port`. */
   readonly advertised: string;
   /**
-   * The address that replaced the configured advertise address on this host. Undefined if the host
-   * still has the configured one.
+   * The host's new address, if the configured advertise address no longer belongs to the host.
+   * Otherwise undefined.
    */
   readonly successor?: string;
   /** RPC address for local clients, or an empty string if RPC is disabled. */
@@ -67,8 +68,8 @@ export interface ApplicationState {
   /** Working directory. */
   readonly folder: string;
   /**
-   * `waiting` means that the process exited or failed to spawn and will be restarted; `ended` means
-   * that it will not.
+   * The lifecycle phase. `waiting` means that the process exited or failed to spawn and will be
+   * restarted; `ended` means that it will not be restarted.
    */
   readonly phase: "running" | "waiting" | "ended";
   /** Process ID, or null while no process is running. */

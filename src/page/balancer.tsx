@@ -91,7 +91,10 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
   );
 });
 
-/** Waiting for a drain or a reload is routine, unless a member that should get traffic does not. */
+/**
+ * Returns the colour tone for a balancer's condition. Waiting for a drain or a reload is routine,
+ * so it is a warning only if the balancer is blocked or a server is unhealthy.
+ */
 function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
   const { condition, holds, pools, refused } = balancer;
   if (condition === "in step") return "good";

@@ -14,8 +14,9 @@ export const timelineTopics = [
 export type TimelineTopic = (typeof timelineTopics)[number];
 
 /**
- * Severity of a timeline entry: `bad` and `good` are membership changes, `warn` may lead to one,
- * and `quiet` is an intermediate step.
+ * Colour tone of a timeline entry: `bad` for failures, `warn` for possible problems, `good` for
+ * joins and recoveries, `info` for routine events, and `quiet` for intermediate steps that are
+ * hidden by default.
  */
 export type Tone = "bad" | "warn" | "good" | "info" | "quiet";
 

@@ -14,21 +14,21 @@ const initialBackoff = 500;
 const maxBackoff = 5_000;
 
 /**
- * The stream counts as dead after this long without data. The agent sends keep-alive comments more
- * often.
+ * Time without data after which the event stream is considered dead. The agent sends keep-alive
+ * comments more often than this.
  */
 const streamIdleTimeout = 45_000;
 const requestTimeout = 10_000;
 
-/** RTTs and live proxy state are not sent as events, so the page polls for them. */
+/** Interval for polling RTTs and live proxy state, which are not sent as events. */
 const pollInterval = 5_000;
 /** Clusters with more members than this are polled less often. */
 const largeClusterSize = 200;
 const largeClusterPollInterval = 15_000;
 
 /**
- * The page also refreshes shortly after an event, because events and poll responses can arrive out
- * of order.
+ * Delay between an event and the refresh that follows it. The refresh is needed because events and
+ * poll responses can arrive out of order.
  */
 const refreshDelay = 1_000;
 
@@ -239,7 +239,7 @@ async function toResponseError(response: Response): Promise<Error> {
   return response.status === 404 ? new NotFoundError(message) : new Error(message);
 }
 
-/** `fetch` throws a `TypeError` if it cannot connect. */
+/** Returns the reason for a disconnect. `fetch` throws a `TypeError` if it cannot connect. */
 function describeDisconnect(error: unknown): string {
   return error instanceof TypeError ? "the connection failed" : errorMessage(error);
 }

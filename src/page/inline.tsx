@@ -43,13 +43,16 @@ export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boo
   return <button type="button" aria-pressed={isOn} {...rest} />;
 }
 
-/** The outline of the statuses that are not drawn as a circle. */
+/** Polygon points for the status icons that are not circles. */
 const outlines: Partial<Record<DisplayStatus, string>> = {
   failed: "-7,-7 7,-7 7,7 -7,7",
   suspected: "0,-8.5 9,7.5 -9,7.5",
 };
 
-/** The symbol inside each outline. Together they identify a status without relying on colour. */
+/**
+ * SVG path of the symbol inside each status icon. Shape and symbol identify a status without
+ * relying on colour.
+ */
 const marks: Partial<Record<DisplayStatus, string>> = {
   failed: "M-3,-3L3,3M3,-3L-3,3",
   suspected: "M0,-2.5V1.5M0,4.8V4.81",

@@ -81,7 +81,7 @@ const cellSizes = [
 /** Width in pixels of a character in the lines below the name. */
 const captionCharWidth = 7.2;
 
-/** Longer names are truncated in the middle. */
+/** Maximum displayed length of a member name. Longer names are truncated in the middle. */
 export const maxNameChars = 30;
 
 /**
@@ -109,7 +109,10 @@ function getCaptionLength(member: MemberInfo): number {
   return Math.max(member.address.length, roleLength + " · maintenance".length);
 }
 
-/** The statuses whose members keep their name when the others are drawn as dots, most urgent first. */
+/**
+ * Statuses whose members are still shown by name when the board draws other members as dots, most
+ * urgent first.
+ */
 export const labelledStatuses: readonly DisplayStatus[] = [
   "failed",
   "suspected",

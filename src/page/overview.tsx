@@ -71,14 +71,20 @@ interface Headline {
   readonly parts: readonly SentencePart[];
 }
 
-/** Older handler failures appear only in the timeline. */
+/**
+ * Period for which a handler failure appears in the headlines. Older failures appear only in the
+ * timeline.
+ */
 const handlerFailureWindow = 3_600_000;
 
 type HeadlineInput = Pick<PageState, "history" | "lb" | "self">;
 
 /**
- * Returns the most important problems, worst first, or an all-clear line, followed by planned changes. `now` is on the
- * agent's clock; if it is omitted, the lines contain no relative times and so stay stable.
+ * Builds the overview's headlines. Problems come first, ordered by severity, or a single all-clear
+ * line if there are none. Planned changes such as drains follow.
+ *
+ * `now` is on the agent's clock. If it is omitted, the headlines contain no relative times and so
+ * do not change between renders.
  */
 export function buildHeadlines(
   { history, lb, self }: HeadlineInput,

@@ -35,7 +35,10 @@ export function findDriftedServers(
 /** A server's displayed live state. */
 export type LiveState = "ready" | "draining" | "drained" | "maintenance" | "out" | "absent";
 
-/** Returns the live state. The proxy does not record why a server is disabled, so that comes from the desired state. */
+/**
+ * Returns a server's live state for display. The proxy does not record why a server is disabled, so
+ * the reason is taken from the desired state.
+ */
 export function getLiveState({ desired, served }: ServerStatus): LiveState {
   if (served?.state === "ready") return "ready";
   if (served?.state === "drain") return "draining";

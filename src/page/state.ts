@@ -8,8 +8,8 @@ export type ConnectionState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
   /**
-   * The displayed data dates from `since`, and the next attempt is at `retryAt`. Both are on the
-   * browser's clock.
+   * The connection is down. `since` is when it was lost and `retryAt` is the time of the next
+   * attempt, both on the browser's clock.
    */
   | {
       readonly kind: "lost";
@@ -52,7 +52,7 @@ export const initialPageState: PageState = {
   clockAhead: 0,
 };
 
-/** Matches the capacity of the agent's event history. */
+/** Maximum number of history entries to keep, the same as in the agent's event history. */
 const maxHistoryEntries = 4_096;
 
 /** Number of RTT samples in a member's sparkline. */

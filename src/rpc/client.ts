@@ -213,7 +213,8 @@ export class RpcClient {
 }
 
 /**
- * Detects Serf by its runtime version, which is a Go version where gossipd reports that of Node.js.
+ * Returns true if the stats come from a Serf agent. Serf reports a Go version as its runtime
+ * version, whereas gossipd reports a Node.js version.
  */
 function isSerf(stats: Stats): boolean {
   return /^go\d/.test(stats.get("runtime")?.get("version") ?? "");

@@ -11,7 +11,9 @@ export interface Codec<T> {
    * that names `field`.
    */
   decode(value: unknown, field?: string): T;
-  /** Wire name when used as a {@link struct} field. Defaults to the capitalised property name. */
+  /**
+   * Wire name when used as a {@link structCodec} field. Defaults to the capitalised property name.
+   */
   readonly wireName?: string;
 }
 
@@ -81,7 +83,10 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
   };
 }
 
-/** Encodes a name's invalid UTF-8 bytes as U+FFFD, because other clients could not decode them. */
+/**
+ * Codec for strings. Invalid UTF-8 in a name is encoded as U+FFFD, because other clients could not
+ * decode it.
+ */
 export const stringCodec: Codec<string> = {
   encode: (value) => (/[\ud800-\udfff]/.test(value) ? Buffer.from(value).toString() : value),
   decode: (value, field) => asString(value ?? "", field),
@@ -94,7 +99,10 @@ export const stringListCodec: Codec<readonly string[]> = {
 
 export const stringMapCodec = mapOf(stringCodec);
 
-/** Also decodes a string or an array of small integers, which some peers send instead of binary. */
+/**
+ * Codec for binary data. It also decodes a string or an array of byte values, which some peers send
+ * instead.
+ */
 export const bytesCodec: Codec<Bytes> = {
   encode: (value) => (value.length === 0 ? null : value),
   decode(value, field) {

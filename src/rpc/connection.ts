@@ -63,7 +63,7 @@ interface RecordSubscriber {
 interface RpcResponse<C extends RpcCommand> {
   /** The agent's error message, or an empty string on success. */
   readonly error: string;
-  /** The response body. After an error it is present only for commands that set `explains`. */
+  /** The response body. After an error it is present only for commands that set `hasErrorBody`. */
   readonly body: ResponseBody<C> | undefined;
 }
 
@@ -90,7 +90,7 @@ export class RpcConnection {
   #header: { readonly error: string; readonly seq: number } | undefined;
   #stallTimer: NodeJS.Timeout | undefined;
   #closeReason: string | undefined;
-  /** The code that belongs to `#reason`. */
+  /** The error code that accompanies `#closeReason`. */
   #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
 
   /** Connects, performs the handshake and authenticates. Throws `OperatorError` on failure. */

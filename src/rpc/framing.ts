@@ -17,7 +17,7 @@ export class FramingError extends Error {
 /** Maximum nesting depth of maps and arrays in one value. The protocol needs only four levels. */
 const maxDepth = 16;
 
-/** Largest buffer that a {@link ValueReader} retains while it is empty. */
+/** Largest buffer that a {@link MsgpackStreamReader} retains while it is empty. */
 const idleBufferBytes = 16 * 1024;
 
 /**

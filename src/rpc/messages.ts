@@ -119,12 +119,15 @@ const member: Codec<Member> = {
   },
 };
 
-/** Memoised per member, because clients list members more often than members change. */
+/**
+ * Returns a member's encoding. Memoised, because clients list members more often than members
+ * change.
+ */
 const packMember = weakMemoize((entry: Member) => Packed.of([member.encode(entry)]));
 
 /**
- * As in Serf, an empty list is never encoded as nil, because clients in other languages iterate it
- * without a check.
+ * Codec for a member list. As in Serf, an empty list is never encoded as nil, because clients in
+ * other languages iterate it without a check.
  */
 const members: Codec<readonly Member[]> = {
   ...singleField("Members", listOf(member)),
@@ -141,8 +144,8 @@ const stats: Codec<Stats> = {
 };
 
 /**
- * Encoded manually because Serf sends every number as a float64, whereas msgpackr would encode
- * whole numbers as integers.
+ * Codec for a coordinate response. It is encoded manually because Serf sends every number as a
+ * float64, whereas msgpackr would encode whole numbers as integers.
  */
 const coordinate: Codec<RpcCoordinate | undefined> = {
   encode(coord) {
@@ -267,7 +270,7 @@ export type ResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"
 export const commands: {
   readonly [C in RpcCommand]: {
     readonly request: Codec<RequestBody<C>>;
-    /** The response body is sent even after an error. */
+    /** Codec for the response body, which is sent even after an error. */
     readonly response: Codec<ResponseBody<C>>;
     /** Whether the body of an error response carries details. */
     readonly explains?: boolean;

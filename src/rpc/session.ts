@@ -50,7 +50,10 @@ export class Session {
   #authenticated: boolean;
   /** A request header whose body has not arrived yet. */
   #header: { readonly command: RpcCommand; readonly seq: Sequence } | undefined;
-  /** Active while waiting for the handshake, the auth token or the rest of a request. */
+  /**
+   * Timer that closes the connection if the handshake, the auth token or the rest of a request does
+   * not arrive in time.
+   */
   #deadline: NodeJS.Timeout | undefined;
 
   constructor(socket: Socket, client: string, host: RpcHost) {

@@ -99,7 +99,10 @@ export interface SerfBaseContext {
   readonly notifyMembersChanged: () => void;
 }
 
-/** Creates everything but `swim`, which needs the other components as its delegate. */
+/**
+ * Creates the base context without `swim`, which is added later because its delegate needs the
+ * other components.
+ */
 export function createSerfBaseContext(
   config: SerfConfig,
   host: SerfHost,

@@ -79,8 +79,8 @@ export class BroadcastQueues {
 
   /**
    * Queues a message, which must not be mutated afterwards. `onFinished` is called after its last
-   * transmission. That can happen while a packet is being assembled, so the callback should only
-   * record the fact.
+   * transmission. That can happen while a packet is being assembled, so the callback must defer any
+   * real work.
    *
    * A message that cannot fit in a packet is dropped. Serf keeps it until the queue overflows.
    */

@@ -37,7 +37,7 @@ export interface SerfStores {
   readonly time: LamportTime;
 }
 
-/** The configuration fields that have no default. */
+/** The keys of the configuration fields that have no default. */
 export type SerfIdentity = "name" | "tags" | "advertise" | "bindPort" | "timing" | "keyring";
 
 /** Serf's tunable settings and their defaults. */

@@ -13,7 +13,8 @@ const maxAddresses = 16;
 const newcomerTime = seconds(10);
 
 /**
- * How long an unresponsive address is not probed again for gossip that we have already superseded.
+ * Minimum time before an unresponsive address is probed again because of gossip with an outdated
+ * incarnation.
  */
 const staleTime = minutes(1);
 
@@ -34,8 +35,8 @@ export class ConflictingAddresses {
   /** Ordered oldest first, and bounded by {@link maxAddresses}. */
   readonly #entries = new Map<string, ConflictingAddress>();
   /**
-   * The highest incarnation reported for the local name at another address, excluding our own
-   * releases.
+   * The highest incarnation reported for the local name at another address, excluding the messages
+   * that we sent to release that address.
    */
   maxIncarnation = 0;
 

@@ -35,7 +35,7 @@ export interface SerfContext extends SerfBaseContext {
 /**
  * Creates the context of one node and restores its Lamport clocks from the snapshot.
  *
- * `createDelegate` is passed in because swim-delegate.ts depends on this file.
+ * `createDelegate` is passed in because serf-delegate.ts depends on this file.
  */
 export function createSerfContext(
   config: SerfConfig,

@@ -22,7 +22,8 @@ export class SerfCounters {
   /** New queries received, whether or not their filters match the local node. */
   queries = 0;
   /**
-   * Events and queries that were dropped as duplicates, as too old, or because a buffer was full.
+   * Numbers of events and queries that were dropped as duplicates (`duplicates`), as too old
+   * (`tooOld`), or because a buffer was full (`overflows`).
    */
   duplicates = 0;
   tooOld = 0;

@@ -100,7 +100,7 @@ export class InternalQueryHandler {
     probeNameAtAll(swim.nameProbe, now, name, addresses, (time, [oldResponded, newResponded]) => {
       this.#activeVerifications -= 1;
       const hasMoved = newResponded && !oldResponded;
-      // We may not have received its alive message yet.
+      // Fetch its state, because its alive message may not have reached us yet.
       if (hasMoved) swim.pushPull(time, newAddress);
       done(hasMoved ? newAddress : undefined);
     });

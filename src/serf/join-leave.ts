@@ -23,7 +23,8 @@ export function joinCluster(
   done: (result: JoinResult) => void,
 ): void {
   const { localState, swim } = ctx;
-  // A seed source may call back from an input that did not go through `Serf`, so set the time here.
+  // Record the current time here, because a seed source may call this directly instead of through a
+  // `Serf` method.
   localState.now = now;
   if (localState.state !== "alive")
     throw new OperatorError("Serf can't Join after Leave or Shutdown");

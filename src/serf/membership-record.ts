@@ -35,7 +35,10 @@ export function toMember(peer: SwimMember, status: MemberStatus): Member {
   return { name, address, tags: decodeTags(meta), status, protocol, delegate };
 }
 
-/** Memoized, so that members that share a version array also share the decoded ranges. */
+/**
+ * Decodes a version vector into protocol and delegate ranges. It is memoized, so members that share
+ * a version array also share the result.
+ */
 const toVersionRanges = weakMemoize((versions: Bytes) => {
   const version = (index: number): number => versions[index] ?? 0;
   return {

@@ -58,16 +58,22 @@ interface StalePeer {
  * Reclaims the local name after the node restarts at a different address. This is an extension of
  * Serf.
  *
- * The push/pull of the join reveals the old address, which we probe by name. If it responds, two
- * nodes share the name and {@link NameConflictResolver} takes over. Otherwise we send an alive
- * message with a higher incarnation directly to all members. gossipd members verify the old address
- * themselves and accept it.
+ * Problem. memberlist accepts a new address only for a node that has left, so Serf agents reserve
+ * the name for as long as they remember the failed node, 48 s or more.
  *
- * memberlist accepts a new address only for a node that has left, so Serf agents reserve the name
- * for as long as they remember the failed node, 48 s or more. We find those members with Serf's
- * conflict query, which returns each member's address for us. Any that report a stale address are
- * told that we left it, and shortly afterwards that we are alive at the new one. Their handlers see
- * a leave followed by a join.
+ * Mechanism. The push/pull of the join reveals the old address, which we probe by name. If it
+ * responds, two nodes share the name and {@link NameConflictResolver} takes over. Otherwise we send
+ * an alive message with a higher incarnation directly to all members. gossipd members verify the
+ * old address themselves and accept it. We find the remaining members with Serf's conflict query,
+ * which returns each member's address for us. Any that report a stale address are told that we left
+ * it, and shortly afterwards that we are alive at the new one. Their handlers see a leave followed
+ * by a join.
+ *
+ * How it can go wrong. A live node with the same name that is unreachable during the probes loses
+ * its name. If members still report the old address after the last query, we log a warning and end
+ * the attempt.
+ *
+ * The extension is always enabled.
  */
 export class NameReclaimer {
   readonly #ctx: SerfContext;

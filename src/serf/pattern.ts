@@ -4,7 +4,7 @@ import { lruSet } from "../base/collections.js";
 /** Maximum expression length. A stock query, including its filters, is at most 1024 bytes. */
 const maxExpressionLength = 1_024;
 
-/** Maximum cost of one expression, as estimated by {@link expressionCost}. */
+/** Maximum cost of one expression, as estimated by {@link estimateRegexCost}. */
 const maxExpressionCost = 2_048;
 
 /** Expressions above this cost are not cached, because matching one can allocate megabytes. */

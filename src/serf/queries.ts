@@ -69,7 +69,7 @@ export interface RunningQuery {
   end(now: Instant): void;
 }
 
-/** Serf's QueryTimeoutMult. */
+/** Multiplier for the default query timeout (Serf's QueryTimeoutMult). */
 const timeoutMult = 16;
 
 /**

@@ -18,7 +18,7 @@ const maxBufferedQueries = 65_536;
  */
 const maxPendingQueries = 1_024;
 
-/** Maximum total cost of the filter expressions in one query. See {@link expressionCost}. */
+/** Maximum total cost of the filter expressions in one query. See {@link estimateRegexCost}. */
 const maxQueryCost = 4_096;
 
 /** A query that has been delivered and may still be responded to. */

@@ -24,7 +24,7 @@ export type QueryOrigin = Pick<
 /** The first memberlist protocol version whose members relay responses. */
 const relayProtocolVersion = 5;
 
-/** Encodes a query response, or an ack if `flags` includes `flagAck`. */
+/** Encodes a query response, or an ack if `flags` includes `queryFlagAck`. */
 export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: Bytes, flags = 0) {
   const { id, ltime } = query;
   const from = ctx.config.name;

@@ -54,7 +54,7 @@ const maxAttemptsPerRound = 8;
 /** Cost of a push/pull that adds no member, relative to a failed connection attempt. */
 const pushPullCost = 10;
 
-/** The inputs to {@link seedRetryDelay}. */
+/** The inputs to {@link computeSeedRetryDelay}. */
 export interface SeedRetryState {
   /**
    * How long a seed may have been missing: the time since startup or since a member last departed.
@@ -90,10 +90,17 @@ const costPerSecond = 25;
  * Joins the seeds, and keeps retrying any seed that is not an active member for as long as the node
  * runs. This is an extension of Serf.
  *
- * Serf stops retrying after its first success, so a seed that has no seeds of its own, like most
- * load balancers, stays alone after a restart. Retrying guarantees that a node and its seed are
- * never separated for long. {@link seedRetryDelay} limits the cost of seeds that are gone for good.
- * Members that left and are nobody's seed are not contacted.
+ * Problem. Serf stops retrying after its first success, so a seed that has no seeds of its own,
+ * like most load balancers, stays alone after a restart.
+ *
+ * Mechanism. Each round resolves the seed sources and joins the addresses that belong to no active
+ * member. Members that left and are nobody's seed are not contacted.
+ *
+ * How it can go wrong. A decommissioned seed is retried forever; {@link computeSeedRetryDelay}
+ * limits that cost. If its address is reused by a node of another cluster with the same encryption
+ * settings, the two clusters merge.
+ *
+ * The extension is always enabled.
  */
 export class SeedJoiner {
   readonly #options: SeedOptions;
@@ -270,8 +277,8 @@ export class SeedJoiner {
   }
 
   /**
-   * The time of Serf's last retry. It is infinite once a seed has been reached or if retries are
-   * unlimited.
+   * Time at which the initial join gives up, which is when Serf would make its last retry. It is
+   * infinite once a seed has been reached or if retries are unlimited.
    */
   get #retryDeadline(): Instant {
     const { interval, maxRetries } = this.#options;

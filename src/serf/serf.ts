@@ -55,7 +55,10 @@ export class Serf {
 
   readonly #ctx: SerfContext;
   readonly #keyManager: KeyManager;
-  /** Of {@link #ctx}, for what is called with each packet: a simulation has thousands of members. */
+  /**
+   * Direct references to the fields of `#ctx` that every packet uses. They save an indirection,
+   * which matters in a simulation with thousands of nodes.
+   */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
   readonly #localState: LocalState;

@@ -10,11 +10,17 @@ export interface SerfStateCodec {
     state: Omit<SerfPushPull, "statusLtimes">,
     records: Iterable<Readonly<MembershipRecord>>,
   ): Bytes;
-  /** Returns whichever message the peer sent. Throws {@link DecodeError}. */
+  /**
+   * Decodes a peer's user state, which the caller must check is a push/pull message. Throws {@link
+   * DecodeError}.
+   */
   readonly decode: (bytes: Bytes) => SerfMessage;
 }
 
-/** The codec that agents use. */
+/**
+ * The default codec, which encodes and decodes every member's status. Only the simulator replaces
+ * it.
+ */
 export const defaultStateCodec: SerfStateCodec = {
   encode(state, records) {
     const statusLtimes = new Map<string, LamportTime>();

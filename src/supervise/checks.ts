@@ -6,7 +6,7 @@ export type ReadinessCheck =
   /** `target` is a URL for `http` and a shell command for `exec`. */
   | { readonly kind: "http" | "exec"; readonly target: string };
 
-/** Maximum number of checks. They all run concurrently. */
+/** Maximum number of readiness checks, which all run concurrently. */
 const maxChecks = 32;
 
 export type CheckSettings = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;

@@ -56,7 +56,8 @@ async function checkTcp(host: string, port: number, timeout: Millis): Promise<Ch
 }
 
 /**
- * Passes on a 2xx or 3xx status. Redirects are not followed and TLS certificates are not verified.
+ * Sends a GET request and passes on a 2xx or 3xx status. Redirects are not followed and TLS
+ * certificates are not verified.
  */
 async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
   const isSecure = url.startsWith("https:");

@@ -223,7 +223,7 @@ export class Supervisor {
     const { log } = this.#host;
     const uptime = Math.round(this.#host.now() - this.#startedAt);
     const exitReason = formatExit(exit);
-    // The last check failure applied to the process that just exited.
+    // Clear the last check failure, because it concerned the process that has just exited.
     this.#lastFailure = undefined;
     if (this.#isStopping) {
       log.info({ reason: exitReason }, "application stopped");

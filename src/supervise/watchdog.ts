@@ -50,8 +50,8 @@ export class Watchdog {
   }
 
   /**
-   * Must be called before each spawn. Returns `environment` plus the marker by which the watchdog
-   * finds the new process.
+   * Returns `environment` plus a marker variable by which the watchdog can find the process before
+   * its PID is known. Must be called before each spawn.
    */
   prepareSpawn(environment: Environment): Environment {
     const marker = randomUUID();

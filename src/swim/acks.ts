@@ -12,8 +12,8 @@ export interface AckHandler {
 /** Ack handlers for the pings in flight, keyed by sequence number. */
 export class PendingAcks {
   /**
-   * Holds the current probe, relayed pings and name probes, all of which are bounded. Owners must
-   * unregister their handlers.
+   * The handlers of the current probe, relayed pings and name probes, all of which are bounded in
+   * number. The caller that registers a handler must unregister it.
    */
   readonly #handlers = new Map<number, AckHandler>();
   #lastSeq = 0;

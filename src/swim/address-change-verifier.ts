@@ -54,15 +54,17 @@ interface VerificationResult {
 /**
  * Verifies address changes before applying them. This is an extension of SWIM.
  *
- * memberlist ignores any alive message that changes a known member's address, so a node that is
- * killed and restarts elsewhere cannot rejoin until it has been reaped. We probe the name at both
- * addresses instead:
+ * Problem. memberlist ignores any alive message that changes a known member's address, so a node
+ * that is killed and restarts elsewhere cannot rejoin until it has been reaped.
  *
- * - If the old address responds, nothing changes. If both respond, it is a name conflict.
- * - If the old address does not respond, a newer incarnation is accepted. An older one is accepted
- *   if the new address responds, because a restarted stock agent begins again at incarnation 1.
+ * Mechanism. We probe the name at both addresses. If the old address responds, nothing changes, and
+ * if both respond, it is a name conflict. If the old address does not respond, a newer incarnation
+ * is accepted. An older one is accepted if the new address responds, because a restarted Serf agent
+ * begins again at incarnation 1.
  *
- * A live node that is unreachable for the duration of the probe can lose its name to a duplicate.
+ * How it can go wrong. A live node that is unreachable for the duration of the probe can lose its
+ * name to a duplicate.
+ *
  * Setting `SwimConfig.verifyAddressChanges` to false disables the extension.
  */
 export class AddressChangeVerifier {
@@ -207,7 +209,10 @@ export class ConflictRateLimiter {
    */
   readonly #reportedAt = new Map<string, Instant>();
 
-  /** Returns true if this conflict has not been reported recently, and records it as reported. */
+  /**
+   * Records the conflict and returns true if it may be reported now. Returns false if it was
+   * reported recently or the limit is reached.
+   */
   shouldReport(now: Instant, existing: SwimMember, claimed: Address): boolean {
     for (const [pair, reportedAt] of this.#reportedAt) {
       if (now - reportedAt < conflictReportInterval) break;

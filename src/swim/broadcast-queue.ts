@@ -25,7 +25,9 @@ export interface BroadcastQueueConfig {
 
 interface Broadcast extends BroadcastOptions {
   readonly message: Bytes;
-  /** Cached `message.length`, so that selection does not have to touch the message. */
+  /**
+   * Cached `message.length`, which saves an indirection when broadcasts are selected for a packet.
+   */
   readonly length: number;
   readonly id: number;
   /** Number of transmissions so far, which is also the index of the broadcast's tier. */

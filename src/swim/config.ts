@@ -79,8 +79,8 @@ export type GossipExtensions = Readonly<typeof allGossipExtensions>;
 
 export const allGossipExtensions = {
   /**
-   * Sends some transmissions to the ring {@link Neighbours}, and gives small clusters the
-   * retransmit limit of a ten-node cluster.
+   * Sends some transmissions to the {@link RingNeighbours}, and gives small clusters the retransmit
+   * limit of a ten-node cluster.
    */
   neighbours: true,
   /** Sends the first transmissions of a new broadcast immediately. See {@link Gossiper}. */
@@ -134,11 +134,14 @@ export interface SwimConfig {
    */
   readonly refusals?: boolean;
   /**
-   * Whether a node that receives no packets keeps its suspicions private. See {@link Isolation}.
-   * Defaults to false.
+   * Whether a node that receives no packets keeps its suspicions private. See {@link
+   * IsolationTracker}. Defaults to false.
    */
   readonly isolation?: boolean;
-  /** Defaults to {@link fullLifeguard}. Disabling every component gives plain SWIM. */
+  /**
+   * The enabled Lifeguard components. Defaults to {@link defaultLifeguardOptions}. Disabling every
+   * component gives plain SWIM.
+   */
   readonly lifeguard?: LifeguardOptions;
   /** Defaults to {@link allGossipExtensions}. Simulations disable individual extensions. */
   readonly gossipExtensions?: GossipExtensions;

@@ -18,8 +18,8 @@ export class SwimCounters {
   streamBytesReceived = 0;
 
   /**
-   * Membership updates that were applied, whether or not they changed anything. Refuted updates are
-   * not counted.
+   * Numbers of alive, suspect and dead messages that were applied, whether or not they changed
+   * anything. Refuted messages are not counted.
    */
   aliveClaims = 0;
   suspectClaims = 0;

@@ -20,17 +20,23 @@ const burstTicks = 3;
 const ticksPerCycle = 3;
 
 /**
- * Disseminates broadcasts to a few members per tick (SWIM section 4.1): the ring {@link Neighbours}
- * first, then random members.
+ * Disseminates broadcasts to a few members per tick (SWIM section 4.1): the {@link RingNeighbours}
+ * first, then random members. Ticks run at a fixed interval with a random initial offset, so that
+ * nodes that start together are not synchronized. They are suspended while the queues are empty.
  *
- * memberlist picks all targets at random and holds a new broadcast until the next tick. That delay
- * is paid on every hop and dominates convergence time. With `eagerGossip`, we send the first
- * transmissions as soon as the current input has been handled. The retransmit limit is unchanged,
- * and a token bucket keeps the packet rate within what the ticks alone could send. Under load,
- * broadcasts wait for the tick and are batched.
+ * This class also implements eager gossip, an extension of SWIM.
  *
- * Ticks run at a fixed interval with a random initial offset, so that nodes that start together are
- * not synchronized. They are suspended while the queues are empty.
+ * Problem. memberlist holds a new broadcast until the next tick. That delay is paid on every hop
+ * and dominates convergence time.
+ *
+ * Mechanism. We send the first transmissions as soon as the current input has been handled. The
+ * retransmit limit is unchanged, and a token bucket keeps the packet rate within what the ticks
+ * alone could send. Under load, broadcasts wait for the tick and are batched.
+ *
+ * How it can go wrong. Eager packets batch fewer broadcasts, and a broadcast uses up its
+ * transmissions sooner, so a short burst of packet loss affects more of them.
+ *
+ * `GossipExtensions.eagerGossip` disables the extension.
  */
 export class Gossiper {
   readonly #ctx: SwimContext;

@@ -5,8 +5,8 @@ import { pushPullWithRandomPeer } from "./push-pull.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
 /**
- * Number of pings that a privately dead member may miss, once we are reconnected, before it is
- * confirmed dead.
+ * Maximum number of pings, after contact resumes, to a member that was declared dead during the
+ * isolation. If it answers none, the verdict becomes public.
  */
 const maxAttempts = 3;
 
@@ -28,7 +28,10 @@ export class IsolationRecovery {
     this.#ctx = ctx;
   }
 
-  /** Must be called for every contact, before the contact is recorded. */
+  /**
+   * Starts a recovery if this packet ends an isolation. Must be called for all incoming traffic,
+   * before `IsolationTracker.recordContact`.
+   */
   handleContact(now: Instant): void {
     const { config, host, isolation, members } = this.#ctx;
     const silence = silentProbeIntervals * config.timing.probeInterval;
@@ -48,7 +51,7 @@ export class IsolationRecovery {
     const { config, host, isolation, self } = this.#ctx;
     const { probeInterval, probeTimeout } = config.timing;
     if (generation !== this.#generation || self.leaving) return;
-    // We are isolated again. The verdicts stay private until the next recovery.
+    // Stop if the node is isolated again. The verdicts stay private until the next recovery.
     if (isolation.silentSince(now - silentProbeIntervals * probeInterval)) return;
     const pending: PrivateVerdict[] = [];
     for (const verdict of this.#getVerdicts()) {
@@ -58,8 +61,8 @@ export class IsolationRecovery {
     if (round > 0 && pending.length === 0) return;
     for (const verdict of pending.slice(0, maxPingsPerRound)) this.#challenge(now, verdict);
     if (round < maxAttempts) {
-      // After the probe timeout, the members that responded are alive again, so there is a peer to
-      // pick.
+      // Wait for the probe timeout before the push/pull. By then the members that responded are
+      // alive again and can be picked as its peer.
       host.sendTimers.at(now + probeTimeout, (time) => pushPullWithRandomPeer(this.#ctx, time));
     }
     host.sendTimers.at(now + probeInterval, (time) => this.#runRound(time, generation, round + 1));

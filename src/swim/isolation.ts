@@ -104,7 +104,10 @@ export class Isolation {
     this.#verdicts.delete(member.name);
   }
 
-  /** Records a contact, and returns the members whose suspicions it withdraws. */
+  /**
+   * Records that a peer was heard from. Returns the names of the members that were suspected during
+   * the isolation, whose suspicions the caller must withdraw.
+   */
   recordContact(now: Instant): readonly string[] {
     this.#lastContact = now;
     const suspects = this.#suspects;

@@ -14,12 +14,19 @@ const initialDelay: Millis = seconds(1);
 const maxSyncAttempts = 5;
 
 /**
- * Runs extra push/pulls after many members join at once, in case gossip missed some of them.
+ * Runs extra push/pulls after many members join at once. This is an extension of SWIM.
  *
- * Serf relies on the periodic push/pull, which takes 30 s, or minutes in a large cluster. We start
- * one after about a second and repeat with exponential backoff until one finds no differences. A
- * cluster with few joins runs no extra push/pulls. `GossipExtensions.joinStormSync` disables the
- * extension.
+ * Problem. Gossip can miss some joins in a burst. Serf relies on the periodic push/pull to repair
+ * that, which takes 30 s, or minutes in a large cluster.
+ *
+ * Mechanism. We start a push/pull after about a second and repeat with exponential backoff until
+ * one finds no differences. A cluster with few joins runs no extra push/pulls.
+ *
+ * How it can go wrong. The extra push/pulls add TCP traffic while the cluster is already busy, so
+ * they are limited to {@link maxSyncAttempts} per storm. Two nodes that missed the same join find
+ * no differences and stop early; periodic anti-entropy then repairs the gap.
+ *
+ * `GossipExtensions.joinStormSync` disables the extension.
  */
 export class JoinStormSync {
   readonly #ctx: SwimBaseContext;

@@ -97,7 +97,8 @@ export class LocalMember {
   }
 
   /**
-   * Broadcasts `meta` with a new incarnation. `onFinished` is passed to {@link Sender.broadcast}.
+   * Broadcasts `meta` with a new incarnation. `onFinished` is passed to {@link
+   * PacketSender.broadcast}.
    */
   update(now: Instant, meta: Bytes, onFinished: () => void): void {
     const { delegate, local } = this.#ctx;
@@ -107,8 +108,8 @@ export class LocalMember {
   }
 
   /**
-   * Refutes an accusation and lowers our local health, because being accused suggests that we are
-   * slow to respond.
+   * Refutes an accusation and raises our awareness score, because being accused suggests that we
+   * are slow to respond.
    *
    * As in memberlist, the broadcast is keyed by our address instead of our name, so that it does
    * not invalidate a broadcast queued under the name.

@@ -43,7 +43,8 @@ export function toPushNodeState(member: SwimMember): PushNodeState {
 }
 
 /**
- * An entry in the member table. Only records returned by {@link Members.getMutable} may be mutated.
+ * An entry in the member table. Only records returned by {@link MemberTable.getMutable} may be
+ * mutated.
  */
 export interface MemberRecord extends Mutable<SwimMember> {
   /** Set exactly when the state is suspect. */

@@ -11,8 +11,8 @@ import {
 import { createMemberStore, type ProbeRing } from "./member-store.js";
 
 /**
- * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. This
- * outlasts a restart of the cluster.
+ * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. It is
+ * long enough for their records to survive while the cluster is being restarted.
  */
 const retentionMult = 10;
 
@@ -120,8 +120,8 @@ export class Members {
    * short-lived members inflate the cluster size that scales timeouts and retransmits. Newer
    * versions reap both. A node that rejoins through a peer that has reaped it then never learns
    * that others still consider it dead, and they ignore its first incarnation. We accept any
-   * incarnation after `gossipToTheDeadTime` ({@link judgeAlive}) but keep reporting the record for
-   * much longer.
+   * incarnation after `gossipToTheDeadTime` ({@link evaluateAliveMessage}) but keep reporting the
+   * record for much longer.
    */
   nextToProbe(
     now: Instant,

@@ -21,14 +21,21 @@ interface Sides {
 }
 
 /**
- * Tracks the local node's neighbours on a hash ring of member addresses. Every node computes the
- * same ring, regardless of the order in which it learned of the members.
+ * Tracks the local node's neighbours on a hash ring of member addresses. This is an extension of
+ * SWIM.
  *
- * Purely random gossip occasionally misses a node: with 8 transmissions per node, one node in 3,000
- * receives none. If each node also sends to its ring neighbours, a node is missed only if its
- * neighbours were missed too or have failed (Voulgaris and van Steen, Hybrid Dissemination,
- * Middleware 2007). Nodes without this extension, such as Serf agents, still count as neighbours.
- * `GossipExtensions.neighbours` disables it.
+ * Problem. Purely random gossip occasionally misses a node: with 8 transmissions per node, one node
+ * in 3,000 receives none.
+ *
+ * Mechanism. Each node also sends to its ring neighbours (Voulgaris and van Steen, Hybrid
+ * Dissemination, Middleware 2007). Every node computes the same ring, regardless of the order in
+ * which it learned of the members.
+ *
+ * How it can go wrong. A node can still be missed if its neighbours were missed too or have failed.
+ * Nodes without this extension, such as Serf agents, count as neighbours but do not forward along
+ * the ring. Delivery then depends on random gossip, as in memberlist.
+ *
+ * `GossipExtensions.neighbours` disables the extension.
  */
 export class Neighbours {
   readonly #members: Members;

@@ -1,8 +1,9 @@
 import type { Millis } from "../base/units.js";
 
 /**
- * An event from the local failure detector (see {@link Host.observe}), recorded to help operators
- * diagnose membership changes. Observations are JSON-serializable and never influence the protocol.
+ * An event from the local failure detector (see {@link SwimHost.observe}), recorded to help
+ * operators diagnose membership changes. Observations are JSON-serializable and never influence the
+ * protocol.
  */
 export type Observation =
   | ProbeAcked
@@ -86,7 +87,9 @@ interface MemberSuspected extends ObservationBase {
    */
   readonly exchanged?: true | undefined;
   readonly incarnation: number;
-  /** Whether the suspicion is private because the local node is isolated (see `Isolation`). */
+  /**
+   * Whether the suspicion is private because the local node is isolated (see `IsolationTracker`).
+   */
   readonly unheard: boolean;
 }
 

@@ -44,7 +44,7 @@ export class Prober {
     host.timers.at(due, onTick);
   }
 
-  /** Called for each packet that decodes successfully. */
+  /** Records whether a packet came from the target of the current probe, for the probe's report. */
   notePacketFrom(from: Address): void {
     const probe = this.#current;
     if (probe === undefined || probe.diagnostics.receivedPacket) return;
@@ -52,11 +52,11 @@ export class Prober {
   }
 
   /**
-   * Must be called for every contact, before the contact is recorded.
+   * Retries the current probe if all of its pings were sent while we were isolated, because our own
+   * network may have lost them (see isolation.ts). This happens at most once per probe, because the
+   * incoming traffic ends the isolation.
    *
-   * If all pings of the current probe were sent while we were isolated, our own network may have
-   * lost them, so the probe is retried (see isolation.ts). This happens at most once per probe,
-   * because the contact ends the isolation.
+   * Must be called for all incoming traffic, before `IsolationTracker.recordContact`.
    */
   handleContact(now: Instant): void {
     const { config, host, isolation } = this.#ctx;

@@ -26,7 +26,7 @@ export interface PushPullCodec {
   readonly readMembers: MemberListReader;
 }
 
-/** The codec that agents use. */
+/** The default codec, which encodes and decodes every member. Only the simulator replaces it. */
 export const defaultPushPullCodec: PushPullCodec = {
   seal({ include, join, kind, members, userState }, sealing) {
     const pushed: PushNodeState[] = [];

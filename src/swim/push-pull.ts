@@ -14,6 +14,18 @@ import { createSuspectMessage, handleDead, handleSuspect } from "./suspect-dead.
 /*
  * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically
  * afterwards. This repairs anything that gossip has missed.
+ *
+ * This file also implements the early push/pull, an extension of SWIM.
+ *
+ * Problem. memberlist waits for a random offset plus a full, scaled interval before its first
+ * periodic push/pull, so a restarted node is slow to refute stale state about itself.
+ *
+ * Mechanism. The first push/pull runs at a random time within one unscaled interval of startup.
+ *
+ * How it can go wrong. When many nodes start together, their first push/pulls all fall within that
+ * one interval, which causes a burst of TCP traffic in a large cluster.
+ *
+ * `GossipExtensions.earlyPushPull` disables the extension.
  */
 
 /** Called when a push/pull ends. `failure` is undefined on success. */
@@ -34,9 +46,8 @@ const protocols = [
 ];
 
 /**
- * Starts periodic push/pull. The first one runs within one interval, which is unscaled because a
- * node starts alone. memberlist waits a further, scaled interval, but an early push/pull lets a
- * restarted node refute stale state about itself sooner.
+ * Starts periodic push/pull. With `earlyPushPull`, the first one runs within one interval, which is
+ * unscaled because a node starts alone.
  */
 export function startAntiEntropy(ctx: SwimContext, start: Instant): void {
   const { config, host, members, self, gossipExtensions } = ctx;
@@ -103,8 +114,9 @@ export function handlePushPull(
 ): void {
   const { counters, host } = ctx;
   counters.pushPulls += 1;
-  // A request does not name its sender, and comes from an ephemeral port. A sender that knows no other
-  // member, as after a restart, ignores what we report about others.
+  // Identify the sender's entry by IP, because a request does not name its sender and comes from an
+  // ephemeral port. A sender that knows no other member, as after a restart, ignores suspect and
+  // dead entries about others, so it can safely be sent all of them.
   const isPeer = ({ address }: SwimMember): boolean =>
     request.members.length <= 1 || sameAddress(address, { ip: from.ip, port: address.port });
   // Reply before merging, so that a joining node is not sent its own entry as if we already knew
@@ -235,9 +247,9 @@ export function findVersionMismatch(
 }
 
 /**
- * Returns true if all remote members have the `common` versions of the local members, which is
- * undefined if those differ. This fast path avoids running {@link findVersionMismatch} over
- * thousands of identical entries.
+ * Returns true if every remote member has the version vector `common`, which all local members
+ * share. `common` is undefined if the local members differ. This fast path avoids running {@link
+ * findVersionMismatch} over thousands of identical entries.
  */
 function haveSameVersions(common: Bytes | undefined, remote: readonly PushNodeState[]): boolean {
   if (common === undefined) return false;

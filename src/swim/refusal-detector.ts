@@ -13,7 +13,8 @@ import {
 import { isCrashConfirmed, type Suspicion } from "./suspicion.js";
 
 /**
- * Maximum number of suspects that are tracked. Any others are left to the normal Lifeguard timeout.
+ * Maximum number of suspects that are checked for refused connections at once. Any others are left
+ * to the normal Lifeguard timeout.
  */
 const maxChecks = 64;
 
@@ -34,7 +35,10 @@ interface SuspectCheck {
   readonly suspicion: Suspicion;
   /** Whether the local node has accused the suspect. */
   accused: boolean;
-  /** See {@link CrashEvidence.rounds}. */
+  /**
+   * Number of rounds since our own accusation in which a connection was refused and no ping was
+   * acked.
+   */
   rounds: number;
   /** Number of rounds since the last accusation by another member. */
   roundsSinceAccusation: number;

@@ -16,13 +16,19 @@ const maxInboundStreams = 2_048;
  */
 const maxInboundReading = 127;
 
-/** Maximum total size of partially received messages. A single message may be up to 20 MiB. */
+/**
+ * Maximum total size of the partially received messages on all inbound streams. It exceeds
+ * `maxStreamBytes`, so the largest message fits.
+ */
 const maxInboundBytes = 64 * 1_048_576;
 
 /** The result of an outbound request: the peer's response, or the reason for the failure. */
 export type StreamOutcome =
   | Exclude<StreamMessage, ErrorMessage>
-  /** For `refused`, see {@link Streams.handleClose}. */
+  /**
+   * `refused` is true if the connection failed with ECONNREFUSED (see {@link
+   * StreamManager.handleClose}).
+   */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
 /** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */

@@ -43,7 +43,7 @@ export function judgeSuspect(message: Suspect, { member, local }: UpdateContext)
 }
 
 /**
- * Decides how to handle a dead message (memberlist state.go, deadNode). {@link deadMessageState}
+ * Decides how to handle a dead message (memberlist state.go, deadNode). {@link classifyDeadMessage}
  * distinguishes a failure from a graceful leave.
  */
 export function judgeDead(message: Dead, { member, local, leaving }: UpdateContext): DeadVerdict {
@@ -94,7 +94,7 @@ export function handleSuspect(
 
 /**
  * Handles a dead message. If the message is accepted, `onFinished` is passed to {@link
- * Sender.broadcast}.
+ * PacketSender.broadcast}.
  */
 export function handleDead(
   ctx: SwimContext,
@@ -175,7 +175,7 @@ export function declareDead(
 
 /**
  * Returns true if the isolation check is enabled and nothing has been received for
- * `silentProbeIntervals` probe intervals.
+ * `isolationThresholdIntervals` probe intervals.
  */
 function isIsolated({ config, isolation }: SwimContext, now: Instant): boolean {
   const since = now - silentProbeIntervals * config.timing.probeInterval;

@@ -89,7 +89,10 @@ export class Suspicion {
     return this.confirmations < this.#bounds.expected;
   }
 
-  /** Keeps the suspicion open until `instant`. Only the first call counts, so that it always ends. */
+  /**
+   * Extends the deadline to at least `instant`. Later calls have no effect, so a suspicion cannot
+   * be postponed indefinitely.
+   */
   postponeOnce(instant: Instant): void {
     if (!Number.isFinite(this.#notBefore)) this.#notBefore = instant;
   }
@@ -118,7 +121,10 @@ export interface CrashEvidence {
   readonly accusers: number;
 }
 
-/** The number of confirmations that are wanted and that are possible. */
+/**
+ * The confirmation counts from which {@link isCrashConfirmed} derives how many accusers it
+ * requires.
+ */
 export interface ConfirmationQuorum {
   /**
    * Number of confirmations at which Lifeguard reaches its minimum timeout (`suspicionMult - 2`).
@@ -135,8 +141,8 @@ export interface ConfirmationQuorum {
 const minRounds = 2;
 
 /**
- * Extra rounds for each confirmation that the cluster is too small to supply. A restarting process
- * is back by then.
+ * Extra rounds for each confirmation that the cluster is too small to supply. They give a
+ * restarting process time to listen again.
  */
 const roundsPerMissingConfirmation = 2;
 

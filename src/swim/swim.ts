@@ -107,7 +107,7 @@ export class Swim {
 
   /**
    * Returns true if `name` is currently suspected. Suspicions raised only because the local node is
-   * isolated are excluded (see {@link Isolation}).
+   * isolated are excluded (see {@link IsolationTracker}).
    */
   isSuspected(name: string): boolean {
     const suspicion = this.#ctx.members.get(name)?.suspicion;
@@ -143,7 +143,9 @@ export class Swim {
     startAntiEntropy(ctx, now);
   }
 
-  /** Called by the delegate when it has queued a broadcast ({@link Delegate.broadcasts}). */
+  /**
+   * Called by the delegate when it has queued a broadcast ({@link SwimLayerDelegate.broadcasts}).
+   */
   notifyBroadcast(): void {
     this.#gossiper.wake();
   }
@@ -202,8 +204,8 @@ export class Swim {
   }
 
   /**
-   * Broadcasts the current {@link Delegate.meta}. `done` is called as for {@link leave}, or
-   * immediately with false if the node is leaving.
+   * Broadcasts the current {@link SwimLayerDelegate.meta}. `done` is called as for {@link leave},
+   * or immediately with false if the node is leaving.
    */
   updateMeta(now: Instant, timeout: Millis, done: (inTime: boolean) => void): void {
     if (this.self.leaving) {
@@ -251,8 +253,8 @@ export class Swim {
       done(inTime);
     };
     const isAlone = (): boolean => this.members.activeCount <= (isDeadOrLeft(local) ? 0 : 1);
-    // The remaining peers may leave too. If the last two nodes leave at once, neither can finish
-    // its broadcast.
+    // Poll for the remaining peers leaving too. If the last two nodes leave at once, neither can
+    // finish its broadcast.
     const poll = (time: Instant): void => {
       if (!pending) return;
       if (time >= deadline) settle(false);

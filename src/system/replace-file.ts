@@ -20,8 +20,8 @@ import { trySyscall } from "./paths.js";
 import { withFileDescriptor } from "./read-text.js";
 
 /**
- * The mode of a replaced file: always 0600 (`owner`), or that of the existing file if there is one
- * (`as before`).
+ * The mode that a replaced file gets. `owner` is always 0600. `as before` keeps the mode of the
+ * existing file, or uses 0600 for a new one.
  */
 export type Permissions = "owner" | "as before";
 

@@ -6,7 +6,7 @@ export function schedule(delay: Millis, callback: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
-/** The signature of {@link schedule}, so that tests can inject a fake clock. */
+/** The signature of {@link scheduleTimeout}, so that tests can inject a fake clock. */
 export type Schedule = typeof schedule;
 
 /**

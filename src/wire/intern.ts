@@ -30,8 +30,8 @@ export function internBytes(bytes: Bytes, start: number, length: number): Bytes 
 }
 
 /**
- * Avoids slice(), which returns a view for a Buffer. A loop is also faster than set() for short
- * inputs.
+ * Copies a byte range. It avoids `slice()`, which returns a view for a Buffer, and a loop is faster
+ * than `set()` for short inputs.
  */
 function copyBytes(bytes: Bytes, start: number, length: number): Bytes {
   const copy = new Uint8Array(length);
@@ -57,7 +57,10 @@ export function internString(bytes: Bytes, start: number, end: number): string {
   return text;
 }
 
-/** Implemented in JavaScript to avoid the cost of a native call for short strings. */
+/**
+ * Decodes ASCII bytes in JavaScript, because a native call costs more than it saves for short
+ * strings.
+ */
 function decodeAscii(bytes: Bytes, start: number, end: number): string {
   let text = "";
   let offset = start;

@@ -1,7 +1,5 @@
-/**
- * Limits on the memory and work that a peer can cause. In addition, every count on the wire is
- * checked against the available bytes before anything is allocated for it.
- */
+// Limits on the memory and work that a peer can cause. In addition, every count on the wire is
+// checked against the available bytes before anything is allocated for it.
 
 const mebibyte = 1_048_576;
 

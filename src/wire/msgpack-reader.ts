@@ -68,7 +68,10 @@ export function defineFields<Name extends string>(
   return new StructFields(names.map((name) => ({ name })));
 }
 
-/** Returns the number of fields in a struct, given the header returned by {@link Reader.struct}. */
+/**
+ * Returns the number of fields in a struct, given the header returned by {@link
+ * MsgpackReader.struct}.
+ */
 export function fieldCount(struct: number): number {
   return struct < 0 ? ~struct : struct;
 }
@@ -99,8 +102,8 @@ export class Reader {
   }
 
   /**
-   * Reads a struct header, to be passed to {@link fieldCount} and {@link field}. The result is
-   * negative for a struct that is encoded as an array.
+   * Reads a struct header, to be passed to {@link getStructFieldCount} and {@link field}. The
+   * result is negative for a struct that is encoded as an array.
    */
   struct(): number {
     const tag = this.#byte();
@@ -225,7 +228,7 @@ export class Reader {
     this.position = scanner.position;
   }
 
-  /** Go also accepts an array of small integers as a byte string. */
+  /** Reads a byte string that is encoded as an array of small integers, which Go also accepts. */
   #bytesFromArray(items: number): Bytes {
     const bytes = new Uint8Array(items);
     for (let index = 0; index < items; index += 1) bytes[index] = this.uint(maxU8);
@@ -307,7 +310,10 @@ export class Reader {
   }
 }
 
-/** Implemented in JavaScript to avoid the cost of a native call for short strings. */
+/**
+ * Returns true if the range holds only ASCII. A JavaScript loop is faster than a native call for
+ * short strings.
+ */
 function isAscii(bytes: Bytes, start: number, end: number): boolean {
   let seen = 0;
   for (let index = start; index < end; index += 1) seen |= bytes[index] as number;

@@ -4,8 +4,8 @@ import { writeU32 } from "./plain-bytes.js";
 import { encodeText } from "./text.js";
 
 /**
- * Small messages are sliced from a shared slab, because allocating a buffer per message is three
- * times as expensive.
+ * Size of the shared slab that small messages are sliced from. Allocating a buffer per message is
+ * three times as expensive.
  */
 const slabBytes = 8_192;
 

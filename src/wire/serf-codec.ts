@@ -55,8 +55,8 @@ export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: n
 }
 
 /**
- * Shared by all members without tags, because an empty Map is larger than the rest of a member
- * record.
+ * The empty tag map that all members without tags share, because an empty Map is larger than the
+ * rest of a member record.
  */
 const noTags: ReadonlyMap<string, string> = new Map();
 
@@ -82,8 +82,8 @@ export interface CoordinateMessage {
 const coordinateFields = defineFields("Vec", "Error", "Adjustment", "Height");
 
 /**
- * Hand-written for speed, because every ack carries a coordinate. It accepts any dimensionality and
- * any float, so the receiver must validate the result.
+ * The layout of a coordinate, hand-written for speed because every ack carries one. It accepts any
+ * dimensionality and any float, so the receiver must validate the result.
  */
 const coordinateLayout: Layout<CoordinateMessage> = {
   write(writer, { adjustment, error, height, vec }) {

@@ -220,7 +220,7 @@ export function* readPushedMembers(
 ): StreamParser<PushNodeState[]> {
   const members: PushNodeState[] = [];
   for (let index = 0; index < count; index += 1) {
-    // This is `input.value()` inlined, which avoids one generator per member.
+    // `input.readValue()` is inlined here to avoid creating a generator for each member.
     while (!input.hasValue()) yield* input.readChunk();
     const member = memberState.read(input.takeValue());
     if (member.state !== undefined) members.push(member as PushNodeState);
@@ -251,7 +251,9 @@ export function sealStream(message: StreamMessage, options: StreamSealOptions): 
   return sealStreamFrame(encodeStreamBody(message), options);
 }
 
-/** Compresses, encrypts and labels an encoded message as `sealing` requires. */
+/**
+ * Applies compression, encryption and the label to an encoded message, as configured in `options`.
+ */
 export function sealStreamFrame(body: Bytes, sealing: StreamSealOptions): Bytes {
   const { compression, keyring, label, isInitiator, nonce } = sealing;
   let frame = compression ? compressFrame(body) : body;

@@ -9,7 +9,7 @@ export interface Layout<Value> {
   read(reader: Reader): Value;
 }
 
-/** A {@link Layout} for a struct field. */
+/** A {@link MsgpackLayout} for a struct field. */
 export interface FieldLayout<Value> extends Layout<Value> {
   /** The value used when a peer omits the field. */
   readonly zeroValue: Value;

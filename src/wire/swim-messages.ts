@@ -8,8 +8,8 @@ import { bool, ip, omitEmpty, text, u16, u32, versions } from "./values.js";
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in
  * memberlist's net.go.
  *
- * The most frequent messages have hand-written codecs, because using {@link Struct} for them slows
- * a simulation by about 5%. Keys are written in bytewise order, and field lists follow the Go
+ * The most frequent messages have hand-written codecs, because using {@link StructLayout} for them
+ * slows a simulation by about 5%. Keys are written in bytewise order, and field lists follow the Go
  * declaration order.
  */
 

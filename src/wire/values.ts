@@ -4,7 +4,7 @@ import { maxLtime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
 import { emptyBytes } from "./plain-bytes.js";
 import type { FieldLayout, Layout } from "./struct.js";
 
-/* Field layouts for {@link Struct} definitions. nil decodes to the zero value. */
+/* Field layouts for {@link StructLayout} definitions. nil decodes to the zero value. */
 
 export const u8 = unsigned(maxU8);
 export const u16 = unsigned(maxU16);
@@ -31,7 +31,7 @@ export const text: FieldLayout<string> = {
   read: (reader) => reader.text(),
 };
 
-/** Decodes to a view into the receive buffer. Copy it to retain it. */
+/** A byte string that decodes to a view into the receive buffer. Copy it to retain it. */
 export const payload: FieldLayout<Bytes | undefined> = {
   zeroValue: undefined,
   write: (writer, value) => writer.bytes(value),
@@ -48,8 +48,8 @@ export const retainedBytes: FieldLayout<Bytes | undefined> = {
 };
 
 /**
- * An IP address. Like {@link retainedBytes}, the decoded value may be shared and must not be
- * mutated.
+ * An IP address. As with {@link internedBytesLayout}, the decoded value may be shared and must not
+ * be mutated.
  */
 export const ip: FieldLayout<Bytes> = {
   zeroValue: emptyBytes,

@@ -12,12 +12,15 @@ import type { MetricSource } from "../prometheus/family.js";
 import type { LbComponent } from "../services/lb-component.js";
 import type { SelfStatus } from "../status/self-status.js";
 
-/** Extends `MetricSource` because the service passes its dependencies on to the Prometheus exporter. */
+/**
+ * The HTTP service's dependencies. They include most of `MetricSource`, which is passed on to the
+ * Prometheus exporter.
+ */
 interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
   readonly logs: Pick<LogRouter, "forComponent">;
   readonly plan: Pick<AgentPlan, "connections" | "http">;
   readonly liveSettings: Pick<LiveSettings, "settings">;
-  /** Receives each HTTP address once the server is listening on it. */
+  /** The list to which each HTTP address is added once the server is listening on it. */
   readonly listeners: Pick<ListenAddresses, "http">;
   readonly lbComponent: Pick<LbComponent, "runCommand" | "status">;
   readonly api: HttpHost["api"];

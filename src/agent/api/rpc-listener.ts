@@ -14,7 +14,7 @@ import { type ListenAddresses, splitRpcAddress, toLocalClientAddress } from "../
 export interface RpcListenerDeps {
   readonly log: Log;
   readonly liveSettings: Pick<LiveSettings, "settings">;
-  /** Receives the RPC address once the server is listening. */
+  /** Holds the RPC address, which is set once the server is listening. */
   readonly listeners: Pick<ListenAddresses, "rpc">;
 }
 

@@ -2,8 +2,9 @@ import { asOperatorError, type OperatorError } from "../../base/errors.js";
 import type { ConfigSource } from "./merge.js";
 
 /**
- * Receives a configuration error. Startup throws it, whereas `config check` collects it and
- * continues. `from` is the source of the value, if the message does not include it.
+ * Callback for a configuration error. At startup it throws the error, whereas `config check`
+ * collects it and continues. `from` lists the sources of the value if the message does not name
+ * them.
  */
 export type ConfigErrorHandler = (error: OperatorError, from?: readonly ConfigSource[]) => void;
 

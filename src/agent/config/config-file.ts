@@ -104,7 +104,8 @@ const maxListedKeys = 32;
 
 /** Formats Serf's invalid keys error and appends spelling suggestions. */
 function formatInvalidKeys(path: string, keys: readonly string[]): string {
-  // A known key can be left over if the object contains it twice with different case.
+  // A known key remains unused if the object contains it twice with different case. It needs no
+  // suggestion.
   const known = getKnownKeys(path);
   const unknown = keys
     .slice(0, maxListedKeys)
@@ -115,7 +116,10 @@ function formatInvalidKeys(path: string, keys: readonly string[]): string {
   return hint === "" ? message : `${message}, did you mean ${hint}?`;
 }
 
-/** Returns the quoted key that was probably meant: the key of a flag, or else a similar key. */
+/**
+ * Returns the quoted key that the user probably meant. If `key` is the name of a flag, that is the
+ * flag's config key. Otherwise it is the most similar known key.
+ */
 function suggestKey(path: string, key: string, known: ReadonlySet<string>): string | undefined {
   const option = findOptionByFlag(`${path}${key}`);
   if (option === undefined) {

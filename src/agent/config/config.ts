@@ -113,8 +113,9 @@ function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Co
       onError(error, listSources(origins[field]));
       continue;
     }
-    // Serf accepts negative values here, so fall back to the default. Users write -1 for
-    // "unlimited", which is only meaningful for the retry count.
+    // Serf accepts negative values for these options, so use the default instead of failing. Users
+    // write -1 for "unlimited", which is the default for the retry count and so needs no warning
+    // there.
     const value = defaultSettings[field] as number;
     const text = kind === "duration" ? formatDuration(value) : `${value}`;
     if (field !== "retryMaxAttempts") warnings.push(formatTooLowWarning(`${option.key}`, text));
@@ -156,8 +157,8 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
   if (mdnsInterface !== "" && discover === "") {
     fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): requires -discover");
   } else if (mdnsInterface !== "" && mdnsDisableIpv4 && mdnsDisableIpv6) {
-    // This only applies with -mdns-iface. Without it Serf starts and can be discovered, but
-    // discovers no members itself.
+    // Disabling both address families is only an error with -mdns-iface. Without that flag, Serf
+    // starts and can be discovered, but discovers no members itself.
     fail(
       origins.mdnsDisableIpv6,
       "-mdns-iface: mDNS is disabled for both IPv4 and IPv6; enable at least one",

@@ -20,10 +20,13 @@ export interface DnsPlan extends NamingConfig {
 /** Matches a valid DNS label. */
 const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 
-/** Leaves the rest of a DNS name's 253 characters for member names, roles and tags. */
+/**
+ * Maximum length of the DNS domain. The rest of a DNS name's 253 characters is left for member
+ * names, roles and tags.
+ */
 const maxDomainLength = 120;
 
-/** Labels that have a built-in meaning and cannot be used as service names. See `Directory`. */
+/** Labels that have a built-in meaning and cannot be used as service names. See `NameIndex`. */
 const reservedLabels = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
 /**

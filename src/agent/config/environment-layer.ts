@@ -70,8 +70,9 @@ export function unknownVariableWarnings(environment: Environment): string[] {
 }
 
 /**
- * Whether surrounding quotes must be preserved. Clients may use a secret with the same quotes, and
- * a command may need its quotes unless they enclose an event filter.
+ * Whether quotes around a variable's value must be preserved. Secrets keep them, because clients
+ * may be configured with the same quoted value. Commands keep them unless the quoted text starts
+ * with an event filter.
  */
 function shouldKeepQuotes(option: SettingOption, text: string): boolean {
   if (option.secret === true) return true;
@@ -79,8 +80,8 @@ function shouldKeepQuotes(option: SettingOption, text: string): boolean {
 }
 
 /**
- * Throws an error for an invalid variable. `found` is the offending part and defaults to the whole
- * value.
+ * Throws an error for an invalid variable. `invalidPart` is the offending text and defaults to the
+ * whole value.
  */
 type Fail = (reason: string, found?: string) => never;
 

@@ -31,7 +31,10 @@ export class LiveSettings {
     return this.#settings;
   }
 
-  /** Whether any of `settings` differs from the running ones, including those that need a restart. */
+  /**
+   * Whether any value in `settings` differs from the running configuration, including settings that
+   * require a restart.
+   */
   differsFrom(settings: Settings): boolean {
     return options.some(({ field }) => hasChanged(field, this.#settings, settings));
   }
@@ -53,7 +56,8 @@ export class LiveSettings {
       levelError === undefined ? requested : { ...requested, logLevel: before.logLevel };
     hub.setHandlers(handlers);
     this.#settings = mergeReloadable(before, settings);
-    // Log the changes at the more verbose of the old and new levels, so that neither hides them.
+    // Log the changes at the more verbose of the old and new levels, so that they appear even if
+    // the reload raises the level.
     logs.setLevel(moreVerboseLevel(before.logLevel, settings.logLevel));
     logSettingChanges(log, before, settings);
     logs.setLevel(settings.logLevel);

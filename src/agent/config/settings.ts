@@ -56,13 +56,13 @@ interface SettingSpec<Kind extends keyof KindValues> {
   /** The environment variable, for settings that have no key to derive it from. */
   readonly variable?: string;
   /**
-   * Omitted if it equals the kind's entry in {@link zeroValues}, which is always the case for lists
-   * and tags.
+   * The default value. Omitted if it equals the kind's entry in {@link zeroValues}, which is always
+   * the case for lists and tags.
    */
   readonly default?: KindValues[Kind];
   /** The kind of value expected, if it is more specific than a string. */
   readonly value?: ValueHint;
-  /** The value is never displayed and is not inherited by handlers. */
+  /** Marks a secret, which is never displayed and is not inherited by handlers. */
   readonly secret?: true;
   /** The setting is applied on SIGHUP. Changing any other setting requires a restart. */
   readonly reloadable?: true;
@@ -71,7 +71,7 @@ interface SettingSpec<Kind extends keyof KindValues> {
    * environment, but ignore it.
    */
   readonly runOnly?: true;
-  /** The flag sets the inverse of the setting. */
+  /** Marks a flag that sets the inverse of the setting, such as `-disable-compression`. */
   readonly negated?: true;
 }
 

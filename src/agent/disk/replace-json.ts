@@ -5,10 +5,11 @@ import { readTextFile } from "../../system/read-text.js";
 import { type Permissions, replaceFile } from "../../system/replace-file.js";
 
 /**
- * Replaces the first JSON value of a file, indented by two spaces, and keeps any trailing data.
+ * Replaces the first JSON value in a file, with two-space indentation, and preserves any trailing
+ * data.
  *
- * The agent ignores trailing data, but an operator wrote it and it may be the only copy of a key. Leaving it
- * in place also means that the next start warns about it. Throws the system's error.
+ * The agent ignores trailing data, but it may be an operator's only copy of a key. Preserving it
+ * also lets the next start warn about it. Throws the underlying system error on failure.
  */
 export function replaceJsonValue(path: string, value: unknown, permissions: Permissions): void {
   replaceFile(path, JSON.stringify(value, undefined, 2) + readTrailingData(path), permissions);

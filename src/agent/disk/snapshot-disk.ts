@@ -22,7 +22,6 @@ import { errnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { writeFileInPlace } from "../../system/in-place.js";
 
-/** A file descriptor. */
 export type FileDescriptor = number;
 
 /**
@@ -35,7 +34,7 @@ export const systemDisk = {
   /** Returns the type of the file at `path`, following symlinks. */
   kindOf(path: string): "nothing" | "file" | "directory" | "other" {
     const stats = statSync(path, { throwIfNoEntry: false });
-    // This includes a dangling symlink, for which `open` creates the target.
+    // A dangling symlink also counts as missing, because `open` creates its target.
     if (stats === undefined) return "nothing";
     if (stats.isFile()) return "file";
     return stats.isDirectory() ? "directory" : "other";

@@ -21,10 +21,12 @@ import { now } from "../net/driver.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
 import { getCompactPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
 
-/** The same mode as Serf uses, which makes the snapshot world-readable. */
+/** File mode of a new snapshot. As in Serf, the file is world-readable. */
 const defaultMode = 0o644;
 
-/** A larger file cannot be a snapshot. A hundred thousand members fit into a tenth of this size. */
+/**
+ * Maximum size of a snapshot file. A snapshot of 100,000 members takes less than a tenth of this.
+ */
 const maxSnapshotBytes = 256 * 1_048_576;
 
 const lineFeed = 0x0a;

@@ -13,7 +13,10 @@ export interface AgentTerminal {
   out(text: string): void;
   /** Writes `text` to stderr verbatim. */
   err(text: string): void;
-  /** Replaces the notice that reports lines dropped because of a slow reader or a full disk. */
+  /**
+   * Sets the formatter for the notice that reports log lines dropped because of a slow reader or a
+   * full disk.
+   */
   enableLogMode?(formatDropNotice: DropNoticeFormatter): void;
 }
 
@@ -21,15 +24,15 @@ export interface AgentTerminal {
 export interface BannerEntry {
   /** The field name in the JSON format. */
   readonly key: string;
-  /** An array has one line per item in the text format. */
+  /** The value. In the text format, an array is printed as one line per item. */
   readonly value: string | boolean | readonly string[];
   /** Formats a line of the text format. */
   readonly format: (value: string) => string;
 }
 
 /**
- * Everything that an agent process prints, in the format selected by `-log-format`. Unlike log
- * records, these messages are printed at every log level and do not go to syslog or `monitor`.
+ * Prints the agent's status messages in the format selected by `-log-format`. Unlike log records,
+ * these messages are printed at every log level and do not go to syslog or `monitor`.
  */
 export interface AgentOutput {
   /** Creates the router for the agent's log. Throws `OperatorError` if `level` is unknown. */

@@ -28,7 +28,8 @@ export function createJsonFormatter(): RecordFormatter {
   return (record) => {
     time = record.time;
     writeRecord(logger, record);
-    // JSON leaves line separators and bidirectional overrides unescaped, and peers choose names.
+    // `JSON.stringify` does not escape line separators or bidirectional overrides, which a peer
+    // could put in its name.
     return `${escapeForLog(line.trimEnd())}\n`;
   };
 }

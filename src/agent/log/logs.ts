@@ -65,8 +65,8 @@ export class LogRouter {
   #logger: Log | undefined;
 
   /**
-   * `write` receives the text for stdout, including newlines. Throws `OperatorError` if the level
-   * is unknown.
+   * Creates a router. `write` receives the text for stdout, including newlines. Throws
+   * `OperatorError` if `level` is unknown.
    */
   constructor(
     level: string,

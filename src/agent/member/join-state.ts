@@ -18,7 +18,7 @@ export class JoinState {
   #isAwaitingPeers: boolean;
   #isStarted = false;
 
-  /** `snapshotMembers` are the member names recovered from the snapshot. */
+  /** Creates the tracker. `snapshotMembers` holds the member names recovered from the snapshot. */
   constructor(
     serf: Pick<Serf, "countByState" | "local" | "members">,
     settings: Pick<Settings, "discover" | "nodeName" | "retryJoin" | "startJoin">,

@@ -39,8 +39,8 @@ export function getLbMembers(serf: Pick<Serf, "members" | "isSuspected">): reado
 }
 
 /**
- * Duplicates the conversion in lb/model.ts, so that an agent without a balancer does not load that
- * module.
+ * Converts a member to an `LbMember`. This duplicates the conversion in lb/model.ts, so that an
+ * agent without a balancer does not load that module.
  */
 const toLbMember = weakMemoize(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;

@@ -12,8 +12,8 @@ const sampleInterval: Millis = 200;
 const maxSamples = 300;
 
 /**
- * A delay of at least this long counts as a stall. With the sample interval, this catches every
- * stall as long as the 500 ms probe timeout.
+ * Minimum event loop delay that counts as a stall. Together with the sample interval, it catches
+ * every stall that lasts as long as the 500 ms probe timeout.
  */
 const stallThreshold: Millis = 300;
 
@@ -23,7 +23,7 @@ const stallThreshold: Millis = 300;
  */
 const clockJumpThreshold: Millis = 500;
 
-/** For this long after reporting a stall, only longer stalls are reported. */
+/** Period after a reported stall during which only longer stalls are reported. */
 const suppressionWindow: Millis = 10_000;
 
 interface ClockReading {

@@ -123,14 +123,14 @@ class BatchingSink implements MetricSink {
   }
 }
 
-/** The maximum packet size of go-metrics, which avoids IP fragmentation. */
+/** Maximum size of a statsd packet. It is the same as in go-metrics and avoids IP fragmentation. */
 const maxPacketBytes = 1_400;
 
 /** Delay before retrying a failed DNS lookup or connect. */
 const statsdRetryDelay = seconds(10);
 
 /**
- * An error after this long without errors counts as a new outage and is logged as a warning. A
+ * Error-free period after which the next error counts as a new outage and is logged as a warning. A
  * successful send does not prove recovery, because sends to a closed UDP port only fail
  * intermittently.
  */

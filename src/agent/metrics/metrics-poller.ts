@@ -16,8 +16,8 @@ const pollInterval = seconds(1);
 const slowPollInterval = seconds(10);
 
 /**
- * Polls run this many milliseconds before an interval ends, so that their values are attributed to
- * that interval.
+ * Number of milliseconds before the end of an interval at which a poll runs, so that its values are
+ * attributed to that interval.
  */
 const leadTime = 50;
 
@@ -64,7 +64,8 @@ export class MetricsPoller implements Component {
   #schedule(): void {
     const interval = this.#deps.metrics.hasSinks ? pollInterval : slowPollInterval;
     const elapsed = (performance.timeOrigin + performance.now() + leadTime) % interval;
-    // If the timer fired slightly early, skip the deadline that it has just served.
+    // If the timer fired slightly early, the remaining time belongs to the poll that just ran, so
+    // wait for the next interval.
     const remaining = interval - elapsed;
     this.#timer = setTimeout(
       () => this.#poll(interval),

@@ -35,8 +35,8 @@ export interface MetricSink {
 export interface MetricsOptions {
   readonly sinks?: readonly MetricSink[];
   /**
-   * Included in gauge names when sinks are configured, because gauges cannot be summed across
-   * hosts.
+   * The host name. It is included in gauge names when sinks are configured, because gauges cannot
+   * be summed across hosts.
    */
   readonly hostName: string;
   /** Returns the Unix time in milliseconds. */
@@ -136,8 +136,8 @@ function sanitizeName(name: string): string {
 }
 
 /**
- * Also replaces the statsd delimiters `:` and `|`. Serf does not replace `|`, which makes servers
- * misparse the line.
+ * Like `sanitizeName`, but also replaces the statsd delimiters `:` and `|`. Serf does not replace
+ * `|`, which makes servers misparse the line.
  */
 function sanitizeStatsdName(name: string): string {
   return sanitizeName(name).replace(/[:|]/g, "_");

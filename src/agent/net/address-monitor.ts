@@ -16,8 +16,8 @@ import { findSourceAddress, type RouteFinder, systemRoutes } from "./route.js";
 const pollInterval: Millis = seconds(1);
 
 /**
- * While no peer is alive, the advertise address is re-evaluated after this many polls even if the
- * host still has it.
+ * Number of polls after which the advertise address is selected again while no peer is alive, even
+ * if the host still has that address.
  */
 const pollsBetweenReselects = 10;
 
@@ -57,7 +57,7 @@ export class AddressMonitor {
   readonly #deps: Required<AddressMonitorDeps>;
   #bound: Address;
   #pollCount = 0;
-  /** Whether the host had the advertised address at the last poll. Behind NAT it never does. */
+  /** Whether the host had the advertised address at the last poll. Always false behind NAT. */
   #hadAddress = false;
   #successor: Address | undefined;
   /** Cancels the next poll. Undefined while the monitor is stopped. */
@@ -173,7 +173,7 @@ export class AddressMonitor {
   }
 
   #advertise(ip: Bytes): void {
-    // The monitor was stopped while the poll was in progress.
+    // Do nothing if the monitor was stopped while the poll was in progress.
     if (this.#cancelPoll === undefined) return;
     const { log, move } = this.#deps;
     const address = { ip, port: this.advertised.port };

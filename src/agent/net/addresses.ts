@@ -81,8 +81,8 @@ export async function resolveBind(settings: { readonly bind: string; readonly in
 }
 
 /**
- * The parts of the address that `-advertise` specifies. {@link resolveAdvertisedAddress} fills in
- * the rest.
+ * The IP address and port given in `-advertise`, either of which may be missing. {@link
+ * resolveAdvertisedAddress} supplies the defaults.
  */
 export interface AdvertiseSpec {
   readonly ip: Bytes | undefined;
@@ -149,8 +149,8 @@ export function toLocalClientAddress(host: string, port: number): string {
 }
 
 /**
- * Listeners default to loopback, so that the agent's data is not exposed to the network by
- * accident.
+ * Default listen host. Listeners bind to loopback so that the agent's data is not exposed to the
+ * network by accident.
  */
 const defaultHost = "127.0.0.1";
 

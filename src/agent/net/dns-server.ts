@@ -23,11 +23,12 @@ import { bindUdp } from "./sockets.js";
 const maxQueriesPerSecond = 10_000;
 
 /**
- * Maximum time for which a query is held while the agent is still joining. Clients retry after 5 s.
+ * Maximum time for which a query is deferred while the agent is still joining. Clients retry after
+ * 5 s.
  */
 const joinWaitTimeout: Millis = seconds(3);
 
-/** Maximum number of held queries. Further queries get an immediate failure response. */
+/** Maximum number of deferred queries. Further queries get an immediate failure response. */
 const maxPendingQueries = 256;
 
 const maxConnections = 64;
@@ -73,8 +74,8 @@ export class DnsServer {
   readonly #ipCache = new IpStringCache(false);
   readonly #clients = new Set<Socket>();
   /**
-   * Maps the retry function of each held query to the function that cancels its timeout. At most
-   * {@link maxPendingQueries} entries.
+   * The queries that are deferred until the agent has joined. Maps each query's retry function to
+   * the function that cancels its timeout. Holds at most {@link maxPendingQueries} entries.
    */
   readonly #pending = new Map<() => void, () => void>();
   #windowSecond = 0;
@@ -125,7 +126,7 @@ export class DnsServer {
     }
   }
 
-  /** Retries the held queries, because the member list may now be complete. */
+  /** Retries the deferred queries, because the member list may now be complete. */
   onMembersChanged(): void {
     for (const retry of this.#pending.keys()) retry();
   }
@@ -182,8 +183,8 @@ export class DnsServer {
   }
 
   /**
-   * Applies the per-second rate limit. It warns once per flood, and a flood ends after a second
-   * within the limit.
+   * Counts a query against the per-second rate limit and returns true if it must be dropped. Logs
+   * one warning per flood. A flood ends after one second within the limit.
    */
   #isRateLimited(): boolean {
     const second = Math.floor(this.#host.now() / 1_000);
@@ -252,5 +253,5 @@ export class DnsServer {
   }
 }
 
-/** Ignores socket errors, which occur when the client has gone away. */
+/** Ignores socket errors, which occur when the client has disconnected. */
 function ignore(): void {}

@@ -61,8 +61,8 @@ export class Driver {
   }
 
   /**
-   * Switches to new sockets and closes the old ones. Streams in flight on the old sockets run into
-   * their timeouts.
+   * Switches to new sockets and closes the old ones. Streams that were in flight on the old sockets
+   * fail by timeout.
    */
   async replaceSockets(sockets: Sockets): Promise<void> {
     const old = this.#stopped === undefined ? this.#sockets : sockets;

@@ -4,7 +4,10 @@ import type { Bytes } from "../../base/units.js";
 const nonceBytes = 12;
 const poolBytes = 256 * nonceBytes;
 
-/** Random bytes are generated in batches, because the per-call overhead dominates the cost. */
+/**
+ * Pool of random bytes. It is refilled in batches, because per-call overhead dominates the cost of
+ * generating a nonce.
+ */
 const pool = new Uint8Array(poolBytes);
 let used = poolBytes;
 

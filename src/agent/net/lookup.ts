@@ -10,8 +10,8 @@ import { errnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
 
 /**
- * A name server that does not respond within this time may block the system resolver for much
- * longer.
+ * Timeout for checking whether a name server responds. A slower server may block the system
+ * resolver for much longer.
  */
 const nameServerTimeout: Millis = 300;
 

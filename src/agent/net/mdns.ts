@@ -75,8 +75,8 @@ type SendQuery = (service: string, onRecords: RecordsListener) => Promise<void>;
 export type Discovery = Awaited<ReturnType<typeof startDiscovery>>;
 
 /**
- * Starts answering mDNS queries and returns a function that discovers the cluster's members. Throws
- * {@link OperatorError}.
+ * Starts answering mDNS queries. Returns `find`, which discovers the cluster's members, and
+ * `close`, which releases the sockets. Throws {@link OperatorError}.
  */
 export async function startDiscovery(options: DiscoveryOptions) {
   const { ipv4, ipv6, log } = options;

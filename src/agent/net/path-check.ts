@@ -11,8 +11,8 @@ import { getHostAddresses } from "./interfaces.js";
 import type { ProbedPath } from "./reach-probe.js";
 
 /**
- * Number of consecutive TCP-only probe successes that triggers a diagnosis. A single one may just
- * be packet loss.
+ * Number of consecutive probes that must succeed only over TCP before the network path is
+ * diagnosed. A single one may just be packet loss.
  */
 const tcpOnlyThreshold = 2;
 
@@ -20,8 +20,8 @@ const tcpOnlyThreshold = 2;
 const maxTrackedMembers = 64;
 
 /**
- * Maximum number of diagnoses. Several are allowed because one member may be inconclusive while the
- * next reveals the problem.
+ * Maximum number of path diagnoses per agent run. Several are allowed because the result for one
+ * member may be inconclusive.
  */
 const maxDiagnoses = 8;
 

@@ -35,8 +35,8 @@ const label = "";
 export interface ProbedPath {
   readonly reach: Reachability;
   /**
-   * Our IP address as seen by the member. Undefined if the member did not report it, as Serf agents
-   * do not.
+   * This host's IP address as seen by the member. Undefined if the member did not report it, which
+   * Serf agents never do.
    */
   readonly seenAs: Bytes | undefined;
 }
@@ -49,7 +49,9 @@ export async function probeReach(probe: ReachProbe): Promise<Reachability> {
   return (await probePath(probe)).reach;
 }
 
-/** Like {@link probeReach}, but also returns our IP address as seen by the member. */
+/**
+ * Like {@link probeReachability}, but also returns this host's IP address as seen by the member.
+ */
 export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
   const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };

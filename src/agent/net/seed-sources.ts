@@ -34,7 +34,7 @@ export interface SeedDeps {
   readonly serf: Pick<Serf, "joinSeeds">;
   readonly driver: Pick<Driver, "dispatch">;
   readonly liveSettings: { readonly settings: SeedSettings };
-  /** The bound port is the default for seeds that are given without one. */
+  /** Provides the bound port, which is the default for seeds that do not specify one. */
   readonly addressMonitor: Pick<AddressMonitor, "bound">;
   readonly mdns: Pick<MdnsComponent, "find">;
   /** Called when a seed has responded. */
@@ -45,7 +45,10 @@ export interface SeedDeps {
 
 const commandTimeout: Millis = seconds(10);
 
-/** Enough output for more than a thousand addresses. Only the tail of longer output is used. */
+/**
+ * Maximum amount of `exec=` command output to keep, enough for more than a thousand addresses. Only
+ * the tail of longer output is used.
+ */
 const maxOutputBytes = 64 * 1_024;
 const maxStderrBytes = 1_024;
 

@@ -33,7 +33,7 @@ import { checkNodeName, checkProtocol, getProfileTiming } from "./plan.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
-  /** The settings to blame if the check fails. */
+  /** The settings whose sources are reported if the check fails. */
   readonly fields: readonly (keyof Settings)[];
   /** Throws {@link OperatorError} if the settings are invalid. */
   readonly run: (settings: Settings, warn: Warn) => unknown;

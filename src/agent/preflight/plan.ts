@@ -31,13 +31,13 @@ export interface AgentPlan {
   readonly bind: Address;
   readonly advertise: AdvertiseSpec;
   /**
-   * The interface whose current address is bound. Undefined if the operator set an explicit or
-   * wildcard bind address.
+   * Name of the interface whose current address the agent binds to. Undefined unless the bind
+   * address was taken from `-iface`.
    */
   readonly boundTo: string | undefined;
   /**
-   * Whether the agent picks its advertise address because the operator set neither an advertise nor
-   * a bind address.
+   * Whether the agent selects its advertise address automatically, because the operator set neither
+   * an advertise nor a bind address.
    */
   readonly choosesAddress: boolean;
   /** The protocol timing of the configured profile. */

@@ -51,7 +51,10 @@ export const maxScriptLabels = 64;
 /** Maximum length of the `script` label. */
 const maxScriptLength = 120;
 
-/** Event handler metrics. Run durations are recorded separately from the event history. */
+/**
+ * Event handler metrics. The run duration histogram is in event-metrics.ts, because it is derived
+ * from the event history.
+ */
 export const handlerFamilies: MetricFamilies = {
   "gossipd_handler_runs_total{script}": {
     help: "Total number of completed event handler runs.",

@@ -22,7 +22,7 @@ export type MetricValue =
 
 /** A metric family, whose samples are read on each scrape. */
 export interface MetricFamily<Source = MetricSource> {
-  /** The HELP text: one sentence without a trailing period. */
+  /** The metric's HELP text. */
   readonly help: string;
   readonly read: (source: Source) => MetricValue;
 }

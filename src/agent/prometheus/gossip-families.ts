@@ -45,7 +45,8 @@ export const gossipFamilies: MetricFamilies = {
       "gossipd_members_refused_total Total number of new members rejected because the member table was full.",
   }),
 
-  // Failure detector. Probe outcomes are counted separately from the event history.
+  // Failure detector metrics. Probe outcomes are in event-metrics.ts, because they are derived from
+  // the event history.
   "gossipd_claims_total{claim}": {
     help: "Total number of alive, suspect and dead messages accepted from other members, by type.",
     read: ({ serf: { swimCounters: counters } }) => ({

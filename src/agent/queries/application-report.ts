@@ -6,7 +6,9 @@ import type { ApplicationProblem, ApplicationState } from "../../observe/setup.j
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
-/** Longer strings are truncated. The limit fits a typical path. */
+/**
+ * Maximum length of a string in a finding, enough for a typical path. Longer strings are truncated.
+ */
 const maxTextLength = 200;
 
 /** Maximum number of suggested fixes per finding. */

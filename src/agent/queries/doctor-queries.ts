@@ -1,9 +1,9 @@
-import type { Finding } from "../../doctor/finding.js";
 import { OperatorError } from "../../base/errors.js";
 import { asNumberInRange, parseObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
+import type { Finding } from "../../doctor/finding.js";
 import {
   type PortState,
   type Reachability,
@@ -28,13 +28,16 @@ export interface DoctorQueryDeps extends Responder {
 /** Maximum number of queries handled concurrently. Any cluster member can send them. */
 const maxConcurrentQueries = 4;
 
-/** Maximum number of findings in a report. A single response only fits a few. */
+/**
+ * Maximum number of findings in a report. The requester pages through them, because only a few fit
+ * into one response.
+ */
 const maxFindings = 64;
 
 /** How long a report is cached, so that a requester paging through it sees consistent results. */
 const reportTtl = 2_000;
 
-/** Valid requests are small. Larger payloads are ignored. */
+/** Maximum size of a request. Valid requests are small, so larger payloads are ignored. */
 const maxRequestBytes = 1_024;
 
 /**
@@ -111,8 +114,8 @@ async function checkPort(port: number): Promise<PortState> {
 }
 
 /**
- * Parses a `ReachRequest`, or returns undefined if the payload is invalid. `skip` is the number of
- * application findings that the requester already has.
+ * Parses a reachability request, or returns undefined if the payload is invalid. `skip` is the
+ * number of application findings that the requester already has.
  */
 function parseReachRequest(payload: Bytes) {
   if (payload.length > maxRequestBytes) return undefined;

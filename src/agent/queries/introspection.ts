@@ -32,7 +32,10 @@ type TopicHandler<Name extends TopicName> = (
   params: Partial<Topics[Name]["ask"]>,
 ) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
 
-/** Routes CLI and HTTP requests to the handler registered for their topic. */
+/**
+ * Routes introspection requests from the CLI and HTTP clients to the handler registered for their
+ * topic.
+ */
 export class TopicRouter {
   readonly #handlers = new Map<string, (params: object) => unknown>();
 

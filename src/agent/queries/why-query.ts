@@ -16,8 +16,8 @@ export interface WhyQueryDeps extends Responder {
 const dictionary = encodeText(whyDictionary);
 
 /**
- * Maximum number of items considered for one page. This is more than fit into a 1,024-byte
- * response.
+ * Maximum number of items considered for one page. A 1,024-byte response always holds fewer than
+ * this.
  */
 const maxItems = 128;
 

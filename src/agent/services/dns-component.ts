@@ -38,13 +38,11 @@ export class DnsComponent implements Component {
   readonly #deps: DnsComponentDeps;
   /** The running server and its configuration. Undefined if DNS is disabled. */
   #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
-  /**
-   * Cached DNS directory. It is built on the first query and invalidated when membership changes.
-   */
+  /** Cached name index. It is built on the first query and invalidated when membership changes. */
   #directory: NameIndex | undefined;
-  /** The members that were alive when the directory was last built, by name. */
+  /** The members that were alive when the name index was last built, by name. */
   #lastAlive: ReadonlyMap<string, LbMember> = new Map();
-  /** Whether the directory was built while the local node was isolated. */
+  /** Whether the name index was built while the local node was isolated. */
   #wasIsolated = false;
 
   constructor(deps: DnsComponentDeps) {

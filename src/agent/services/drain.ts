@@ -36,8 +36,8 @@ export class Drain {
   readonly #context: DrainDeps;
   readonly #api: RpcApi;
   /**
-   * Imported eagerly, because an upgrade replaces the program's files before it asks the old agent
-   * to leave.
+   * The module that waits for balancer acks. It is loaded at startup, because an upgrade replaces
+   * the program's files before it asks the old agent to leave.
    */
   readonly #acknowledgement = lazyImport(() => import("../../lb/acknowledgement.js"));
   #cancelWait: () => void = () => {};
@@ -45,7 +45,8 @@ export class Drain {
   constructor(context: DrainDeps, api: RpcApi) {
     this.#context = context;
     this.#api = api;
-    // Avoid an unhandled rejection. A drain that needs the module logs the error.
+    // Avoid an unhandled rejection if the import fails. The error is logged when a drain needs the
+    // module.
     this.#acknowledgement.catch(() => {});
   }
 

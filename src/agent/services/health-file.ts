@@ -10,8 +10,8 @@ import { healthFileVariable } from "../config/environment-layer.js";
 const refreshInterval: Millis = seconds(2);
 
 /**
- * Number of seconds for which the file is valid. After that, health checks query the agent and so
- * detect if it hangs.
+ * Number of seconds for which the file is valid. Once it is stale, health checks query the agent
+ * instead, which detects a hung agent.
  */
 const validitySeconds = 5;
 
@@ -42,7 +42,7 @@ export function createHealthFile(
   // file.
   delete env[healthFileVariable];
   if (path === undefined || path === "") return undefined;
-  /** The file is written here first and then renamed atomically. */
+  /** Temporary path to which the file is written before it is atomically renamed. */
   const tempPath = `${path}.${process.pid}`;
   const stat = readFileSync("/proc/self/stat", "utf8").split(" ");
   let writtenAt = Number.NEGATIVE_INFINITY;

@@ -17,8 +17,8 @@ const checkInterval: Millis = minutes(5);
 const minGrowthBytes = 0.75 * 2 ** 20;
 
 /**
- * Maximum time to wait for a probe ack before collecting. No probe is in flight right after an ack,
- * but a lone member never receives one.
+ * Maximum time to wait for a probe ack before collecting. Collecting right after an ack avoids
+ * delaying a probe, but a member without peers never receives one.
  */
 const ackTimeout: Millis = seconds(3);
 
@@ -107,8 +107,8 @@ export class IdleGc implements Component {
 const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
 
 /**
- * The Node.js versions with which the tuning flags in `collect` were measured. Together they save
- * 2.1 MB per agent in a cluster. Other versions of V8 may print an error for a flag they do not know.
+ * Node.js major versions on which the V8 flags in `collect` were measured to save 2.1 MB per agent.
+ * Other versions may print an error for a flag that they do not know.
  */
 const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
@@ -140,7 +140,8 @@ function collectAll(): void {
   const collect: (options?: object) => void = runInNewContext("gc");
   // Restore the flag, because the code cache is only valid for the flags it was created with.
   setFlagsFromString("--no-expose-gc");
-  // Only a last-resort collection returns free pages to the system, and Node.js 20 does not have it.
+  // Only a last-resort collection returns free pages to the OS. Node.js 20 does not support that
+  // option.
   if (nodeMajorVersion === 20) collect();
   else collect({ type: "major", execution: "sync", flavor: "last-resort" });
 }

@@ -175,8 +175,8 @@ export class LbComponent {
   }
 
   /**
-   * Flushes pending membership changes and returns the instance, if one is running. A querying
-   * member has often just changed its own state.
+   * Flushes pending membership changes and returns the running instance, if any. Queries need the
+   * flush, because the querying member has often just changed its own state.
    */
   #getFreshInstance(): LbInstance | undefined {
     if (this.#instance === undefined || this.#stopped !== undefined) return undefined;
@@ -225,8 +225,8 @@ export class LbComponent {
       this.#instance = previous && (await this.#reopen(previous.config));
       throw error;
     } finally {
-      // Withdraw from the virtual IP election, or the other balancers would keep counting on this
-      // member.
+      // Withdraw from the virtual IP election, or the other balancers would still consider this
+      // member a candidate.
       if (previous?.config.virtualIp && !this.#instance?.config.virtualIp) this.#setVipTag("");
       this.#setBalancerTag();
       this.onMembersChanged();
@@ -293,8 +293,8 @@ export class LbComponent {
     const { loadBalancer } = this.#instance;
     const { isJoined, now, serf } = this.#deps;
     const members = getLbMembers(serf);
-    // A lone member may be joined to a cluster later, so keep the existing servers until then. The
-    // exception is a member that balances to itself.
+    // A member without peers may join a cluster later, so it does not count as joined and the
+    // existing servers are kept. The exception is a member that routes traffic to itself.
     const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();
     loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
   }

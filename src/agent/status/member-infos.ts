@@ -47,8 +47,8 @@ export function createMemberInfoProvider({
   }
 
   /**
-   * Returns current details for the given members. A member that has been reaped since is described
-   * from the given record.
+   * Returns current details for the given members. For a member that has since been reaped, the
+   * given record is used.
    */
   function describe(members: readonly Member[]): readonly MemberInfo[] {
     const self = serf.local.name;
@@ -106,7 +106,7 @@ export function toBasicMemberInfo(member: Member): MemberInfo {
   };
 }
 
-/** Rounds to microseconds. Finer digits are noise. */
+/** Rounds an RTT to microseconds, because finer precision is measurement noise. */
 function roundRtt(rtt: Millis | undefined): Millis | null {
   return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
 }

@@ -14,7 +14,7 @@ export const applicationOptions: readonly OptionSpec[] = options
   .filter(({ runOnly }) => runOnly === true)
   .flatMap(toFlagSpecs);
 
-/** Ends the description of commands that inherit the agent's flags. */
+/** The sentence that ends the help text of commands that inherit the agent's flags. */
 export const agentFlagsNote = 'All agent flags are also accepted; see "gossipd agent -h".';
 
 export const agentCommand: Command = {

@@ -42,8 +42,9 @@ const checkCommand: Command = {
 };
 
 /**
- * Checks only handlers that are given by path, because the agent's PATH may differ from this one.
- * `doctor` checks the rest.
+ * Returns warnings for handler scripts that cannot be executed. Only scripts given by path are
+ * checked, because the agent's PATH may differ from that of this process; `gossipd doctor` checks
+ * the others.
  */
 async function collectHandlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
   const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
@@ -120,7 +121,10 @@ function toRow(name: string, value: unknown, source: ConfigSource = defaultSourc
   return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
 }
 
-/** A scalar has a `source`. Lists and tags have `sources`, with the same shape as the value. */
+/**
+ * Converts a setting to its JSON form. A scalar has one `source`; lists and tags have `sources`,
+ * with the same shape as the value.
+ */
 function toSettingJson({ name, origin, value }: SettingView): [string, SettingJson] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];

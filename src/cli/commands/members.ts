@@ -92,7 +92,7 @@ export const membersCommand: Command = {
 };
 
 /**
- * Builds a member filter from {@link memberFilterOptions} and the deprecated `-role` flag. Throws
+ * Builds a member filter from {@link memberFilterFlags} and the deprecated `-role` flag. Throws
  * `OperatorError` for an invalid tag.
  */
 export function parseMemberFilter(args: ParsedArgs): MemberFilter {
@@ -103,8 +103,8 @@ export function parseMemberFilter(args: ParsedArgs): MemberFilter {
 }
 
 /**
- * Fetches and prints the member list. An invalid format is reported only after the agent has
- * responded.
+ * Fetches and prints the member list. The format is validated only after the agent has responded,
+ * so a connection error is reported first.
  */
 async function listMembers(
   filter: MemberFilter,

@@ -55,7 +55,7 @@ async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): 
     count += 1;
     lastAckAt = performance.now();
   };
-  // Serf's built-in ping query, which every member acks and none responds to.
+  // `_serf_ping` is Serf's built-in ping query. Members acknowledge it but send no response.
   const ping = { name: "_serf_ping", awaited: args.isEnabled("early") ? live : undefined };
   await sendQuery(agent, ping, onAck, onSent);
   if (args.isEnabled("verbose")) {
@@ -72,7 +72,10 @@ async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): 
   return count === live.length && !hasDuplicates ? 0 : 1;
 }
 
-/** Compares the acks with the alive members. As in Serf, the verdict depends only on `count`. */
+/**
+ * Compares the acks with the alive members. As in Serf, the result depends only on the number of
+ * acks (`count`), not on who sent them.
+ */
 function formatAckSummary(
   live: readonly string[],
   acked: ReadonlySet<string>,

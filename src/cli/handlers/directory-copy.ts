@@ -14,12 +14,13 @@ import { isExecutable, trySyscall } from "../../system/paths.js";
 import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./directory-snapshot.js";
 
 /**
- * Copies the directory `source` into `root` and returns the path of the copy. No other program knows the
- * copy, so a script that runs in it can write to relative paths without touching shared files.
+ * Copies the directory `source` into `root` and returns the path of the copy. The copy is private,
+ * so a script that runs in it can write to relative paths without affecting the real files.
  *
- * Every relative path that works in `source` should also work in the copy. Entries that are not copied
- * (large or unreadable files, sockets, `node_modules`, everything reached through `..`) are therefore
- * symbolic links to the originals. `excluded` is the scratch directory, which may lie inside `source`.
+ * Relative paths that work in `source` should also work in the copy. Entries that are not copied
+ * (large or unreadable files, sockets, `node_modules`, and everything reached through `..`) are
+ * therefore symbolic links to the originals. `excluded` is the scratch directory, which may lie
+ * inside `source`.
  */
 export function copyDirectory(source: string, root: string, excluded: string): string {
   const copy = join(root, source);
@@ -41,7 +42,10 @@ function copyEntries(source: string, copy: string, excluded: string): void {
   }
 }
 
-/** Returns false if the entry has to be linked instead. */
+/**
+ * Copies one directory entry. Returns false if it cannot be copied, in which case the caller
+ * creates a symbolic link to it.
+ */
 function copyEntry(from: string, to: string, name: string, excluded: string): boolean {
   const stats = lstatSync(from, { throwIfNoEntry: false });
   // Another program may have removed the entry since it was listed.
@@ -58,7 +62,10 @@ function copyEntry(from: string, to: string, name: string, excluded: string): bo
   return stats.isFile() && stats.size <= maxFileBytes && copyFile(from, to, stats);
 }
 
-/** Returns false if an executable cannot run from the copy, as on a `noexec` mount. */
+/**
+ * Copies a file with its timestamps. Returns false if the original is executable but the copy is
+ * not, as on a `noexec` mount.
+ */
 function copyFile(from: string, to: string, { atime, mtime }: Stats): boolean {
   copyFileSync(from, to);
   utimesSync(to, atime, mtime);

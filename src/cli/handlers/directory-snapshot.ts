@@ -8,7 +8,10 @@ import { trySyscall } from "../../system/paths.js";
 /** Maximum number of files in a watched directory. */
 export const maxWatchedFiles = 5_000;
 
-/** Larger files are compared by size and mtime only. */
+/**
+ * Maximum size of a file whose content is compared. Larger files are compared by size and mtime
+ * only.
+ */
 export const maxFileBytes = 1_048_576;
 
 /** Directories that are not watched because they hold no configuration. */
@@ -26,7 +29,10 @@ export type DirectorySnapshot = ReadonlyMap<string, FileState>;
 export interface ChangedFile {
   readonly path: string;
   readonly change: "created" | "changed" | "removed" | "mode changed";
-  /** Content of the file, or undefined if it is binary or too large. */
+  /**
+   * The file's content before and after the change. Undefined if the file did not exist, is binary
+   * or is too large.
+   */
   readonly before: string | undefined;
   readonly after: string | undefined;
 }
@@ -58,7 +64,8 @@ export function snapshotDirectories(
       );
     }
     for (const [index, path] of paths.entries()) {
-      // Other programs can add files during the test. That must neither fail it nor exhaust memory.
+      // Other programs can add files during the test. Files beyond the limit are recorded without
+      // their content, to bound memory use.
       const state = readFileState(path, index < maxWatchedFiles);
       if (state !== undefined) files.set(path, state);
     }

@@ -5,15 +5,15 @@ import type { Member } from "../../base/member.js";
 import { getPathKind } from "../../system/paths.js";
 import { createSampleMember } from "./members-file.js";
 
-/** The ways in which a script can mishandle a tag value. */
+/** Whether a script executed, glob-expanded or word-split a tag value. */
 export type Mishandling = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
 
 /**
- * The test data of one hostile run: members with a tag value that a careless shell script splits, globs or
- * executes.
+ * Generates the input for the hostile run of `handlers test`: members with a tag value that a shell
+ * script will word-split, glob-expand or execute unless it quotes the value correctly.
  *
- * The data carries a random marker, so text from another program or from an earlier run is never mistaken
- * for output of this run.
+ * The value contains a random marker, so that text from another program or an earlier run is never
+ * mistaken for output of this run.
  */
 export class HostileMembers {
   readonly marker = randomBytes(4).toString("hex");
@@ -45,10 +45,14 @@ export class HostileMembers {
     return [...members, ...hostile];
   }
 
-  /** Searches the script's output, the changed files and the arguments of the commands that it called. */
+  /**
+   * Detects unsafe handling of the tag value in `traces`: the script's output, the files that
+   * changed, and the arguments of the commands that it called.
+   */
   findMishandling(traces: readonly string[]): Mishandling {
     const remainders = traces.map((text) => text.replaceAll(this.#value, ""));
-    // A script that removes or encodes the spaces leaves some other character after the first word.
+    // The first word counts as split only if a delimiter follows it. A script that removes or
+    // encodes the spaces leaves another character there.
     const splitWord = new RegExp(`${this.#firstWord}(?=[\\s"',]|$)`, "m");
     return {
       executed: getPathKind(this.#executedPath) !== "missing",

@@ -3,11 +3,16 @@ import { relative } from "node:path";
 import { trySyscall } from "../../system/paths.js";
 import { maxFileBytes } from "./directory-snapshot.js";
 
-/** Files outside the watched directories that the script names and that changed while it ran. */
+/**
+ * Files outside the watched directories that the script refers to and that changed while it ran.
+ */
 export interface OutsideChanges {
-  /** The files for which there is evidence that the script wrote them. */
+  /** Changed files that the script is known to have written. */
   readonly written: readonly string[];
-  /** The others, which the script may only have read while another program wrote them. */
+  /**
+   * Changed files with an unknown writer. The script may only have read them while another program
+   * wrote them.
+   */
   readonly unattributed: readonly string[];
 }
 
@@ -19,7 +24,9 @@ export interface OutsideSearch {
   readonly watched: readonly string[];
   /** When the test started, in milliseconds since 1970. */
   readonly startedAt: number;
-  /** The marker of the hostile run, if there was one. */
+  /**
+   * The random string in the test data of the hostile run, or undefined if that run was skipped.
+   */
   readonly marker: string | undefined;
 }
 
@@ -28,7 +35,11 @@ const absolutePath = /(?<![\w.$}/])\/[\w.+@/-]+/g;
 /** Captures the target of `> /path`, `>> /path` or `tee /path`. */
 const outputTarget = /(?:>\|?|\btee(?:\s+-\S+)*\s)\s*["']?(\/[\w.+@/-]+)/g;
 
-/** A change counts as the script's if the script redirects output to the file, or the file has the marker. */
+/**
+ * Finds files outside the watched directories that the script refers to and that changed during the
+ * test. A change is attributed to the script if it redirects output to the file, or if the file
+ * contains the hostile run's marker.
+ */
 export function findOutsideChanges(search: OutsideSearch): OutsideChanges {
   const { commandArguments, marker, sources, startedAt, watched } = search;
   const named = [...sources, ...commandArguments].flatMap((text) => text.match(absolutePath) ?? []);

@@ -15,11 +15,12 @@ export interface SharedChange {
 }
 
 /**
- * Describes the changes to the watched directories, and saves the previous content of each file so that
- * the operator can restore it.
+ * Describes the changes to the watched directories, and backs up the previous content of each file
+ * so that the operator can restore it.
  *
- * Nothing is reverted. Comparing two snapshots does not show who wrote a file, and neither does the run's
- * `marker`: the script may pass it to another program, which writes it along with data of its own.
+ * Nothing is reverted, because another program may have made the change. Even a file that contains
+ * the run's `marker` may have been written by a program that the script called, together with data
+ * of its own.
  */
 export function describeSharedChanges(
   changes: readonly ChangedFile[],

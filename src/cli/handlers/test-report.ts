@@ -17,7 +17,8 @@ export interface HandlerWarning {
 }
 
 /**
- * If output stays open this long after the script exits, a background process must be holding it.
+ * Minimum time for which output must stay open after the script exits to report that a background
+ * process holds it.
  */
 const heldOutputThreshold: Millis = 250;
 

@@ -50,7 +50,10 @@ export interface HandlerTestReport {
   readonly files: readonly ChangedFile[];
   /** Files outside the watched directories that the script wrote. */
   readonly outside: readonly string[];
-  /** Files outside the watched directories that the script names, and that any program may have changed. */
+  /**
+   * Changed files outside the watched directories that the script refers to, but that another
+   * program may have written.
+   */
   readonly outsideUnattributed: readonly string[];
   /** Undefined if the hostile run was skipped. */
   readonly hostile: HostileRun | undefined;
@@ -68,14 +71,18 @@ interface HostileRun {
 
 /** The files that changed during the hostile run. The field names are part of the JSON output. */
 export interface HostileChanges {
-  /** Files that the script changed only in its private copy of the working directory, by their real paths. */
+  /**
+   * Files that the script changed only in its private copy of the working directory. They are
+   * listed by their original paths.
+   */
   readonly done: readonly string[];
+  /** Real files in the watched directories that changed. These changes are not reverted. */
   readonly left: readonly SharedChange[];
-  /** Always null, because no file is overwritten. Programs that read the JSON output expect the field. */
+  /** Always null. The field remains for compatibility with programs that read the JSON output. */
   readonly keptIn: string | null;
 }
 
-/** Larger scripts are not searched for commands and paths. */
+/** Maximum size of a script that is searched for commands and paths. */
 const maxScriptBytes = 262_144;
 
 /** Maximum number of distinct commands that get a recording shim. */

@@ -95,8 +95,8 @@ const controlCommands: readonly ControlCommandSpec[] = [
 ];
 
 /**
- * Control commands are sent as cluster queries, so balancers do not need a control port of their
- * own.
+ * The `lb` subcommands that control running balancers. They are sent as cluster queries, so
+ * balancers need no control port of their own.
  */
 export const controlSubcommands: readonly Subcommand[] = controlCommands.map((spec) => {
   const { name, summary, description, operands, options = [], parse } = spec;

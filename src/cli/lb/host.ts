@@ -20,7 +20,10 @@ export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
   after: schedule,
 };
 
-/** Calls {@link LoadBalancer.open}, importing the module lazily. */
+/**
+ * Opens a load balancer, importing its module lazily. In `keep` mode it manages the proxies; in
+ * `look` mode it is read-only. See {@link LoadBalancer.open}.
+ */
 export async function openBalancer(
   config: LbConfig,
   log: Log,

@@ -179,7 +179,10 @@ function formatApplyResult(status: BalancerStatus): string {
   return formatWithUnresolved(name, lines, status);
 }
 
-/** The ways in which the proxy still differs from cluster membership after a reconciliation. */
+/**
+ * The remaining differences between the proxy and cluster membership after a reconciliation:
+ * deferred changes, held servers and rejected members.
+ */
 interface UnresolvedChanges extends Pick<BalancerStatus, "waits" | "refused"> {
   readonly holds: readonly Omit<PoolHold, "until">[];
 }

@@ -30,7 +30,10 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   return [...(virtualIp ? [formatVirtualIp(virtualIp, now)] : []), ...balancers].join("\n");
 }
 
-/** Returns the label for a condition. The JSON value `in step` is kept for compatibility. */
+/**
+ * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
+ * compatibility, is shown as "in sync".
+ */
 export function formatCondition(condition: BalancerStatus["condition"]): string {
   return condition === "in step" ? "in sync" : condition;
 }

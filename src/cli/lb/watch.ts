@@ -56,8 +56,8 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
     terminal.onInterrupt(resolve);
     terminal.onTerminate(resolve);
   });
-  // The balancer makes no claim until the sidecar has supplied a member list, so `sidecar` is
-  // initialised by then.
+  // `sidecar` is declared below. It is initialised before this callback runs, because the balancer
+  // claims the virtual IP only after the sidecar has supplied a member list.
   const claim = (text: string): void => void sidecar.claim(text);
   const balancer = await openBalancer(config, log, "keep", lockTimeout, { publishClaim: claim });
   const connect = () => connectAgent(args, terminal);
@@ -88,8 +88,8 @@ function parseLogLevel(args: ParsedArgs): LogLevel {
 }
 
 /**
- * Member events only trigger a re-read. The member list is the source of truth, because an agent
- * may coalesce or drop events.
+ * The events that the sidecar subscribes to. A member event only triggers a re-read of the member
+ * list, which is the source of truth because an agent may coalesce or drop events.
  */
 const eventFilter = [...memberEvents, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
 
@@ -184,7 +184,8 @@ export class Sidecar {
       this.#warmUp = this.#accepted && new WarmUp(this.#deps);
       log.info({ member: this.#self }, "connected to agent");
       await this.#refresh(agent);
-      // A failure to set this tag only means that drains are not acknowledged.
+      // A failure to set the balancer tag is not fatal. Draining members then do not wait for this
+      // balancer.
       const names = balancer.names.join(",");
       if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
       await this.#setTag(vipClaimTag, this.#claim);
@@ -226,7 +227,7 @@ export class Sidecar {
 
   async #handleEvent(agent: RpcClient, event: RpcEvent): Promise<void> {
     const { balancer, log, now } = this.#deps;
-    // Refresh for queries too, because the sender has usually just changed its tags.
+    // Queries also trigger a refresh, because their sender has usually just changed its tags.
     await this.#refresh(agent);
     if (event.kind !== "query") return;
     const response = handleLbQuery(balancer, event.name, event.payload, now());

@@ -11,6 +11,10 @@ export type FeedState<T> =
   | { readonly kind: "disconnected"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "connected"; readonly value: T };
 
+/**
+ * Options of {@link followAgent}: how to connect to an agent, what to read from it, and where to
+ * report the result.
+ */
 export interface AgentFeed<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;

@@ -7,7 +7,7 @@ export type Style = keyof typeof styleCodes;
 export type Colorize = (text: string, ...styles: readonly Style[]) => string;
 
 export interface Cell {
-  /** Must not contain control characters. */
+  /** The cell's text, which must not contain control characters. */
   readonly text: string;
   readonly styles?: readonly Style[];
 }
@@ -38,7 +38,7 @@ export function createColorizer(enabled: boolean): Colorize {
 
 /**
  * Renders a table, header first, with each line truncated to `width`. The last column gets the
- * remaining width, and shrinkable columns give way so that it has up to {@link minColumnWidth}
+ * remaining width. Shrinkable columns are narrowed if necessary to leave it {@link minColumnWidth}
  * characters.
  */
 export function renderTable(

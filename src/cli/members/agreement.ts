@@ -41,9 +41,12 @@ export interface Agreement {
 export interface DivergentView {
   readonly digest: string;
   readonly nodes: readonly string[];
-  /** Undefined if the differences could not be determined. */
+  /** The differences from the local view, or undefined if they could not be determined. */
   readonly differences: readonly ViewDifference[] | undefined;
-  /** Whether only the first members were compared, so that there may be more differences. */
+  /**
+   * Whether the comparison is incomplete, so that `differences` may be missing entries. True if the
+   * page limit was reached, or if this view was not compared at all.
+   */
   readonly partial: boolean;
 }
 
@@ -101,7 +104,8 @@ async function compareOnce(agent: RpcClient, node: string) {
   const alive = getAliveNames(members);
   const responses = await queryDigests(agent, { awaited: alive });
   const digests = new Map(Array.from(responses, ([name, { digest }]) => [name, digest]));
-  // A Serf agent does not respond for itself, so use the digest computed locally.
+  // The local agent may be a Serf agent, which does not answer the view query, so its digest is
+  // computed here.
   digests.set(node, view.digest);
   const groups = groupByDigest(digests);
   const divergent: DivergentView[] = [];

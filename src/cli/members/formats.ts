@@ -11,7 +11,7 @@ import { escapeControls, escapeJsonCharacter, toSortedObject } from "../output.j
 
 export interface FormattedMembers {
   readonly text: string;
-  /** Explains each item that was omitted from the output. */
+  /** One warning for each member or tag that was omitted from the output. */
   readonly warnings: readonly string[];
 }
 

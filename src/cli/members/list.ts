@@ -28,12 +28,16 @@ interface DampingHold {
 
 /** The members known to an agent, and the flap damping holds on them. */
 export interface MemberListing {
-  /** Sorted by name. */
+  /** The members, sorted by name. */
   readonly members: readonly Member[];
+  /** The flap damping holds, keyed by node name. */
   readonly held: ReadonlyMap<string, readonly DampingHold[]>;
 }
 
-/** Fetches the member list. `includeDamping` costs an extra request and a file read. */
+/**
+ * Fetches the member list, sorted by name. With `includeDamping` it also fetches the flap damping
+ * holds, which takes an extra request and a file read.
+ */
 export async function fetchMemberListing(
   agent: RpcClient,
   filter: MemberFilter,

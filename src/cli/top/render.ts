@@ -199,7 +199,10 @@ function getDisplayStatus({ status, suspectedBy }: TopMember): string {
   return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
 }
 
-/** Members arrive sorted by name and the sort is stable, so `name` needs no comparison. */
+/**
+ * The comparator for each sort order. Members arrive sorted by name and the sort is stable, so the
+ * `name` order needs no comparison.
+ */
 const comparators: Record<SortOrder, (a: TopMember, b: TopMember) => number> = {
   trouble: (a, b) =>
     compareStatusSeverity(getDisplayStatus(a), getDisplayStatus(b)) ||

@@ -25,10 +25,13 @@ export interface TopSnapshot {
   /** Lifeguard awareness score, or null if the agent does not report it. */
   readonly health: number | null;
   readonly encrypted: boolean;
-  /** Sorted by name. */
+  /** The members, sorted by name. */
   readonly members: readonly (TopMember | MemberInfo)[];
   readonly handlers: readonly HandlerState[] | null;
-  /** Null if the agent has no balancers or their status cannot be read from this machine. */
+  /**
+   * The status of each balancer, or null if the agent has none or their status is stale or cannot
+   * be read from this machine.
+   */
   readonly balancers: readonly BalancerStatus[] | null;
 }
 
@@ -71,7 +74,10 @@ export function createTopReader(filter: MemberFilter): (agent: RpcClient) => Pro
     };
   };
 
-  /** A Serf agent does not report RTTs, so estimate them from coordinates and cache the result. */
+  /**
+   * Fetches the members from a Serf agent. Serf does not report RTTs, so they are estimated from
+   * coordinates and cached.
+   */
   async function fetchSerfMembers(agent: RpcClient, node: string): Promise<TopMember[]> {
     const members = await fetchMembers(agent, filter);
     if (performance.now() - estimatedAt >= coordinateCacheTtl) {

@@ -29,7 +29,10 @@ const responseGracePeriod: Millis = 700;
  */
 const maxRelayedClusterSize = 50;
 
-/** Maximum number of members to query for additional pages. More would add no new information. */
+/**
+ * Maximum number of members to query for additional pages. It bounds the number of queries in a
+ * large cluster.
+ */
 const maxPaginatedMembers = 40;
 
 const dictionary = Buffer.from(whyDictionary);
@@ -53,7 +56,10 @@ export async function collectWhyReports(
   since: Millis,
 ): Promise<CollectedReports> {
   const startedAt = Date.now();
-  /** Keyed by node name, so it is bounded by the cluster size. */
+  /**
+   * The pages received from each member, keyed by node name. The map is bounded by the cluster
+   * size.
+   */
   const partials = new Map<string, PartialReport>();
   const acked = new Set<string>();
   await requestPage(0, expected);
@@ -105,8 +111,8 @@ export async function collectWhyReports(
 }
 
 /**
- * Returns the members that have more pages. `node` comes first because it knows the most about
- * itself.
+ * Returns the members that have more pages, up to {@link maxPaginatedMembers}. `node` comes first,
+ * because its own history is the most relevant.
  */
 function selectMembersWithMorePages(
   partials: ReadonlyMap<string, PartialReport>,

@@ -133,7 +133,10 @@ export class EventHub {
     this.stateHandlers.replace(specs.filter(isStateSpec));
   }
 
-  /** Returns the scripts by filter for the agent's stats. See {@link scriptsByFilter}. */
+  /**
+   * Returns the configured scripts grouped by filter, for the agent's stats. See {@link
+   * groupScriptsByFilter}.
+   */
   handlers(): ReadonlyMap<string, string> {
     return scriptsByFilter(this.#specs);
   }
@@ -144,8 +147,8 @@ export class EventHub {
   }
 
   /**
-   * Returns a script's queue depth and backoff state. The depth includes events queued for other
-   * scripts on the same worker.
+   * Returns a script's queue depth and retry backoff state. The depth includes events queued for
+   * other scripts on the same worker.
    */
   getQueueStatus({ kind, script }: ConfiguredScript): {
     waiting: number;
@@ -166,9 +169,10 @@ export class EventHub {
   }
 
   /**
-   * Reruns an event handler. Resolves with the ID of the new run when it finishes, or with
-   * undefined if the script did not run. Rejects with `OperatorError` if no handler for the script
-   * matches the event or the rerun queue is full.
+   * Delivers an event to an event handler again and resolves when the script has finished. Resolves
+   * with the ID of the new run, or with undefined if the script did not run or this is a crash
+   * recovery. Rejects with `OperatorError` if no handler for the script matches the event or the
+   * rerun queue is full.
    */
   rerun(script: string, replay: ReplayedEvent): Promise<number | undefined> {
     return new Promise((done) => {
@@ -210,8 +214,8 @@ export class EventHub {
     const spec = specs.find(
       ({ retry, script }) => retry && this.journal.redactScript(script) === name,
     );
-    // After a restart, event handlers get a join for every alive member and state handlers get the
-    // full list anyway.
+    // State runs and joins need no replay. After a restart, event handlers receive a join for every
+    // alive member and state handlers receive the full member list.
     if (spec === undefined || kind === "state" || kind === "member-join") return;
     const event = eventForRerun(record, members);
     if ("refusal" in event) {

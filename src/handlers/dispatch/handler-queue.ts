@@ -46,9 +46,7 @@ interface QueueEntry<T> {
  * of changes, so flapping members cannot starve messages.
  */
 export class HandlerQueue {
-  /**
-   * Number of member changes that were coalesced into a newer one. No information is lost by this.
-   */
+  /** Number of member changes that were coalesced into a newer change for the same member. */
   merged = 0;
   /** Number of user events, queries and member changes dropped because the queue was full. */
   dropped = 0;
@@ -56,15 +54,18 @@ export class HandlerQueue {
   expired = 0;
   readonly #limits: typeof queueLimits;
   /**
-   * Pending changes by member name, in sequence order. Holds at most {@link queueLimits.members}
+   * Pending changes by member name, in sequence order. Holds at most `handlerQueueLimits.members`
    * entries.
    */
   readonly #changes = new Map<string, QueueEntry<readonly QueuedChange[]>>();
-  /** Pending user events and queries, at most {@link queueLimits.messages}. */
+  /** Pending user events and queries, at most `handlerQueueLimits.messages`. */
   readonly #messages: QueueEntry<Message>[] = [];
   #payloadBytes = 0;
   #nextSeq = 0;
-  /** Whether the pending member changes have already yielded to one message. */
+  /**
+   * Whether a message was just dequeued ahead of the pending member changes, so that the changes go
+   * next.
+   */
   #yielded = false;
 
   constructor(limits = queueLimits) {
@@ -77,7 +78,7 @@ export class HandlerQueue {
   }
 
   /**
-   * Adds an event. `wanted` is whether any handler of this queue has a filter that matches the
+   * Adds an event. `isSubscribed` is true if the filter of any handler on this queue matches the
    * event.
    */
   push(event: SerfEvent, wanted: boolean): void {
@@ -235,8 +236,8 @@ function rebaseChange(earlier: QueuedChange, later: QueuedChange): QueuedChange 
  *   so that a member that rejoins at a new address is first removed at the old one.
  * - An update is folded into a pending join, or else replaces a pending update.
  *
- * An update that the handler does not subscribe to (`wanted` is false) still refreshes the data of
- * a pending join.
+ * An update that the handler does not subscribe to (`isSubscribed` is false) still refreshes the
+ * data of a pending join.
  */
 function mergeChange(
   pending: readonly QueuedChange[],

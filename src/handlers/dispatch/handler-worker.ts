@@ -19,7 +19,10 @@ export interface ReplayedEvent {
 
 interface RerunRequest extends ReplayedEvent {
   readonly handler: HandlerSpec;
-  /** Called with the ID of the new run, or with undefined if the script did not run. */
+  /**
+   * Called when the request has been processed. Receives the ID of the new run for a manual rerun,
+   * and undefined for a crash recovery or if the script did not run.
+   */
   readonly done: (run: number | undefined) => void;
 }
 
@@ -54,7 +57,7 @@ export class HandlerWorker {
   #handlers: readonly HandlerSpec[];
   /** Queued rerun requests, at most {@link maxQueuedReruns}. */
   readonly #reruns: RerunRequest[] = [];
-  /** The current retry backoff, if any. Calling `end` finishes it early. */
+  /** The current retry backoff, if any. Its `end` callback cuts the wait short. */
   #backoff: (Backoff & { readonly end: () => void }) | undefined;
   /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
   readonly #mergedReruns: RerunRequest[] = [];
@@ -63,8 +66,9 @@ export class HandlerWorker {
   #lastDropWarning = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
 
   /**
-   * `previous` holds the workers from before a reload. This worker waits for those that share a
-   * script with it.
+   * Creates a worker. `previous` holds the workers from before a configuration reload. The new
+   * worker waits for those that share a script with it, so that a script never runs concurrently
+   * with itself.
    */
   constructor(
     handlers: readonly HandlerSpec[],
@@ -231,8 +235,8 @@ export class HandlerWorker {
   }
 
   /**
-   * Runs the script when a slot is free. Resolves with undefined if the event is a query that has
-   * expired by then.
+   * Runs the script once the semaphore grants a permit. Resolves with undefined if the runner has
+   * stopped or the event is a query that has expired by then.
    */
   #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<CompletedRun | undefined> {
     const { now, runner, semaphore } = this.#context;

@@ -15,13 +15,13 @@ interface StateWorker {
   /** Callbacks of pending rerun requests, which force a run even if the list is unchanged. */
   readonly waiters: ((run: number | undefined) => void)[];
   /**
-   * The list of the last run, whether it succeeded or is in backoff. The script is not run again
-   * for the same list.
+   * The member list passed to the last run, whether or not it succeeded. Cleared when a retry is
+   * due, so that the script runs again for the same list.
    */
   lastDelivered?: readonly Member[] | undefined;
   /**
-   * Failures since the last success: their total count, the list of the last failure, and the
-   * number of attempts with that list.
+   * State of the current failure streak. `times` counts the failures since the last success, `list`
+   * is the member list of the last failed run, and `tries` counts the attempts with that list.
    */
   failed?: { times: number; list: readonly Member[]; tries: number } | undefined;
   backoff?: (Backoff & { readonly cancel: () => void }) | undefined;
@@ -132,7 +132,8 @@ export class StateHandlers {
     worker.isWorking = true;
     const { script } = worker.spec;
     let hasRun = true;
-    // A rerun request may have arrived after the last check.
+    // Also loop while rerun requests are pending, because one may arrive after `#runIfNeeded` has
+    // checked for them.
     while (hasRun || worker.waiters.length > 0) {
       const run = Promise.resolve(this.#runChains.get(script)).then(() =>
         this.#runIfNeeded(worker),

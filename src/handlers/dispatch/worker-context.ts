@@ -30,7 +30,10 @@ export interface Backoff {
 export class Semaphore {
   /** The number of free permits. Negative while there are waiters. */
   #permits: number;
-  /** Bounded by the number of workers, which each wait for at most one permit. */
+  /**
+   * Callbacks waiting for a permit. Bounded by the number of workers, because each waits for at
+   * most one.
+   */
   readonly #waiters: (() => void)[] = [];
 
   constructor(count: number) {

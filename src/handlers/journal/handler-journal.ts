@@ -81,8 +81,8 @@ class HandlerStats {
 }
 
 /**
- * Maximum number of runs to retain. With the largest outputs they take about 1 MB, but most scripts
- * print nothing.
+ * Maximum number of runs to retain. The runs take about 1 MB if every script prints the maximum
+ * output, and usually much less.
  */
 const maxRuns = 512;
 
@@ -101,9 +101,9 @@ export class HandlerJournal {
    * handle joins, leaves and failures.
    */
   readonly #present = new Map<string, Set<string>>();
-  /** Statistics of the configured handlers, by {@link statsKey}. */
+  /** Statistics of the configured handlers, keyed by {@link getStatsKey}. */
   readonly #stats = new Map<string, HandlerStats>();
-  /** Filters of the configured handlers, by {@link statsKey}. */
+  /** Filters of the configured handlers, keyed by {@link getStatsKey}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
   #nextId = 1;
@@ -249,8 +249,9 @@ export class HandlerJournal {
   }
 
   /**
-   * Compares the members that a script has seen with the alive ones in `members`. Pass undefined to
-   * skip the comparison while events are pending. Returns null if the script is not tracked.
+   * Compares the members whose join a script has processed with the alive members in `members`.
+   * Pass undefined to skip the comparison while events are still queued. Returns null if the script
+   * is not tracked.
    */
   getSeenMembers(script: string, members: readonly Member[] | undefined): HandlerMemberView | null {
     const present = this.#present.get(this.redactScript(script));

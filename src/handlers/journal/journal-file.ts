@@ -47,15 +47,15 @@ export class JournalFile {
   /** Tracks write errors. While writes are failing, the file is missing lines. */
   readonly #writeErrors: DiskErrorTracker;
   #fd: number | undefined;
-  /**
-   * Size of the data appended since the last rewrite. `#baseBytes` is the file size right after
-   * that rewrite.
-   */
+  /** Size of the data appended since the last rewrite. */
   #appendedBytes = 0;
+  /** File size immediately after the last rewrite. */
   #baseBytes = 0;
   #retryAt: Instant = 0;
 
-  /** Rewrites the file. Throws {@link OperatorError} on failure. */
+  /**
+   * Compacts the journal file and opens it for appending. Throws {@link OperatorError} on failure.
+   */
   constructor(deps: JournalFileDeps) {
     this.#deps = deps;
     this.#writeErrors = new DiskErrorTracker(deps.log, deps.path, {

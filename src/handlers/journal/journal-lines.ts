@@ -17,7 +17,10 @@ export type JournalLine =
   /** The start of a run. `run.names` lists all members passed to the script. */
   | { readonly kind: "begun"; readonly run: RunRecord }
   | { readonly kind: "ended"; readonly id: number; readonly end: RunEnd }
-  /** The members that a script had seen as present when the file was last rewritten. */
+  /**
+   * The members whose join a script had processed, and that had not departed, as of the last
+   * compaction.
+   */
   | { readonly kind: "seen"; readonly script: string; readonly present: readonly string[] };
 
 /**
@@ -36,8 +39,8 @@ const runResults: readonly RunEnd["result"][] = [
 ];
 
 /**
- * Serializes the whole journal. `present` maps each script to the members that it has seen as
- * present.
+ * Serializes the whole journal. `present` maps each script to the members whose join it has
+ * processed and that have not departed since.
  */
 export function serializeJournal(
   nextId: number,

@@ -8,23 +8,28 @@ import type { MemberEvent, UserEvent } from "../../serf/events.js";
 export const maxRecordedNames = 1_024;
 
 /**
- * Maximum number of member names stored for a state handler run, because these lists are long and
- * frequent.
+ * Maximum number of member names stored for a state handler run. It is lower than for events,
+ * because every run receives the full member list.
  */
 export const maxRecordedStateNames = 64;
 
 /**
- * Maximum number of departed members whose full details are stored per run. The others cannot be
- * replayed once they are reaped.
+ * Maximum number of departed members whose full details are stored per run. Members beyond this
+ * limit cannot be replayed once they are reaped.
  */
 export const maxRecordedDepartures = 64;
 
-/** Larger payloads are not kept for reruns. Serf's default limit for user events is 512 bytes. */
+/**
+ * Maximum size of a user event payload that is kept for reruns. Serf's default limit for user
+ * events is 512 bytes.
+ */
 export const maxRecordedPayloadBytes = 4_096;
 
-/** What triggered a run. */
+/** The cause, attempt number and retry policy of a handler run. */
 export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
-  /** Whether the run is retried if it fails. */
+  /**
+   * Whether the run will be retried if it fails. The field name is part of the journal file format.
+   */
   readonly again: boolean;
 }
 

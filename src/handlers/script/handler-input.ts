@@ -41,7 +41,7 @@ const maxMemberPortsBytes = 64 * 1024;
 const maxNameLength = 32 * 1024;
 
 /**
- * Builds a handler's environment: the inherited variables (see {@link inheritedEnvironment}),
+ * Builds a handler's environment: the inherited variables (see {@link getInheritedEnvironment}),
  * overridden by Serf's `SERF_*` variables.
  *
  * `SERF_MEMBER_PORTS` is a gossipd extension, set for member events and state handlers, because

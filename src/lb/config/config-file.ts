@@ -209,7 +209,7 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): Decoded<Pool
   return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
 }
 
-/** The same size limit as for all proxy config files. */
+/** Maximum size of a proxy config file that is read to detect its kind. */
 const maxFileBytes = 16 * 1024 * 1024;
 
 /**

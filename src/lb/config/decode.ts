@@ -31,7 +31,7 @@ export class ConfigLocation {
     return this.#child(`${this.path}[${index}]`);
   }
 
-  /** Records a one-line validation error at this location and returns `invalid`. */
+  /** Records a one-line validation error at this location and returns `invalidValue`. */
   reject(message: string): typeof invalid {
     this.#errors.push(this.path === "" ? message : `${this.path}: ${message}`);
     return invalid;

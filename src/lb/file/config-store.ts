@@ -62,7 +62,10 @@ export class ConfigStore {
   #lastRead: Buffer | undefined;
   /** Cached contents, which are valid until the file's change stamp differs. */
   #cache: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
-  /** The contents that we last wrote. Only contents written by others need a backup. */
+  /**
+   * The contents that this store last wrote. A rollback backs up the file only if it differs from
+   * them.
+   */
   #lastWritten: Buffer | undefined;
   /** Encoding detected at the last read, which writes preserve. */
   #encoding: Encoding = "utf8";
@@ -242,7 +245,7 @@ export class ConfigStore {
       this.#fallbackStagingPath,
       temporaryPath(this.#journal),
     ]) {
-      // Ignore errors: a read-only directory contains no leftovers.
+      // Errors are ignored, because a read-only directory cannot contain our temporary files.
       await this.#disk.rm(path, { force: true }).catch(() => {});
     }
   }

@@ -6,8 +6,8 @@ import { errnoCode, formatSystemError } from "../../base/system-errors.js";
 import { decodeLossless } from "../../system/text-encoding.js";
 
 /**
- * The file system operations in use, injectable so that tests can make each one fail. All are
- * asynchronous, because a slow fsync must not stop the agent from acking probes.
+ * The file system operations that the load balancer uses, injectable so that tests can make each
+ * one fail. All are asynchronous, because a slow fsync must not stop the agent from acking probes.
  */
 export type Disk = typeof realDisk;
 

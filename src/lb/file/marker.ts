@@ -43,7 +43,7 @@ export function findBlocks(
 /**
  * Replaces the contents of the given blocks and preserves every other byte. The new lines take
  * their indentation and line ending from the begin marker. Throws in the same cases as {@link
- * findBlocks}.
+ * findManagedBlocks}.
  */
 export function replaceBlocks(
   text: string,
@@ -70,7 +70,7 @@ export function replaceBlocks(
 
 /**
  * Returns `text` with the blocks of `pools` copied from `source`. Throws in the same cases as
- * {@link findBlocks}.
+ * {@link findManagedBlocks}.
  */
 export function copyBlocks(
   text: string,

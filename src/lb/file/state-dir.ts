@@ -39,8 +39,8 @@ export class StateDir {
   }
 
   /**
-   * Creates the directory with mode 0700 and locks it. Throws StateInUseError or another
-   * OperatorError.
+   * Creates the directory with mode 0700 and locks it. Throws StateDirLockedError if another
+   * process holds the lock, and OperatorError on I/O errors.
    */
   static async open(path: string, log: Log): Promise<StateDir> {
     try {
@@ -158,8 +158,8 @@ let lockCounter = 0;
  * creating the next file and only then removes the older ones, so it never removes a lock that is
  * newer than its own.
  *
- * Returns a function that releases the lock. Throws {@link StateInUseError} if a running process
- * holds it.
+ * Returns a function that releases the lock. Throws {@link StateDirLockedError} if a running
+ * process holds it.
  */
 async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   lockCounter += 1;
@@ -195,7 +195,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
 }
 
 /**
- * Returns the next lock number. Throws StateInUseError if the owner of the newest lock is still
+ * Returns the next lock number. Throws StateDirLockedError if the owner of the newest lock is still
  * running.
  */
 async function nextLockNumber(directory: string): Promise<number> {

@@ -226,8 +226,8 @@ function toTemplateServer({ node, ip: addr, port, weight, admission, tags: all }
 }
 
 /**
- * Returns a hint that names a member without the tag that the template references. One such member
- * breaks rendering for all.
+ * Returns an error hint that names a member that lacks the tag that the template references. A
+ * single such member makes the whole template fail.
  */
 function missingTagHint({ pools }: DesiredState, problem: string): string {
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];

@@ -91,8 +91,8 @@ export function effectiveBinds(
 }
 
 /**
- * Rejects a configuration whose `bind` directives differ from the live ones. Membership never
- * changes them, so a difference indicates a costly template error.
+ * Throws OperatorError if the `bind` directives differ from the live ones. Membership changes never
+ * affect them, so a difference usually indicates a template error.
  */
 export function rejectBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [

@@ -46,8 +46,9 @@ import {
 } from "./state-filter.js";
 
 /**
- * State store key that records what the serving process has loaded, which HAProxy cannot report. It
- * determines whether a reload is needed, including after a gossipd restart or an external reload.
+ * State store key for the configuration that the serving process has loaded, which HAProxy cannot
+ * report. It determines whether a reload is needed, including after a gossipd restart or an
+ * external reload.
  */
 const loadedKey = "haproxy loaded";
 
@@ -67,15 +68,20 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #running: RunningHaproxy;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ParsedConfig>();
-  /** Cache of shape hashes, which every poll needs. */
+  /**
+   * Cached hash of each config's structure (see {@link ProxyDriver.shape}), which every poll needs.
+   */
   readonly #shapes = new WeakMap<ParsedConfig, string>();
-  /** Hashes of the shapes that passed validation, at most {@link maxCachedTexts}. */
+  /** Structure hashes of the configs that passed validation, at most {@link maxCachedTexts}. */
   #validatedShapes: readonly string[] = [];
   /** The config file as last read from disk. */
   #diskConfig: ParsedConfig | undefined;
   /** The last known locations of the pools. */
   #poolLocations: readonly PoolLocation[] = [];
-  /** Memoised, because every health check of every member needs the transport. */
+  /**
+   * Returns a pool's health check transport. Memoised, because it is needed for every health check
+   * of every member.
+   */
   readonly #transportForPool = weakMemoize((location: PoolLocation) => {
     const options = resolveServerOptions(
       this.#config,
@@ -320,9 +326,9 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   /**
-   * Returns true if the file was modified after a process with an unknown configuration started. A
-   * process that started after the last write is recorded as having loaded the file, whoever
-   * started it.
+   * Returns true if the file was modified after the serving process started and the process's
+   * configuration is not recorded. As a side effect, a process that started after the last write is
+   * recorded as having loaded the file.
    */
   #isFileNewer(config: ParsedConfig, modified: number, { process }: ProxyObservation): boolean {
     if (this.#getLoaded(process) !== undefined) return false;
@@ -357,9 +363,9 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   /**
-   * Validates a text that another program may have written. New `bind` directives are determined
-   * against what the process loaded, because the changed file no longer shows where HAProxy
-   * listens.
+   * Validates the config again before a reload, because another program may have written it. New
+   * `bind` directives are compared with those that the process loaded, because the changed file no
+   * longer shows where HAProxy listens.
    */
   async #revalidate(next: ParsedConfig): Promise<void> {
     const { file } = this.#config;

@@ -61,7 +61,7 @@ export async function findHaproxyLaunch(file: string): Promise<HaproxyLaunch> {
   return (await loads(debian)) ? debian : defaultLaunch(file);
 }
 
-/** Returns the fallback assumption that HAProxy loads only `file`. */
+/** Returns the fallback launch details, which assume that HAProxy loads only `file`. */
 function defaultLaunch(file: string): HaproxyLaunch {
   const directory = process.cwd();
   return { process: undefined, directory, configurations: [file], variables: process.env };

@@ -150,7 +150,8 @@ function listBackends(pools: readonly RuntimePool[]): readonly string[] {
 }
 
 /**
- * Only this many of the newest old workers are queried. The reload throttle keeps their number low.
+ * Maximum number of old workers to query, newest first. The reload throttle normally keeps their
+ * number below this.
  */
 const maxQueriedWorkers = 8;
 

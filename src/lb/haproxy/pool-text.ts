@@ -18,9 +18,10 @@ import {
 import { assignSlots } from "./slots.js";
 
 /**
- * How members are represented in the file: in pre-allocated slots, or with one line each. A
- * `dynamic` server's name changes with its options, so a matching name implies matching options. A
- * `named` server's name does not.
+ * How members are represented in the config file. In `slots` mode they fill pre-allocated server
+ * lines. In `dynamic` mode each has its own line and is added through the runtime API; its name
+ * includes a hash of its options. In `named` mode each has its own line, and every change needs a
+ * reload.
  */
 export type ServerLineMode = "slots" | "dynamic" | "named";
 
@@ -124,8 +125,8 @@ export function rejectSharedBackends(locations: readonly PoolLocation[], file: s
 }
 
 /**
- * Returns `text` without the values that the runtime API can change. Texts with the same shape need
- * no reload.
+ * Returns the structure of a config file: `text` without the values that the runtime API can
+ * change. Switching between two texts with the same structure needs no reload.
  */
 export function computeConfigShape(
   text: string,

@@ -40,7 +40,7 @@ const masterGrace: Millis = 500;
  */
 const requestTimeout: Millis = 500;
 
-/** Polling interval for drains that no command can speed up. */
+/** Polling interval while waiting for in-flight requests to finish in reload-only mode. */
 const drainPollInterval: Millis = 250;
 
 /**
@@ -216,8 +216,9 @@ function describeWaitMode(state: Pick<MasterState, "master" | "worker" | "failed
 }
 
 /**
- * Plans for an HAProxy that is updated only through its file, where any difference needs a reload.
- * Without a runtime socket no servers are visible, and only `stale` can trigger a reload.
+ * Returns the plan for an HAProxy that is updated only through its config file, where any
+ * difference needs a reload. Without a runtime socket no servers are visible, and only
+ * `staleReason` can trigger a reload.
  */
 export function planReload(
   pools: readonly PlannedPool[],

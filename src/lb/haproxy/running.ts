@@ -121,9 +121,9 @@ export class RunningHaproxy {
   }
 
   /**
-   * Queries the master. An unreachable master matters only for reloads, so it is just logged once.
-   * The first failure returns the previous state, because the master is briefly unreachable after
-   * each reload.
+   * Queries the master's state. An unreachable master only affects reloads, so the error is logged
+   * once and not thrown. The first failure returns the previous state, because the master is
+   * briefly unreachable after each reload.
    */
   async #queryMaster(): Promise<MasterState | undefined> {
     try {

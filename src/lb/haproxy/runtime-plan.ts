@@ -21,7 +21,9 @@ import type { ServerLine } from "./server-lines.js";
 export type DrainStartTimes = ReadonlyMap<string, Instant>;
 
 export interface RuntimePlan extends ProxyPlan {
-  /** Pass this to the next `planSlots` call if the plan is applied. */
+  /**
+   * The drain start times to pass to the next `planRuntimeUpdates` call if this plan is applied.
+   */
   readonly drains: DrainStartTimes;
 }
 
@@ -102,8 +104,8 @@ function planPool(
 }
 
 /**
- * Returns the drains to defer because they would leave the pool without a serving server although
- * it should have one. Immediate removals are never deferred.
+ * Returns the drains that must be deferred because they would leave the pool without a ready server
+ * while the desired state has one. Immediate removals are never deferred.
  */
 function findDeferredDrains(
   pool: PlannedPool,
@@ -117,9 +119,10 @@ function findDeferredDrains(
 }
 
 /**
- * Orders the actions. Additions precede removals so that the pool is never empty. In an exclusive
- * pool removals come first, so that there are never two primaries. Urgent steps run before the file
- * is written, so actions that must not follow them become urgent too.
+ * Sorts the actions into execution order. Additions precede removals so that the pool is never
+ * empty. In an exclusive pool removals come first, so that there are never two primaries. Urgent
+ * steps run before the file is written, so any action that must precede an urgent removal is marked
+ * urgent too.
  */
 function orderActions(
   pool: PlannedPool,

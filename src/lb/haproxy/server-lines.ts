@@ -27,8 +27,8 @@ export interface ServerLine {
 }
 
 /**
- * Address of a free slot. Only a privileged process could listen there, and the slot is in
- * maintenance anyway.
+ * Address of a free slot. Only a privileged process can listen on port 1, and free slots are in
+ * maintenance, so it receives no traffic.
  */
 export const placeholderAddress = { ip: "127.0.0.1", port: 1 } as const;
 
@@ -104,8 +104,8 @@ export function parseServerLines(lines: readonly string[]): readonly ServerLine[
 }
 
 /**
- * Returns a line without the values that the runtime API can change. Lines with the same shape need
- * no reload.
+ * Returns the structure of a server line, without the values that the runtime API can change.
+ * Switching between lines with the same structure needs no reload.
  */
 export function computeSlotShape(line: ServerLine): string {
   return `server ${line.name} ${line.options}`.trimEnd();
@@ -162,7 +162,7 @@ export function buildNamedLines(
   });
 }
 
-/** Matches the names that `buildNamedLines` generates, such as `web1-3fa2`. */
+/** Matches the names that `buildNamedServerLines` generates, such as `web1-3fa2`. */
 export const generatedNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
 function uniqueServerName(server: Server, salt: string, names: ReadonlySet<string>): string {

@@ -61,7 +61,7 @@ export function assignSlots(request: SlotRequest): readonly ServerLine[] {
   const numbers = new Set(slots.map((slot) => slot.number));
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
-  // Enough slots for all servers, plus spares.
+  // The target size leaves spare slots beyond the current servers.
   const targetCount = Math.max(request.slots, withSpares(count));
   if (slots.length === 0) grow(numbers, targetCount);
   else if (unassigned.length > free.length) {

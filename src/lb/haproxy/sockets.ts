@@ -126,7 +126,8 @@ export class RuntimeSocket {
 }
 
 /**
- * Last line of defence against command injection. Values are already validated where they enter.
+ * Asserts that a command cannot inject further commands. This is defence in depth, because all
+ * values are validated on input.
  */
 function assertSafeCommand(command: string): void {
   assert(

@@ -13,8 +13,8 @@ import { ReloadThrottle } from "./reload-throttle.js";
 import { never, Scheduler } from "./scheduler.js";
 
 /**
- * Minimum interval between policy decisions. View updates within it are coalesced, and the delay is
- * too short to notice.
+ * Minimum interval between policy decisions. View updates that arrive within it are coalesced into
+ * one decision.
  */
 const minDecisionInterval: Millis = 5;
 

@@ -26,8 +26,8 @@ export interface Tasks {
   /** Records the last read or written contents as known good. */
   confirm(): void;
   /**
-   * Restores the managed blocks from the last known good file. `isWhole` is true if the result
-   * equals that file.
+   * Restores the managed blocks from the last known good file. `isWhole` is true if the entire
+   * restored file, including its unmanaged lines, equals that file.
    */
   restore(): { readonly text: string; readonly isWhole: boolean };
   /** Backs up a manually edited file and returns the backup's path. */
@@ -66,7 +66,7 @@ export function* runTask<Name extends keyof Tasks>(
   name: Name,
   ...args: Parameters<Tasks[Name]>
 ): Coroutine<ReturnType<Tasks[Name]>> {
-  // The cast is safe, because the executor is typed by the same `Tasks` interface.
+  // The cast is safe, because the executor is typed by the same `BalancerTasks` interface.
   return (yield { do: name, args } as Task) as ReturnType<Tasks[Name]>;
 }
 

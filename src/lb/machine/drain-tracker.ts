@@ -16,16 +16,19 @@ export class DrainTracker {
   /** Observations get a sequence number when they start, because they can complete out of order. */
   #lastSeq = 0;
   #newestRecordedSeq = 0;
-  /** Changes that are reflected only by observations with a sequence number above `after`. */
+  /**
+   * Changes sent to the proxy that no observation has confirmed yet. Only an observation with a
+   * sequence number above `after` reflects a change.
+   */
   #unobservedChanges: { readonly nodes: readonly string[]; after: number }[] = [];
   /**
-   * Nodes that old workers may still use. Bounded by the servers that the pools have had since
-   * there were last no old workers.
+   * Nodes that old workers may still send requests to. Cleared whenever no old workers remain,
+   * which bounds its size.
    */
   readonly #oldWorkerNodes = new Set<string>();
   /**
-   * For a proxy that cannot list its servers, the nodes in the file that it loaded and in any
-   * reloads attempted since.
+   * The nodes assumed to be in rotation if the proxy cannot list its servers. `loaded` are those in
+   * the last confirmed config, and `tried` are those in reloads attempted since.
    */
   #assumed: { readonly loaded: readonly string[]; readonly tried: Set<string> } | undefined;
 

@@ -12,7 +12,7 @@ import { retryBackoff } from "./reload-throttle.js";
 /** Interval between checks of a healthy service. */
 const healthyInterval: Millis = seconds(2);
 
-/** Backoff range for rechecking an unhealthy service; see {@link retryBackoff}. */
+/** Backoff range for rechecking an unhealthy service; see {@link computeRetryBackoff}. */
 const unhealthyBackoff: readonly [Millis, Millis] = [250, seconds(1)];
 
 /** Maximum age of a cached result that is reused when a target is watched again. */
@@ -148,7 +148,8 @@ export class HealthChecker implements HealthCheckResults {
       service.checkedAt +
       (isHealthy ? healthyInterval : retryBackoff(unhealthyBackoff, service.failures));
     service.failures = isHealthy ? 0 : service.failures + 1;
-    // Notify first, because setting a timer makes the scheduler treat the input as fully handled.
+    // Call `onChange` before setting the timer, because setting it wakes the scheduler's waiters,
+    // which must see the new decision.
     if (service.result !== before) onChange();
     timers.at(service.nextCheckAt, (firedAt) => {
       if (firedAt >= service.nextCheckAt) this.#startCheck(service);

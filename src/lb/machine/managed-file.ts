@@ -8,15 +8,18 @@ import { type Coroutine, runTask } from "./coroutine.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 import { retryBackoff } from "./reload-throttle.js";
 
-/** How long a text that failed to load is not retried. */
+/** Maximum time for which a config that the proxy rejected is not tried again. */
 const rejectionTtl: Millis = seconds(60);
 
-/** Size of the LRU cache of validated config shapes. */
+/**
+ * Size of the LRU cache of config structures (see {@link ProxyDriver.shape}) that passed
+ * validation.
+ */
 const maxShapes = 20;
 
 /**
- * The file side of reconciliation. Validates, replaces and restores the config file and tracks its
- * on-disk state.
+ * Manages the proxy's config file during reconciliation. Validates, replaces and restores the file
+ * and tracks its on-disk state.
  */
 export class ManagedFile {
   /** The file's contents as last read or written. */
@@ -45,8 +48,8 @@ export class ManagedFile {
   }
 
   /**
-   * Returns `desired` (by default the latest) without the pools whose static servers must be
-   * preserved for now.
+   * Returns `desired` (by default the latest) without the pools that still serve their static
+   * servers (see {@link applyTakeoverHolds}).
    */
   effectiveDesired(desired = this.#ctx.desired): DesiredState {
     return applyTakeoverHolds(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);

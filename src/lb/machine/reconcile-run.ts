@@ -22,13 +22,16 @@ export interface ReconcilerContext {
 
 /** The outcome of one reconciliation. */
 export type ReconcileResult =
-  /** The warm-up has not finished. */
+  /** The warm-up has not finished, so nothing was changed. */
   | { readonly kind: "frozen" }
-  /** The proxy is in sync. Anything in {@link waits} only needs time. */
+  /**
+   * The proxy is in sync. {@link waits} lists the operations, such as drains, that are still in
+   * progress.
+   */
   | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
   /** A reload is required but throttled. */
   | ({ readonly kind: "waiting"; readonly action: string } & ReloadDelay)
-  /** Dry run. `changes` lists what would be done. */
+  /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
   | { readonly kind: "dry run"; readonly action: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
 

@@ -41,7 +41,8 @@ export class Reconciler {
   }
 
   /**
-   * Whether the reconciliation is in a slow phase (validation or reload) that updates no servers.
+   * Whether the reconciliation is validating the config or reloading the proxy. These phases are
+   * slow and update no servers.
    */
   get isBusy(): boolean {
     return this.#reloader.isReloading || this.file.isValidating;
@@ -69,8 +70,8 @@ export class Reconciler {
       if (!(error instanceof OperatorError)) {
         host.log.error({ balancer: config.name, error }, "unexpected error during sync");
       }
-      // Still apply what the old file allows, so that an error in the new file does not block
-      // server removals.
+      // Apply the runtime changes that need no new file, so that an error in the new file does not
+      // block server removals.
       yield* this.updater.evictDeadServers(run);
       return { kind: "failed", reason: formatErrorLine(error) };
     } finally {

@@ -3,8 +3,8 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 
 /**
- * More server changes than this within the storm window count as a storm, during which reloads are
- * limited further.
+ * Number of server changes within the storm window above which reloads are rate-limited more
+ * strictly.
  */
 const stormThreshold = 20;
 

@@ -69,9 +69,9 @@ export class RuntimeUpdater {
   }
 
   /**
-   * Immediately applies the urgent runtime steps, regardless of any running reconciliation. During
+   * Applies the urgent runtime steps immediately, even while a reconciliation is running. During
    * validation or after a failed reconciliation, applies every step that needs no file change. Does
-   * nothing if another eviction, even one still in progress, covers `seen`. Never throws.
+   * nothing if an eviction has already handled the version and process in `handled`. Never throws.
    */
   *evictDeadServers(
     run?: ReconcileRun,

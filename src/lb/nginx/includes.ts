@@ -6,7 +6,7 @@ import { readBytes, realDisk, resolveSymlinks } from "../file/disk.js";
 /** Maximum include depth. Also breaks include cycles. */
 const maxDepth = 10;
 
-/** Describes the substitution of one included file for another. */
+/** The file to substitute in an nginx include tree, and its replacement. */
 interface IncludeSubstitution {
   /** The included file to replace. */
   readonly file: string;

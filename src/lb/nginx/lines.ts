@@ -5,10 +5,16 @@ import { type LiveServer, type Pool, receivesTraffic, type Server } from "../mod
 import { shortHash } from "../text-hash.js";
 import { parseServerValues, validateNodeName } from "../values.js";
 
-/** nginx rejects the whole config if an upstream has no servers. */
+/**
+ * Placeholder for an empty pool, because nginx rejects the whole config if an upstream has no
+ * servers.
+ */
 const placeholderLine = "server 127.0.0.1:1 down;";
 
-/** nginx has no active health checks, so use passive checks that briefly skip a failing server. */
+/**
+ * Default server options. nginx has no active health checks, so passive checks briefly skip a
+ * failing server.
+ */
 const defaultOptions = "max_fails=1 fail_timeout=2s";
 
 /**

@@ -55,7 +55,10 @@ export class NginxDriver implements ProxyDriver {
   readonly #nginx: NginxConfig;
   readonly #pools: readonly string[];
   readonly #workerConfigs: WorkerConfigTracker;
-  /** The loaded configuration for each observation, which `ProxyObservation` has no field for. */
+  /**
+   * The config that nginx had loaded at each observation. Kept here because `ProxyObservation` has
+   * no field for it.
+   */
   readonly #loadedAtObservation = new WeakMap<ProxyObservation, LoadedConfig>();
   readonly #locator: ProcessLocator<NginxLaunch>;
   readonly #file: CachedFile;
@@ -143,7 +146,7 @@ export class NginxDriver implements ProxyDriver {
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
     const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
-    // A text without valid markers is its own shape.
+    // Without valid markers there are no managed blocks to strip, so return the text unchanged.
     return (
       tryOrUndefined(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text
     );

@@ -6,7 +6,7 @@ import { toLiveServer } from "./lines.js";
 
 /** The configuration that one generation of workers has loaded. */
 export interface LoadedConfig {
-  /** Hash of the configuration (see {@link computeGeneration}), or undefined if unknown. */
+  /** Hash of the configuration (see {@link computeConfigGeneration}), or undefined if unknown. */
   readonly generation: string | undefined;
   /** The {@link NginxWorker.id} of each worker. */
   readonly workers: readonly string[];
@@ -27,7 +27,10 @@ const stateKey = "nginx";
  */
 export class WorkerConfigTracker {
   readonly #stateStore: StateStore;
-  /** The most recent record, even if different workers serve now. */
+  /**
+   * The most recently recorded configuration. Its workers may since have been replaced by an
+   * external reload.
+   */
   last: LoadedConfig | undefined;
   /** Records of old generations, at most {@link maxOldGenerations}. */
   #previous: readonly LoadedConfig[];

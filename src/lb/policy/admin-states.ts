@@ -45,7 +45,8 @@ const maxAwareness = 3;
 
 /**
  * Adds a shared pool's servers to the desired state with their admin states, after failures have
- * been evaluated. Returns true if any server is ready other than as a last resort.
+ * been evaluated. Returns true if a held server or an alive server that has passed its initial
+ * health check is ready.
  */
 export function assignAdminStates(
   ctx: PoolContext,
@@ -68,7 +69,10 @@ export function assignAdminStates(
   );
 }
 
-/** Keeps a failed, released server listed as out until its sessions have certainly been closed. */
+/**
+ * Lists a failed server that was taken out of rotation as `drain` or `out` until its sessions have
+ * been closed.
+ */
 function addFailedServer(ctx: PoolContext, entry: DownServer): void {
   const { phase, reason, releasedAt } = entry.loss;
   const end = releasedAt + removalDelay(ctx.pool);
@@ -103,7 +107,8 @@ function addAliveServers(
   const pending = new Set(alive.filter((entry) => isPending(ctx, entry)));
   const verified = alive.filter((entry) => !pending.has(entry));
   const damped = selectDampedServers(ctx, verified, threshold);
-  // An unverified server is better than an empty pool.
+  // If no other server is available, admit those that have not passed a health check yet rather
+  // than leave the pool empty.
   const isLastResort = verified.length - damped.size + otherServers === 0;
   const ready = (isLastResort ? alive : verified).filter((entry) => !damped.has(entry));
   const suspended = selectSuspendedServers(ctx, ready);
@@ -131,8 +136,8 @@ function addAliveServers(
 }
 
 /**
- * Returns true if a new server has not passed its first health check yet. If no result arrives in
- * time, the server is admitted.
+ * Returns true if a new server must still wait for its first successful health check, and records
+ * the result on `entry`. If no result arrives in time, the server is admitted.
  */
 function isPending(ctx: PoolContext, entry: PoolEntry): boolean {
   if (entry.admitted || entry.forced) return false;
@@ -152,8 +157,9 @@ function isPending(ctx: PoolContext, entry: PoolEntry): boolean {
 }
 
 /**
- * Returns true if a new server's first check has only just started. Listing it as pending would be
- * wasted work, because the result will arrive first.
+ * Returns true if a new server's first health check is still within its timeout. The server is not
+ * listed yet, because the result is imminent and listing it as pending would cause an extra proxy
+ * update.
  */
 function isFirstCheckInFlight(
   ctx: PoolContext,

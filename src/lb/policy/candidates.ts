@@ -24,7 +24,7 @@ import {
 
 /** The address and weight of a member's service. */
 export interface Endpoint extends Omit<Server, "admission" | "cause"> {
-  /** The endpoint's {@link serverKey}. */
+  /** The endpoint's key, from {@link getServerKey}. */
   readonly key: string;
 }
 
@@ -124,7 +124,10 @@ export class PoolCandidates {
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #roster: MembersByName;
-  /** The {@link absenceReason} of each member that matches the selector. */
+  /**
+   * The reason that {@link absenceReason} reports for each member that matches the selector, if it
+   * is asked about an address that the member no longer has.
+   */
   readonly #outcomes = new Map<string, "moved" | "replaced" | "refused">();
   /** Service addresses of the alive candidates. */
   readonly #occupiedAddresses = new Set<string>();

@@ -46,8 +46,8 @@ export interface HealthCheckResults {
 }
 
 /**
- * Returns the key that deduplicates health checks. It omits the pool, because two pools may check
- * different paths on a service but use the same transport.
+ * Returns the key that deduplicates health checks. It omits the pool, because all pools are assumed
+ * to reach a service through the same transport.
  */
 export function healthCheckKey({ ip, port, probe, failOnlyIfRefused }: HealthCheckTarget): string {
   return `${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;

@@ -25,8 +25,8 @@ interface Primary {
   /** Time at which the member stopped claiming to be primary, or undefined if it still does. */
   lostAt: Instant | undefined;
   /**
-   * Whether the primary left gracefully or failed its health check. It is then not retained, but is
-   * still taken out before another server becomes ready.
+   * Whether the primary left gracefully or failed its health check. It then receives no new
+   * traffic, but is remembered so that it can be set to `out` when a successor is promoted.
    */
   gone: boolean;
   /** Whether a health check has failed since the member became suspect. */
@@ -148,8 +148,8 @@ export class ExclusivePool implements PoolPolicy {
   }
 
   /**
-   * Returns the cause with which the last primary stays listed while it has no successor, or
-   * undefined if it should be drained.
+   * Returns the admin state cause for keeping the last primary while it has no successor, or
+   * undefined if it should be drained. Also updates `last.gone` and `last.lostAt`.
    */
   #causeToKeep(ctx: PoolContext, last: Primary): "held" | "disputed" | "failed" | undefined {
     const { candidates, deadlines, guard, restoreGraceUntil, isolated, now, pool } = ctx;
@@ -163,13 +163,13 @@ export class ExclusivePool implements PoolPolicy {
       ? effectiveState(ctx, candidate)
       : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
-    // The member, its operator or an override asked for the server to be removed.
+    // A member that left, is draining or was overridden is removed deliberately, so it is not kept.
     last.gone = candidate ? !failed && state !== "ready" : state === "left";
     if (last.gone) return undefined;
     last.lostAt ??= now;
     const result = failed ? healthCheck(ctx, healthCheckTarget(ctx, endpoint)) : undefined;
-    // Another database may take over the address at any time, so only the member's return restores
-    // the server.
+    // After a failed check, another database may take over the address, so the server is restored
+    // only when its member rejoins.
     last.gone = result === "no" || (failed && last.checkFailed) || candidate?.evicted === true;
     if (last.gone) return undefined;
     if (isolated || pool.exclusive?.noPrimary === "hold" || state === "refused") return "held";
@@ -187,8 +187,8 @@ export class ExclusivePool implements PoolPolicy {
   }
 
   /**
-   * Adds the remaining candidates. While a primary is ready they are out, so that there are never
-   * two.
+   * Adds the candidates other than the primary. While a primary is ready they are set to `out`, so
+   * that two servers never have sessions at the same time.
    */
   #addNonPrimaries(ctx: PoolContext): void {
     const hasPrimary = [...ctx.servers.values()].some(({ admission }) => admission === "ready");

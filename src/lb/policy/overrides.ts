@@ -12,9 +12,7 @@ interface Override {
   readonly until: Instant | undefined;
 }
 
-/**
- * Maximum number of overrides. Needing more indicates that the configuration should change instead.
- */
+/** Maximum number of overrides per balancer. Larger changes belong in the configuration. */
 const maxOverrides = 256;
 
 /**

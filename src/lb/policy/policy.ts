@@ -30,7 +30,7 @@ import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";
 import { type SettleConfig, WarmUp } from "./warm-up.js";
 
-/** Format version of {@link Policy.serialize}. State with any other version is ignored. */
+/** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
 const stateVersion = 1;
 
 /**

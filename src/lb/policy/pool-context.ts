@@ -17,7 +17,8 @@ export interface PoolContext {
   readonly pool: PoolConfig;
   readonly guard: GuardConfig;
   /**
-   * How long a pool must be stable, with enough other servers, before it releases its held servers.
+   * Time for which a pool must be back above its panic threshold, with stable membership, before
+   * its held servers are removed.
    */
   readonly settleLimit: Millis;
   readonly now: Instant;
@@ -40,7 +41,7 @@ export interface PoolContext {
   /** The desired servers by key, in no particular order. */
   readonly servers: Map<string, Server>;
   readonly holds: PoolHold[];
-  /** The requested health checks, by {@link healthCheckKey}. */
+  /** The requested health checks, by {@link getHealthCheckKey}. */
   readonly checkTargets: Map<string, HealthCheckTarget>;
   /** Times at which the decision may change without new input. Past times are ignored. */
   readonly deadlines: (Instant | undefined)[];
@@ -51,11 +52,11 @@ export interface PoolContext {
 /** The stateful policy of one pool, either shared or exclusive. */
 export interface PoolPolicy {
   /**
-   * Writes the pool's desired servers to `ctx`. Returns true if any server is ready other than as a
-   * last resort.
+   * Writes the pool's desired servers to `ctx`. Returns true if any server is ready, not counting
+   * servers that were admitted only to avoid an empty pool.
    */
   decide(ctx: PoolContext): boolean;
-  /** Releases all held servers and returns their member names, sorted. */
+  /** Takes all held servers out of rotation and returns their member names, sorted. */
   releaseHeld(now: Instant): readonly string[];
   /** Returns the pool's state as JSON, with times relative to `now`. */
   serialize(now: Instant): unknown;
@@ -72,7 +73,7 @@ export function addServer(
   ctx.servers.set(key, { node, ip, port, weight, tags, admission, cause });
 }
 
-/** Reports a hold that keeps `servers` from following cluster membership. */
+/** Records a hold, which tells the operator why `servers` do not follow cluster membership. */
 export function addHold(
   ctx: PoolContext,
   kind: PoolHold["kind"],

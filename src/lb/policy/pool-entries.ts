@@ -15,27 +15,29 @@ import {
 const downReasons = ["failed", "vanished", "refused", "left"] as const;
 
 /**
- * The state of a server that went down unexpectedly. The reason is `vanished` if the cluster no
- * longer knows its member, `refused` if the member now fails validation, and `left` for the last
- * server, which is kept although it left.
+ * The state of a server that went down unexpectedly. `reason` is `failed` if its member failed,
+ * `vanished` if the cluster no longer knows the member, and `refused` if the member now fails
+ * validation. It is `left` for a pool's last server, which stays in rotation after its member has
+ * left.
  */
 interface DownState {
   reason: (typeof downReasons)[number];
   readonly at: Instant;
   /**
-   * `fresh` is not evaluated yet, `held` is kept in rotation anyway, and `released` is out of
+   * `fresh` means that the failure has not been evaluated yet. `held` means that a safeguard, such
+   * as the panic threshold, keeps the server in rotation. `released` means that it is out of
    * rotation.
    */
   phase: "fresh" | "held" | "released";
   releasedAt: Instant;
   /**
-   * Whether a health check has failed since the server went down, so that its address may be
-   * reused.
+   * Whether a health check has failed since the server went down. Any later response at its address
+   * may come from a different service.
    */
   checkFailed: boolean;
   /** Whether a different service has responded at the address. This is never reset. */
   orphaned: boolean;
-  /** Whether the server can never be held again. */
+  /** Whether the removal is permanent, so that no safeguard can return the server to rotation. */
   final: boolean;
   /** Whether flap damping has counted this failure. */
   counted: boolean;
@@ -55,7 +57,7 @@ export class PoolEntry {
   admitted: boolean;
   /** The service's fingerprint when it was admitted, if it had one. */
   fingerprint: string | undefined;
-  /** Whether the proxy may already have this server. */
+  /** Whether the server has appeared in a desired state, so that the proxy may already have it. */
   listed = false;
   /** Time at which we started waiting for the initial health check. */
   checkStartedAt: Instant | undefined;
@@ -76,14 +78,14 @@ export class PoolEntry {
 export type DownServer = PoolEntry & { readonly loss: DownState };
 
 /**
- * Failures within this window count as one incident. When a pool holds servers, it also holds those
- * that failed earlier in the incident.
+ * Failures within this window count as one incident. When the panic threshold is reached, servers
+ * that failed earlier in the same incident are returned to rotation too.
  */
 export const incidentWindow: Millis = 60_000;
 
 /**
- * Tracks a pool's servers across decisions. It has at most one entry per candidate, plus as many
- * again for held or recently failed servers.
+ * Tracks a pool's servers across decisions. It holds one entry per candidate, plus entries for held
+ * or recently failed servers that are no longer candidates.
  */
 export class PoolEntries {
   readonly panicThreshold: PanicThreshold;
@@ -114,7 +116,10 @@ export class PoolEntries {
     return [...this.#byKey.values()];
   }
 
-  /** Returns the servers that are down but kept in rotation. */
+  /**
+   * Returns the servers that are down but that a safeguard, such as the panic threshold, keeps in
+   * rotation.
+   */
   held(): DownServer[] {
     return this.all().filter((entry): entry is DownServer => entry.loss?.phase === "held");
   }

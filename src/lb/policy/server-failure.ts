@@ -10,17 +10,17 @@ import type { DownServer } from "./pool-entries.js";
 // Decides whether the server of a member that gossip reports as failed is really dead.
 //
 // The pool trusts gossip unless the service has passed every health check with an unchanged
-// fingerprint. After a failed check or a different fingerprint, the address counts as released:
-// container addresses are reused within a second, so a later response may come from another
-// service. Only the member's return restores the server.
+// fingerprint. After a failed check or a different fingerprint, later responses are not trusted:
+// container addresses are reused within a second, so they may come from another service. The server
+// is then restored only when its member rejoins.
 
 /**
- * What health checks find at the address of a failed member.
+ * The result of health-checking the address of a failed member.
  *
- * `silent` means that nothing responds, so the server is dead and its address is released.
- * `stranger` means that another container has the address: the fingerprint differs, or the service
- * responds again after a failed check but the agent does not. `service` means that the original
- * service still responds, so only gossip or the agent may have failed.
+ * `silent` means that nothing responds, so the server is dead. `stranger` means that another
+ * container has the address: the fingerprint differs, or the service responds again after a failed
+ * check but the agent does not. `service` means that the original service still responds, so only
+ * gossip or the agent may have failed.
  */
 type AddressVerdict = "unknown" | "silent" | "stranger" | "service";
 
@@ -31,8 +31,9 @@ type AddressVerdict = "unknown" | "silent" | "stranger" | "service";
 const reconnectGrace: Millis = seconds(3);
 
 /**
- * Returns true if gossip reports the member as failed but its service is still healthy, within
- * `disputeLimit`. `held` lists all held servers of the pool.
+ * Updates the down state of a failed server from its health checks. Returns true if the failure is
+ * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
+ * servers of the pool.
  */
 export function isFailedButHealthy(
   ctx: PoolContext,
@@ -74,8 +75,8 @@ export function mayBeFalsePositive(
 }
 
 /**
- * Returns the time until which a released server keeps its sessions, because its service may still
- * be up. Returns undefined if they should be closed now.
+ * Returns the time until which a failed server that is out of rotation keeps its sessions, because
+ * its service may still be up. Returns undefined if they should be closed now.
  */
 export function drainDeadline(
   ctx: PoolContext,

@@ -19,15 +19,16 @@ import { isFailedButHealthy, mayBeFalsePositive, passesHealthChecks } from "./se
 /**
  * The policy for a pool with any number of ready servers.
  *
- * Adding a server is cheap and happens immediately. Removing one is risky. A member that left is
- * removed, a failed member is removed if enough servers remain, and a suspect is removed only if
- * its health check fails and not too many servers are suspended already.
+ * A new server is added once it passes its first health check, if the pool has one. Removal is more
+ * cautious. A member that left is removed, a failed member is removed only if enough servers
+ * remain, and a suspect is removed only if its health check fails and not too many servers are
+ * suspended already.
  */
 export class SharedPool implements PoolPolicy {
   readonly #entries: PoolEntries;
   /**
-   * Set while the pool has enough servers without the held ones. They are released at `end` unless
-   * `counts` changes first.
+   * Set while the pool is back above its panic threshold but still has held servers. They are
+   * removed at `end`, and the timer restarts whenever the server `counts` change.
    */
   #recovery: { readonly counts: string; readonly end: Instant } | undefined;
 
@@ -96,8 +97,8 @@ export class SharedPool implements PoolPolicy {
   }
 
   /**
-   * Decides which failed servers to release and which to hold. Returns true if the agent is
-   * isolated or the pool is below its panic threshold.
+   * Decides which failed servers to take out of rotation and which to hold in it. Returns true if
+   * the agent is isolated or the pool is below its panic threshold.
    */
   #evaluateFailures(ctx: PoolContext, { down, present }: PoolSnapshot): boolean {
     const { isolated, now } = ctx;
@@ -232,8 +233,8 @@ function isAwaitingRejoin({ seenSinceStart, loss }: DownServer): boolean {
 }
 
 /**
- * Ranks the choices for the last server. One that is already kept wins, then one that is still
- * running.
+ * Ranks the departing servers to choose the one that a pool keeps as its last. The server that is
+ * already being kept ranks highest, followed by one that has not failed.
  */
 function retentionPriority({ loss }: PoolEntry): number {
   if (loss?.reason === "left") return 2;

@@ -38,9 +38,9 @@ export interface VirtualIpStatus {
   /** Name of the network interface, or null if no interface is in the address's subnet. */
   readonly interface: string | null;
   /**
-   * This node has the address in `holds` and in `yields` (waiting to hand it over). It does not
-   * have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`. `waiting`
-   * means that membership is not known yet.
+   * This node's role. It has the address in `holds` and in `yields` (waiting to hand it over). It
+   * does not have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`.
+   * `waiting` means that membership is not known yet.
    */
   readonly state: VirtualIpState;
   /** The member that holds the address, or null if no member claims it. */
@@ -64,10 +64,13 @@ export interface VirtualIpStatus {
 /**
  * The overall condition of a balancer.
  *
- * In `warming up`, membership is not stable yet and nothing is written. In `working`, a
- * reconciliation is running. In `waiting`, an action is pending (see {@link BalancerStatus.next})
- * or a matching member is not served. In `in step`, the proxy is confirmed to be in sync. In
- * `failed`, the last reconciliation failed and the last good state is served.
+ * - `warming up`: membership is not stable yet, and nothing is written.
+ * - `paused`: an operator has paused the balancer.
+ * - `working`: a reconciliation is running.
+ * - `waiting`: an action is pending (see {@link BalancerStatus.next}), or a matching member
+ *   receives no traffic.
+ * - `in step`: the proxy is confirmed to be in sync.
+ * - `failed`: the last reconciliation failed, and the last good state is served.
  */
 export type BalancerCondition = (typeof balancerConditions)[number];
 export const balancerConditions = [
@@ -103,8 +106,8 @@ export interface BalancerStatus {
   readonly last: LastReconcile | null;
   readonly next: NextAction | null;
   /**
-   * Matching members that receive no traffic, with reasons (`web2: nothing answers at 10.0.0.3:8080
-   * (...)`), followed by the driver's pending operations (`web/s04: 3 requests under way`).
+   * Matching members that receive no traffic, with reasons (`web2: no response from 10.0.0.3:8080
+   * (...)`), followed by the driver's pending operations (`web/s04: 3 requests in flight`).
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
@@ -121,7 +124,7 @@ export interface BalancerStatus {
 /** Summary of the most recent reconciliation. */
 export interface LastReconcile {
   readonly at: string;
-  /** The trigger, such as `members changed`, `drift` or `start`. */
+  /** The trigger, such as `membership changed`, `periodic sync` or `start`. */
   readonly cause: string;
   readonly result: "confirmed" | "waiting" | "failed" | "nothing to do";
   /** How the proxy was updated. `none` means that it was not changed. */
@@ -136,7 +139,7 @@ export interface LastReconcile {
 export interface NextAction {
   /** One-line description of the action, such as `reload: a server was added`. */
   readonly what: string;
-  /** One-line description of what the action waits for, such as `gap between reloads`. */
+  /** One-line description of what the action waits for, such as `the minimum reload interval`. */
   readonly waitsFor: string;
   /** Expected time of the action, or null if unknown. */
   readonly at: string | null;

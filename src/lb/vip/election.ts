@@ -175,7 +175,7 @@ export class VirtualIpElection {
       members.find(({ name }) => name === self)?.tags.get(vipClaimTag),
     );
     const isOwn = ownClaim?.address === stripPrefixLength(this.#config) && ownClaim.term > 0;
-    // Do not outbid a peer that legitimately holds the address.
+    // Leave our term at 0 if a peer holds the address, so that its claim wins.
     const isFree = this.holder === undefined;
     if (isOwn) this.#term = ownClaim.term;
     else if (isFree) this.#term = nextTerm(peers.map(({ term }) => term));
@@ -240,7 +240,10 @@ export class VirtualIpElection {
     return last + Math.min(maxHoldDown, holdDown * 2 ** (this.#losses.length - 1));
   }
 
-  /** Returns the `reason` why the address can be taken over, or in `instead` why it cannot. */
+  /**
+   * Checks whether the virtual IP can be taken over. Returns the `reason` for a takeover, or an
+   * undefined `reason` with an explanation in `instead`.
+   */
   #checkVacancy(
     { failedChecks, holderFailedChecks }: ElectionInput,
     peers: readonly Claimant[],

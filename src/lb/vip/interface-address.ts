@@ -14,7 +14,8 @@ export type FloatingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
 const commandTimeout: Millis = seconds(3);
 
 /**
- * Number of random neighbours to send to per announcement. Most addresses in a subnet are unused.
+ * Number of random addresses that each announcement sends a packet to. Only an address without an
+ * ARP cache entry triggers a request, and most addresses in a subnet are unused.
  */
 const announcePackets = 3;
 

@@ -108,7 +108,8 @@ export class VirtualIp {
   }
 
   /**
-   * Returns true if `node` still holds the address and this node is taking it over or is able to.
+   * Returns true if `node` still holds the virtual IP and this node is eligible to replace it or is
+   * already doing so.
    */
   isTakingOverFrom(node: string): boolean {
     const isEligible = ["ready", "held", "taking", "holds"].includes(this.#decision?.state ?? "");

@@ -78,7 +78,7 @@ export function tagsDigest(tags: ReadonlyMap<string, string>): string {
 
 /** Derived values that are memoised per entry. */
 interface Fingerprint {
-  /** The result of {@link normalizeEntry}. */
+  /** The entry after invalid UTF-8 has been normalised by {@link normalizeEntry}. */
   readonly entry: ViewEntry;
   readonly bucket: number;
   readonly digest: string;
@@ -108,7 +108,10 @@ function normalizeEntry(entry: ViewEntry): ViewEntry {
 
 const invalidUtf8Pattern = /[\p{Cs}\ufffd]+/gu;
 
-/** A fast pre-check that may return false positives. */
+/**
+ * Whether `text` may contain invalid UTF-8. This is a fast pre-check that can return false
+ * positives.
+ */
 const mayHaveInvalidUtf8 = (text: string): boolean => /[\ud800-\uffff]/.test(text);
 
 /**

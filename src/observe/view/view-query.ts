@@ -16,9 +16,9 @@ import {
 export const viewQuery = "gossipd-view";
 
 /**
- * A request in {@link viewQuery}. The client first requests the digest from all members. From a
- * member that differs it then requests the bucket digests, and finally pages through the members of
- * the differing buckets.
+ * A request of the view query. The client first requests the digest from all members. From a member
+ * that differs it then requests the bucket digests, and finally pages through the members of the
+ * differing buckets.
  */
 export type ViewRequest =
   | { readonly ask: "digest" }
@@ -152,9 +152,9 @@ export interface ViewDifference {
   readonly here: string | null;
   readonly there: string | null;
   /**
-   * Whether one agent still has a tombstone for a failed or left member and the other does not.
-   * This is harmless: an agent that joined later never saw the member, and each agent reaps at a
-   * different time.
+   * Whether the only difference is that one agent still has a tombstone for a failed or left
+   * member. This is harmless: an agent that joined later never saw the member, and each agent reaps
+   * at a different time. The field name is part of the JSON output.
    */
   readonly remembered: boolean;
 }

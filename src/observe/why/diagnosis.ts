@@ -67,8 +67,8 @@ export type DiagnosisRule = (
 const maxNames = 5;
 
 /**
- * Formats names, counts and times for explanations. The output format supplies the `name` and
- * `clock` functions.
+ * Formats names, counts and times for the sentences of a diagnosis. The caller supplies the `name`
+ * and `clock` functions, which differ between text and JSON output.
  */
 export class PhraseFormatter {
   readonly name: (name: string) => string;

@@ -11,7 +11,10 @@ import {
   type SourcedFact,
 } from "./member-report.js";
 
-/** Another member's failure within this time of an incident may have the same cause. */
+/**
+ * Maximum time between an incident and another member's failure for the two to be treated as
+ * correlated.
+ */
 const correlationWindow: Millis = 15_000;
 
 /** Time within which peers receive a suspect's refutation, if its packets reach them. */
@@ -21,8 +24,8 @@ const refutationTimeout: Millis = 3_000;
 const clockTolerance: Millis = 500;
 
 /**
- * Queries over everything known about one incident, for the rules in causes/. The subject is the
- * member being explained.
+ * A read-only view of everything that the members reported about one incident, with the lookups
+ * that the diagnosis rules need. The "subject" is the member being explained.
  */
 export class Evidence {
   readonly node: string;
@@ -39,7 +42,7 @@ export class Evidence {
     this.peerReports = reports.filter(({ from }) => from !== node);
   }
 
-  /** Returns the incident's facts of one kind, oldest first. */
+  /** Returns the incident's events of one kind, oldest first. */
   all<const K extends AgentEvent["kind"]>(kind: K): SourcedFact<K>[] {
     return filterByKind(kind, this.incident.facts);
   }
@@ -84,7 +87,8 @@ export class Evidence {
   }
 
   /**
-   * Returns the other members that the author of `report` lost around the time of this incident.
+   * Returns the failures of other members that the author of `report` observed around the time of
+   * this incident.
    */
   getPeerLosses(report: MemberReport | undefined): readonly PeerLoss[] {
     const { begin, end } = this.incident;
@@ -95,8 +99,8 @@ export class Evidence {
   }
 
   /**
-   * Returns the names of the other members that the author of `report` lost in one of the given
-   * ways, in the order of `kinds`.
+   * Returns the names of the members in {@link getPeerFailures} whose failure has one of the
+   * outcomes in `kinds`, grouped in that order.
    */
   getLostPeers(report: MemberReport | undefined, ...kinds: readonly PeerLoss["how"][]): string[] {
     const losses = this.getPeerLosses(report);
@@ -122,8 +126,9 @@ export class Evidence {
   }
 
   /**
-   * The interval from the first missed ping until a member saw the subject recover. Undefined if no
-   * ping was missed.
+   * The interval from the first failed probe or suspicion until a member saw the subject recover,
+   * or else until the end of the incident. Undefined if no probe failed and no member suspected the
+   * subject, except through a push/pull.
    */
   get outage(): { readonly from: WallTime; readonly until: WallTime } | undefined {
     const [first] = this.probes("lost");
@@ -135,9 +140,10 @@ export class Evidence {
   }
 
   /**
-   * The members that received suspicions from the subject during the outage, which proves that its
-   * outbound packets got through. Suspicions that arrive just after a partition heals are excluded:
-   * by then the subject no longer loses peers.
+   * The members that the subject suspected during the outage and that received this suspicion,
+   * which proves that the subject's outbound packets got through. Suspicions that arrive after the
+   * subject's last peer failure are excluded, because they may have been delivered after a
+   * partition healed.
    */
   get peersSuspectedBySubject(): readonly string[] {
     const { incident, selfReport, outage } = this;
@@ -155,7 +161,10 @@ export class Evidence {
       .map(({ from }) => from);
   }
 
-  /** The first suspicion that the subject refuted without any member receiving the refutation. */
+  /**
+   * The first suspicion that the subject refuted without any member receiving the refutation in
+   * time. Undefined unless the subject was later marked failed or left.
+   */
   get lostRefutation(): SourcedFact<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;

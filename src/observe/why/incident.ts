@@ -9,14 +9,15 @@ import {
   type SourcedFact,
 } from "./member-report.js";
 
-/** A period of trouble for one member, from the first symptom until it recovered, or until now. */
+/** A period in which one member showed symptoms of failure, from the first symptom to the last. */
 export interface Incident {
   readonly begin: WallTime;
   readonly end: WallTime;
-  /** Facts about the member, reported by itself and by others, oldest first. */
+  /** Events about the member, reported by itself and by others, oldest first. */
   readonly facts: readonly SourcedFact[];
   /**
-   * Whether, by the end of the incident, no responding member considers it suspect, failed or left.
+   * Whether no responding member still considers the member suspect, failed or left at the end of
+   * the incident.
    */
   readonly over: boolean;
 }
@@ -39,10 +40,13 @@ const minStallDuration: Millis = 1_000;
 const maxIgnoredLateAcks = 2;
 
 const suspicionKinds: readonly AgentEvent["kind"][] = ["suspected", "gone"];
-/** `started` is included because a restarted agent has no suspicions. */
+/**
+ * Events after which the reporter no longer suspects the member. `started` is included because a
+ * restarted agent has no suspicions.
+ */
 const recoveryKinds: readonly AgentEvent["kind"][] = ["cleared", "appeared", "moved", "started"];
 
-/** Groups the reported facts about `node` into incidents, oldest first. */
+/** Groups the reported events about `node` into incidents, oldest first. */
 export function findIncidents(node: string, reports: readonly MemberReport[]): Incident[] {
   const symptoms = reports
     .flatMap(getSourcedFacts)
@@ -79,7 +83,7 @@ export function findIncidents(node: string, reports: readonly MemberReport[]): I
 }
 
 /**
- * Returns the time at which a fact began. A stall is recorded when it ends, so its duration is
+ * Returns the time at which an event began. A stall is recorded when it ends, so its duration is
  * subtracted.
  */
 export function getStartTime({ at, deed }: Fact): WallTime {

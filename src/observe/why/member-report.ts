@@ -15,7 +15,9 @@ export function isAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= maxAge;
 }
 
-/** Maximum number of response pages per member. The oldest and least relevant facts are dropped. */
+/**
+ * Maximum number of response pages per member. The oldest and least relevant events are dropped.
+ */
 export const maxWhyPages = 8;
 
 /** A history entry, or several consecutive equivalent entries merged into one. */
@@ -34,8 +36,9 @@ export interface PeerLoss {
   readonly node: string;
   readonly at: WallTime;
   /**
-   * The probe outcome. Also `lost` if the reporter itself suspected the member or declared it dead,
-   * and `told` if it learned of the failure through gossip.
+   * How the reporter observed the failure: `lost` if its probe failed or it suspected the member or
+   * declared it dead, `tcp` if only the TCP ping succeeded, `helped` if only an indirect ping
+   * succeeded, and `told` if it learned of the failure through gossip.
    */
   readonly how: "lost" | "tcp" | "helped" | "told";
   /** Whether the reporter was isolated at the time. */
@@ -50,7 +53,7 @@ export interface MemberReport {
   readonly from: string;
   /** Start of the reporter's history. */
   readonly reach: WallTime;
-  /** The reported facts, oldest first. */
+  /** The reported events, oldest first. */
   readonly facts: readonly Fact[];
   /**
    * RTT samples of the subject from around the reported events, plus the most recent ones. Oldest
@@ -58,11 +61,11 @@ export interface MemberReport {
    */
   readonly roundTrips: readonly RoundTrip[];
   readonly losses: readonly PeerLoss[];
-  /** False if the reporter had more pages than were fetched. */
+  /** Whether all of the reporter's pages were fetched. */
   readonly whole: boolean;
 }
 
-/** A fact together with the member that reported it. */
+/** An event together with the member that reported it. */
 export interface SourcedFact<Kind extends AgentEvent["kind"] = AgentEvent["kind"]> extends Fact {
   readonly from: string;
   readonly deed: AgentEventOfKind<Kind>;
@@ -72,12 +75,12 @@ export function getSourcedFacts({ facts, from }: MemberReport): SourcedFact[] {
   return facts.map((fact) => ({ ...fact, from }));
 }
 
-/** Returns the distinct members that reported these facts. */
+/** Returns the distinct members that reported these events. */
 export function getReporters(facts: readonly { readonly from: string }[]): string[] {
   return [...new Set(facts.map(({ from }) => from))];
 }
 
-/** Returns the total number of occurrences, counting merged entries. */
+/** Returns the total number of events, counting each merged repetition. */
 export function countFacts(facts: readonly Fact[]): number {
   return facts.reduce((count, { times }) => count + times, 0);
 }

@@ -117,8 +117,8 @@ export function parseWhyRequest(value: unknown) {
 }
 
 /**
- * Merges the items of all pages from one member into a report. `reach` comes from the first {@link
- * WhyResponse}.
+ * Merges the items of all pages from one member into a report. `historyStart` is derived from the
+ * first {@link WhyResponse}.
  */
 export function buildMemberReport(
   from: string,

@@ -18,8 +18,8 @@ export type ReportItem =
   | { readonly kind: "rtt"; readonly roundTrip: RoundTrip };
 
 /**
- * Maximum number of other lost members to report. More would add nothing to the evidence of a
- * correlated failure.
+ * Maximum number of other members' failures to report. This many are enough to show a correlated
+ * failure.
  */
 const maxLosses = 24;
 
@@ -111,7 +111,7 @@ function programName(script: string): string {
   return word.slice(word.lastIndexOf("/") + 1).slice(0, maxStringLength);
 }
 
-/** Returns the latest loss of each other member, newest first. */
+/** Returns the latest failure of each member other than `node`, newest first. */
 function collectPeerLosses(
   entries: readonly HistoryEntry[],
   node: string,
@@ -187,12 +187,15 @@ function selectRoundTrips(
 }
 
 /**
- * Merges consecutive equivalent entries about the same member into one fact, preserving their
+ * Merges consecutive equivalent entries about the same member into one event, preserving their
  * order.
  */
 function mergeRepeats(entries: readonly HistoryEntry[]): Fact[] {
   const facts: Fact[] = [];
-  /** The latest fact for each repeat key. An event without a repeat key ends all runs. */
+  /**
+   * The latest merged event for each repeat key. An event without a repeat key clears the map, so
+   * that nothing is merged across it.
+   */
   const open = new Map<string | undefined, { times: number; until: WallTime }>();
   for (const entry of entries) {
     const { deed } = entry;

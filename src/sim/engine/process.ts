@@ -75,7 +75,10 @@ export class SimProcess {
   paused = false;
   /** Whether message sending and handling are blocked. Timers still run. */
   blocked = false;
-  /** Whether, while blocked, a task that tries to send hangs until the process is unblocked. */
+  /**
+   * Whether a task that tries to send while the process is blocked is suspended until it is
+   * unblocked.
+   */
   hangs = false;
   readonly #world: ProcessDeps;
   readonly #clock: DriftingClock;
@@ -89,7 +92,10 @@ export class SimProcess {
   #inboxBytes = 0;
   /** Outputs queued while the process was blocked, in order. Holds at most {@link maxUnsent}. */
   readonly #unsent: SerfOutput[] = [];
-  /** Timers that hang on a send: one per periodic task, probe and relayed ping. */
+  /**
+   * Timer callbacks that are suspended on a send while the process is blocked. There is one per
+   * periodic task, probe and relayed ping.
+   */
   readonly #heldTimers: TimerCallback[] = [];
 
   constructor(

@@ -22,16 +22,16 @@ import type { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
 
 /*
- * Push/pull codecs for nodes that share a roster.
+ * Push/pull codecs for simulated nodes that share one member list (`SharedMemberList`).
  *
  * A push/pull lists every member, so encoding, decoding and merging it entry by entry would take
- * most of the time in a simulation of thousands of nodes. These codecs encode the roster once. A
- * sender splices its own changes into those bytes, and a receiver skips the entries that are
+ * most of the time in a simulation of thousands of nodes. These codecs encode the shared list once.
+ * A sender splices its own changes into those bytes, and a receiver skips the entries that are
  * identical to its own records, because merging them has no effect.
  *
  * A node must behave exactly as it does with the default codecs, and must send the same bytes.
- * test/sim/push-pull-codecs.test.ts compares the two. Only `World.populate` installs these codecs;
- * the seeded fault histories use the default ones.
+ * test/sim/push-pull-codecs.test.ts compares the two. Only `ClusterSimulator.populate` installs
+ * these codecs; the seeded fault-injection tests use the default ones.
  */
 
 /** The pre-encoded push/pull entries of all members. */
@@ -61,10 +61,11 @@ interface ListEncoding<T> {
 const minEntriesRead = 2;
 
 /**
- * Returns the SWIM codec of one node.
+ * Creates the SWIM push/pull codec of one simulated node.
  *
  * After a join storm a node compares the length of each received list with its own member count
- * (join-storm.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns true.
+ * (join-storm-sync.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns
+ * true.
  */
 export function createRosterPushPullCodec(
   states: EncodedMemberStates,
@@ -120,7 +121,8 @@ export function createRosterStateCodec(
         read: (reader) => readChangedLtimes(reader, bytes, ltimes.createMatcher()),
       });
       const state = layout.read(new Reader(bytes, 1));
-      // Merging looks up the time of each member that has left. A skipped time equals our own.
+      // Restore the skipped status times of members that have left, because the merge looks them
+      // up. A time was skipped only if it equals our own.
       for (const name of state.leftMembers) {
         const record = membership.get(name);
         if (record === undefined || state.statusLtimes.has(name)) continue;

@@ -113,8 +113,8 @@ export class SimulatedTcp {
     const { network, now } = this.#world;
     const { process } = client;
     if (process?.up !== true) return;
-    // The client has closed and has nothing left to send. If it does, the connection attempt
-    // continues.
+    // Give up if the client has closed and has nothing left to send. With unsent data, the
+    // connection attempt continues.
     if (!client.open && client.unsent.length === 0) return;
     const node = this.#hosts.nodeAt(to);
     const outboundDelay = node?.hostUp
@@ -146,7 +146,9 @@ export class SimulatedTcp {
     });
   }
 
-  /** The kernel accepts the connection even if the process is not reading. */
+  /**
+   * Accepts a connection. As with a real kernel, this succeeds even if the process is not reading.
+   */
   #accept(server: StreamEnd, listener: SimProcess, from: Address): void {
     server.process = listener;
     listener.deliver((now) => {

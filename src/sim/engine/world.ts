@@ -57,8 +57,8 @@ export interface WorldObserver {
 }
 
 /**
- * An item in the event queue. Timers and datagrams, which occur millions of times, avoid allocating
- * a closure.
+ * An item in the event queue. Timers and datagrams occur millions of times, so they are stored as
+ * plain values instead of closures.
  */
 type ScheduledItem =
   | SimProcess

@@ -104,7 +104,7 @@ ${script.replaceAll("</script", "<\\/script")}</script>
 `;
 }
 
-/** Returns a title such as `Simulated: clusters of 10, 100 and 1,000 members`. */
+/** Returns a title such as `Simulation of clusters of 10, 100 and 1,000 members`. */
 function formatTitle(results: readonly SizeResult[]): string {
   const sizes = results.map(({ nodes }) => formatCount(nodes));
   const last = sizes.pop();

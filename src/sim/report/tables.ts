@@ -133,7 +133,7 @@ function falsePositiveTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-/** Formats how many members were declared failed, and in how many views. */
+/** Formats how many members were declared failed, and how many nodes were notified of it. */
 function formatExcused(members: number, views: number): string {
   return members === 0
     ? formatCount(0)

@@ -77,7 +77,10 @@ export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-/** Matches a partition: the same members lost the subject and some of its peers together. */
+/**
+ * Matches a partition: the members that lost contact with the subject lost contact with some other
+ * members at the same time.
+ */
 export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
   const { detectorReports, node } = evidence;
   const sameSide = findSameSideMembers(evidence, detectorReports);
@@ -130,7 +133,10 @@ export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-/** Returns the members that at least half of the detectors also lost at about the same time. */
+/**
+ * Returns the members on the subject's side of a partition: those that at least half of the members
+ * in `detectorReports` lost contact with at about the same time.
+ */
 function findSameSideMembers(
   evidence: Evidence,
   detectorReports: readonly MemberReport[],
@@ -139,8 +145,8 @@ function findSameSideMembers(
     detectorReports.flatMap((report) => evidence.getLostPeers(report, "lost", "told")),
   );
   const excluded = new Set(getReporters(detectorReports));
-  // A member that the subject also lost was not on its side; each may have been isolated
-  // separately.
+  // A member that the subject could not reach either was not on its side. The two may have been
+  // isolated independently.
   for (const node of evidence.getLostPeers(evidence.selfReport, "lost")) excluded.add(node);
   return [...counts]
     .filter(([name, count]) => !excluded.has(name) && count * 2 >= detectorReports.length)

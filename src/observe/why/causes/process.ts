@@ -118,8 +118,8 @@ function stallsExplainOutage(
 ): boolean {
   const { outage } = evidence;
   if (outage === undefined) {
-    // No probe failed completely. A stall delays acks, so it does not explain acks that were lost
-    // on one path.
+    // No probe failed completely. A stall only delays acks, so it explains the incident only if
+    // every probe was acked late.
     return evidence.all("probe").every(({ deed }) => deed.outcome === "late");
   }
   const covered = stalls.reduce((total, { at, deed }) => {

@@ -4,7 +4,10 @@ import type { SimProcess } from "../process.js";
 import type { World, WorldObserver } from "../world.js";
 import { DisseminationTracker } from "./dissemination.js";
 
-/** Counts false positives: the members wrongly declared failed, and how many views recorded it. */
+/**
+ * Counts false positives: the members wrongly declared failed, and the number of times that a node
+ * marked one as failed.
+ */
 class FalsePositives {
   readonly members = new Set<number>();
   views = 0;
