@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { isIPv4 } from "node:net";
 import { join } from "node:path";
-import { errorMessage } from "#base/errors.js";
+import { getErrorMessage } from "#base/errors.js";
 import type { Millis } from "#base/units.js";
 import { packageRoot } from "#harness/agent-process.js";
 import { type DemoEnvironment, startServer } from "./environment.js";
@@ -114,7 +114,9 @@ export function runBalancer(args: readonly string[]): void {
     try {
       balancer.backends = parseBackendList(readFileSync(list, "utf8"));
     } catch (error) {
-      process.stdout.write(`reload failed, keeping the current backends: ${errorMessage(error)}\n`);
+      process.stdout.write(
+        `reload failed, keeping the current backends: ${getErrorMessage(error)}\n`,
+      );
     }
   };
   reload();

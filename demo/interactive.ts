@@ -1,6 +1,6 @@
 import type { ReadStream } from "node:tty";
-import { deferred } from "#base/deferred.js";
-import { errorMessage } from "#base/errors.js";
+import { createDeferred } from "#base/deferred.js";
+import { getErrorMessage } from "#base/errors.js";
 import type { Millis } from "#base/units.js";
 import { resolvesWithin } from "#system/timers.js";
 import type { DemoCluster } from "./cluster.js";
@@ -54,7 +54,7 @@ export class InteractiveSession {
    */
   async run(input: ReadStream, signal: AbortSignal): Promise<void> {
     showKeys();
-    const quit = deferred();
+    const quit = createDeferred();
     input.setRawMode(true).setEncoding("utf8").resume();
     signal.addEventListener("abort", () => input.pause().setRawMode(false));
     input.on("data", (text: string) => {
@@ -123,7 +123,7 @@ export class InteractiveSession {
       const phase = await this.#runner.perform(step);
       printEvent("clients", formatTally(phase.tally));
     } catch (error) {
-      printEvent(step.name, errorMessage(error));
+      printEvent(step.name, getErrorMessage(error));
     }
   }
 }

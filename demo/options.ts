@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { errorMessage, OperatorError } from "#base/errors.js";
+import { getErrorMessage, OperatorError } from "#base/errors.js";
 
 /** The proxies that the demo supports. `auto` picks the first one that is installed. */
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;
@@ -78,6 +78,6 @@ function parse(args: readonly string[]) {
       },
     }).values;
   } catch (error) {
-    throw new OperatorError(`${errorMessage(error)}\nRun npm run demo -- --help for usage.`);
+    throw new OperatorError(`${getErrorMessage(error)}\nRun npm run demo -- --help for usage.`);
   }
 }

@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { stateTag } from "../base/member.js";
-import type { Warn } from "../base/trailing-data.js";
+import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { resolvesWithin } from "../system/timers.js";
@@ -150,7 +150,7 @@ export class Agent {
   }
 
   /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
-  reload(config: Config, warn: Warn): string | undefined {
+  reload(config: Config, warn: WarningCallback): string | undefined {
     const { lbComponent, liveSettings, dns, log } = this.context;
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const levelError = liveSettings.reload(config);

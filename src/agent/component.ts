@@ -1,4 +1,4 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Millis } from "../base/units.js";
 import type { ApplicationState } from "../observe/setup.js";
 
@@ -27,7 +27,7 @@ export interface Component {
 
 /** The agent services available to a {@link SupervisedApp}. */
 interface SupervisedAppHost {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** The environment that the application inherits from the agent. */
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Sets the state tag that balancers see, unless the operator or a drain overrides it. */

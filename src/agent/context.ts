@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import { encodeBase64 } from "../base/base64.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { type Member, stateTag } from "../base/member.js";
 import { EventHub } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
@@ -61,7 +61,7 @@ export interface AgentResources {
 /** State and services shared by all agent components. */
 export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** The logger of the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /**
    * The Serf state machine. Components may read its state directly, but must send input through
    * `driver`.

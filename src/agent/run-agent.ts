@@ -1,12 +1,12 @@
 import { formatAddress } from "../base/address.js";
-import { deferred } from "../base/deferred.js";
+import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorError,
   type OperatorError,
-  withPrefix,
-  withPrefixAsync,
+  withErrorPrefix,
+  withErrorPrefixAsync,
 } from "../base/errors.js";
-import type { Warn } from "../base/trailing-data.js";
+import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
 import type { SupervisedApp } from "./component.js";
@@ -108,8 +108,8 @@ class AgentRunner {
   /** The terminal output, which uses the text format until the configuration has been loaded. */
   #output: AgentOutput;
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
-  readonly #warn: Warn = (warning) => this.#output.status("warn", warning);
-  readonly #outcome = deferred<AgentOutcome>();
+  readonly #warn: WarningCallback = (warning) => this.#output.status("warn", warning);
+  readonly #outcome = createDeferred<AgentOutcome>();
   /** Whether the outcome has been decided and shutdown is in progress. */
   #isExiting = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
@@ -153,14 +153,16 @@ class AgentRunner {
     }
     this.#printStatus(`Starting ${title} agent...`);
     const failedTo = (verb: string): string => `Failed to ${verb} the ${title} agent`;
-    const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings, this.#warn));
+    const files = withErrorPrefix(failedTo("setup"), () =>
+      readAgentFiles(config.settings, this.#warn),
+    );
     const exit = (outcome: AgentOutcome): void => {
       logs.open();
       this.#finish(outcome);
     };
     const onRpcListening = (): void => this.#printStatus(`Starting ${title} agent RPC...`);
     const host = { plan, files, logs, title, exit, onRpcListening, app, ownsProcess: true };
-    const agent = await withPrefixAsync(failedTo("start"), () => Agent.start(host));
+    const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
     // Honor a signal that arrived while the agent was still starting.
     if (this.#isExiting) return await agent.stop();

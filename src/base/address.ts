@@ -13,17 +13,17 @@ export interface Address {
 }
 
 /** Returns true if both addresses have the same IP and port. */
-export function sameAddress(a: Address, b: Address): boolean {
-  return a.port === b.port && sameIp(a.ip, b.ip);
+export function isSameAddress(a: Address, b: Address): boolean {
+  return a.port === b.port && isSameIp(a.ip, b.ip);
 }
 
 /** Compares two IP addresses, treating an IPv4 address and its IPv4-mapped form as equal. */
-export function sameIp(a: Bytes, b: Bytes): boolean {
-  if (a.length === b.length) return sameBytes(a, b);
-  return sameBytes(toUnmappedIp(a), toUnmappedIp(b));
+export function isSameIp(a: Bytes, b: Bytes): boolean {
+  if (a.length === b.length) return bytesEqual(a, b);
+  return bytesEqual(toUnmappedIp(a), toUnmappedIp(b));
 }
 
-export function sameBytes(a: Bytes, b: Bytes): boolean {
+export function bytesEqual(a: Bytes, b: Bytes): boolean {
   if (a === b) return true;
   if (a.length !== b.length) return false;
   for (let index = 0; index < a.length; index += 1) {
@@ -111,7 +111,7 @@ export function parseIp(text: string): Bytes | undefined {
  * Normalizes an IP address string so that equal addresses compare equal. Returns undefined if
  * `text` is not an IP address.
  */
-export function canonicalIp(text: string): string | undefined {
+export function normalizeIp(text: string): string | undefined {
   const bare = text.startsWith("[") && text.endsWith("]") ? text.slice(1, -1) : text;
   const ip = parseIp(bare);
   return ip === undefined ? undefined : formatIp(ip);

@@ -10,7 +10,7 @@ export function formatExitStatus(status: number): string {
  * Classifies the description of an application's exit by its signal name, or by the status 128 + N
  * that a shell reports for signal N.
  */
-export function classifyExit(lastEnd: string): "killed" | "crashed" | "other" {
-  if (/SIGKILL|status 137/.test(lastEnd)) return "killed";
-  return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(lastEnd) ? "crashed" : "other";
+export function classifyExit(exitDescription: string): "killed" | "crashed" | "other" {
+  if (/SIGKILL|status 137/.test(exitDescription)) return "killed";
+  return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(exitDescription) ? "crashed" : "other";
 }

@@ -44,7 +44,12 @@ export function binarySearch(
  * Inserts `key` as the most recently used entry of `map`, and evicts the oldest entry if the size
  * then exceeds `capacity`.
  */
-export function lruSet<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, capacity: number) {
+export function setLruEntry<Key, Value>(
+  map: Map<Key, Value>,
+  key: Key,
+  value: Value,
+  capacity: number,
+) {
   map.delete(key);
   map.set(key, value);
   if (map.size > capacity) map.delete(map.keys().next().value as Key);

@@ -9,6 +9,6 @@ export function compareByName(a: { readonly name: string }, b: { readonly name: 
 }
 
 /** Returns the entries sorted by key. */
-export function sortedByKey<Value>(entries: Iterable<[string, Value]>): [string, Value][] {
+export function sortEntriesByKey<Value>(entries: Iterable<[string, Value]>): [string, Value][] {
   return [...entries].sort(([a], [b]) => compareStrings(a, b));
 }

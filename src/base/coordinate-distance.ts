@@ -12,7 +12,7 @@ export interface VivaldiPosition {
  * Returns the Vivaldi distance in seconds, ignoring the adjustment terms. Both vectors must have
  * the same dimensionality.
  */
-export function rawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
+export function computeRawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
   // This runs four times per ack, so avoid allocating intermediate arrays.
   const length = a.vec.length;
   let sum = 0;
@@ -24,8 +24,8 @@ export function rawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
 }
 
 /** Returns the estimated round-trip time in whole nanoseconds. */
-export function distanceNanos(a: VivaldiPosition, b: VivaldiPosition): number {
-  const raw = rawDistance(a, b);
+export function estimateRttNanos(a: VivaldiPosition, b: VivaldiPosition): number {
+  const raw = computeRawDistance(a, b);
   const adjusted = raw + a.adjustment + b.adjustment;
   return Math.trunc((adjusted > 0 ? adjusted : raw) * 1e9);
 }

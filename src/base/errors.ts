@@ -85,7 +85,7 @@ export function withFallbackCode(error: OperatorError, code: OperatorErrorCode):
 }
 
 /** Returns the message of a caught value, for use in a log line or another error. */
-export function errorMessage(error: unknown): string {
+export function getErrorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
@@ -123,7 +123,7 @@ export function catchOperatorError<T>(run: () => T): T | OperatorError {
  * Returns the result of `run`, or undefined if it throws an {@link OperatorError}. Other errors
  * propagate.
  */
-export function tryOrUndefined<T>(run: () => T): T | undefined {
+export function runIgnoringOperatorError<T>(run: () => T): T | undefined {
   const result = catchOperatorError(run);
   return result instanceof OperatorError ? undefined : result;
 }
@@ -132,7 +132,7 @@ export function tryOrUndefined<T>(run: () => T): T | undefined {
  * Runs `step` and returns its result. If it throws an {@link OperatorError}, `prefix` is prepended
  * to the message.
  */
-export function withPrefix<T>(prefix: string, step: () => T): T {
+export function withErrorPrefix<T>(prefix: string, step: () => T): T {
   try {
     return step();
   } catch (error) {
@@ -141,7 +141,7 @@ export function withPrefix<T>(prefix: string, step: () => T): T {
 }
 
 /** Async version of {@link withErrorPrefix}. */
-export async function withPrefixAsync<T>(prefix: string, step: () => Promise<T>): Promise<T> {
+export async function withErrorPrefixAsync<T>(prefix: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();
   } catch (error) {

@@ -13,7 +13,7 @@ export function asNumberInRange(value: unknown, min: number, max: number): numbe
 }
 
 /** Parses JSON, returning undefined if `text` is invalid. */
-export function parseJson(text: string): unknown {
+export function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -24,8 +24,8 @@ export function parseJson(text: string): unknown {
 /**
  * Parses a JSON object, returning undefined if `text` is invalid or holds another kind of value.
  */
-export function parseObject(text: string): Readonly<Record<string, unknown>> | undefined {
-  const value = parseJson(text);
+export function tryParseJsonObject(text: string): Readonly<Record<string, unknown>> | undefined {
+  const value = tryParseJson(text);
   return isObject(value) ? value : undefined;
 }
 

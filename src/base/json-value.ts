@@ -31,7 +31,7 @@ const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)
  * Throws {@link OperatorError} if the text is blank, is in another format, is truncated or has a
  * syntax error, whose position the message then gives. The message never quotes the input.
  */
-export function parseFirstJson(text: string): unknown {
+export function parseFirstJsonValue(text: string): unknown {
   const start = text.search(/[^ \t\r\n]/);
   if (start < 0) throw new OperatorError("file is empty (expected JSON)");
   const format = detectOtherFormat(text);
@@ -63,7 +63,7 @@ export function findTrailingData(text: string): TrailingData | undefined {
 }
 
 /** Formats an index into `text` as `line 2, column 5`. Lines and columns are 1-based. */
-export function describePosition(text: string, index: number): string {
+export function formatLineAndColumn(text: string, index: number): string {
   const lines = text.slice(0, index).split("\n");
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
 }
@@ -82,7 +82,7 @@ function detectOtherFormat(text: string): string | undefined {
 function describeSyntaxError(text: string, start: number): string {
   const error = findJsonSyntaxError(text, start);
   if (error === undefined) return "invalid JSON";
-  const position = describePosition(text, error.index);
+  const position = formatLineAndColumn(text, error.index);
   return `invalid JSON at ${position}: expected ${error.expected}${syntaxHint(text, error.index)}`;
 }
 
@@ -137,9 +137,9 @@ export function findJsonSyntaxError(text: string, start: number): JsonSyntaxErro
   let index = start;
   const skip = (pattern: RegExp): boolean => {
     pattern.lastIndex = index;
-    const found = pattern.test(text);
-    if (found) index = pattern.lastIndex;
-    return found;
+    const matched = pattern.test(text);
+    if (matched) index = pattern.lastIndex;
+    return matched;
   };
   /**
    * Skips a string in a loop, because a single regex would need stack space proportional to the

@@ -1,5 +1,5 @@
 import { OperatorError } from "./errors.js";
-import { errnoCode } from "./system-errors.js";
+import { getErrnoCode } from "./system-errors.js";
 
 /** Error codes that `import` and `require` use for a missing module. */
 const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
@@ -13,7 +13,7 @@ export async function lazyImport<Module>(load: () => Promise<Module>): Promise<M
   try {
     return await load();
   } catch (error) {
-    if (!missingCodes.includes(errnoCode(error) ?? "")) throw error;
+    if (!missingCodes.includes(getErrnoCode(error) ?? "")) throw error;
     throw new OperatorError(
       "gossipd was upgraded or removed while the agent was running; restart the agent",
       {

@@ -11,7 +11,7 @@ export type LogFields = Readonly<Record<string, unknown>>;
  * Levels: `error` if the operator must act, `warn` if they may need to, `info` for events worth
  * seeing in a quiet cluster, `debug` for each protocol decision and `trace` for each packet.
  */
-export interface Log {
+export interface StructuredLogger {
   trace(fields: LogFields, message: string): void;
   debug(fields: LogFields, message: string): void;
   info(fields: LogFields, message: string): void;

@@ -20,7 +20,7 @@ export interface VersionRange {
   readonly current: number;
 }
 
-export const memberEvents = [
+export const memberEventKinds = [
   "member-join",
   "member-leave",
   "member-failed",
@@ -28,7 +28,7 @@ export const memberEvents = [
   "member-reap",
 ] as const;
 
-export type MemberEventKind = (typeof memberEvents)[number];
+export type MemberEventKind = (typeof memberEventKinds)[number];
 
 /**
  * The tag that advertises whether a member accepts requests. A member without this tag is ready.

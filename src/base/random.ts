@@ -1,16 +1,16 @@
 /** The only source of randomness in the protocol core. */
-export interface Random {
+export interface RandomSource {
   /** Returns a number in [0, 1) with at least 32 random bits. */
   next(): number;
 }
 
 /** Returns a random integer in [0, bound). `bound` must be at least 1. */
-export function randomIntBelow(random: Random, bound: number): number {
+export function randomIntBelow(random: RandomSource, bound: number): number {
   return Math.floor(random.next() * bound);
 }
 
 /** Shuffles `items` in place (Fisher-Yates). */
-export function shuffle<T>(random: Random, items: T[]): void {
+export function shuffle<T>(random: RandomSource, items: T[]): void {
   for (let last = items.length - 1; last > 0; last -= 1) {
     const index = randomIntBelow(random, last + 1);
     const swapped = items[last] as T;
@@ -23,7 +23,7 @@ export function shuffle<T>(random: Random, items: T[]): void {
  * A deterministic PRNG (sfc32) that yields the same sequence for the same seed on every platform.
  * It is not cryptographically secure.
  */
-export class SeededRandom implements Random {
+export class SeededRandom implements RandomSource {
   #a: number;
   #b: number;
   #c: number;

@@ -8,7 +8,7 @@ import { closestMatch } from "leven";
  * The limit is strict so that the removed option `leave_on_interrupt` does not suggest
  * `skip_leave_on_interrupt`, which has the opposite meaning.
  */
-export function suggest(input: string, known: Iterable<string>): string | undefined {
+export function findClosestMatch(input: string, known: Iterable<string>): string | undefined {
   const maxDistance = input.length < 4 ? 1 : Math.max(2, Math.floor(input.length / 4));
   const candidates = new Map(Array.from(known, (name) => [name.toLowerCase(), name]));
   const nearest = closestMatch(input.toLowerCase(), [...candidates.keys()], {

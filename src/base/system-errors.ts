@@ -1,4 +1,4 @@
-import { errorMessage, OperatorError, type OperatorErrorCode } from "./errors.js";
+import { getErrorMessage, OperatorError, type OperatorErrorCode } from "./errors.js";
 
 /** Go's messages for system errors, which Serf users and their scripts expect. */
 const goErrorMessages: Readonly<Record<string, string>> = {
@@ -31,12 +31,12 @@ const goErrorMessages: Readonly<Record<string, string>> = {
 };
 
 /** Returns Go's message for an error code such as `ENOENT`, or undefined if the code is unknown. */
-export function errnoMessage(code: string): string | undefined {
+export function getErrnoMessage(code: string): string | undefined {
   return Object.hasOwn(goErrorMessages, code) ? goErrorMessages[code] : undefined;
 }
 
 /** Returns the code of a system error, such as `ENOENT`, or undefined if the error has none. */
-export function errnoCode(error: unknown): string | undefined {
+export function getErrnoCode(error: unknown): string | undefined {
   // An OperatorError has a `code` too, but it is not an errno name.
   if (error instanceof OperatorError) return undefined;
   const code = error instanceof Error && "code" in error ? error.code : undefined;
@@ -45,12 +45,12 @@ export function errnoCode(error: unknown): string | undefined {
 
 /** Returns Go's message for a system error, falling back to the error's own message. */
 export function formatSystemError(error: unknown): string {
-  return errnoMessage(errnoCode(error) ?? "") ?? errorMessage(error);
+  return getErrnoMessage(getErrnoCode(error) ?? "") ?? getErrorMessage(error);
 }
 
 /** Classifies the system error of a failed `listen` or `bind` call. */
-export function listenErrorCode(thrown: unknown): OperatorErrorCode {
-  const code = errnoCode(thrown);
+export function classifyListenError(error: unknown): OperatorErrorCode {
+  const code = getErrnoCode(error);
   if (code === "EADDRINUSE") return "GOSSIPD_ERR_ADDRESS_IN_USE";
   return code === "EACCES" ? "GOSSIPD_ERR_PERMISSION_DENIED" : "GOSSIPD_ERR_LISTEN_FAILED";
 }

@@ -18,7 +18,12 @@ export interface Timers {
  * Calls `run` every `interval`, measured from the previous call. The first call is at `now +
  * interval`.
  */
-export function repeat(timers: Timers, now: Instant, interval: Millis, run: TimerCallback): void {
+export function scheduleRepeating(
+  timers: Timers,
+  now: Instant,
+  interval: Millis,
+  run: TimerCallback,
+): void {
   const tick = (firedAt: Instant): void => {
     run(firedAt);
     timers.at(firedAt + interval, tick);

@@ -1,7 +1,7 @@
-import { describePosition, findTrailingData } from "./json-value.js";
+import { findTrailingData, formatLineAndColumn } from "./json-value.js";
 
 /** Receives one warning for the operator. */
-export type Warn = (warning: string) => void;
+export type WarningCallback = (warning: string) => void;
 
 export interface JsonFile {
   readonly path: string;
@@ -16,7 +16,10 @@ export interface JsonFile {
  * This is not an error because Serf starts with such a file. The ignored data may hold secrets, so
  * the warning quotes nothing from it except known keys.
  */
-export function warnOfTrailingData({ knownKeys, path, text }: JsonFile, warn?: Warn): void {
+export function warnAboutTrailingData(
+  { knownKeys, path, text }: JsonFile,
+  warn?: WarningCallback,
+): void {
   const trailing = findTrailingData(text);
   if (trailing === undefined) return;
   const { start, valueEnd } = trailing;
@@ -24,8 +27,8 @@ export function warnOfTrailingData({ knownKeys, path, text }: JsonFile, warn?: W
   const keys = new Set(names.map((key) => key.toLowerCase()).filter((key) => knownKeys?.has(key)));
   const including = keys.size === 0 ? "" : `, including "${[...keys].join('", "')}"`;
   warn?.(
-    `Warning: ${path}: trailing data is ignored from ${describePosition(text, start)} to the end of the file${including}. ` +
-      `The JSON value ends at ${describePosition(text, valueEnd - 1)}: ` +
+    `Warning: ${path}: trailing data is ignored from ${formatLineAndColumn(text, start)} to the end of the file${including}. ` +
+      `The JSON value ends at ${formatLineAndColumn(text, valueEnd - 1)}: ` +
       "check for an extra closing bracket, move the data into the value, or delete it.",
   );
 }

@@ -1,6 +1,6 @@
 import { parseDuration } from "../base/duration.js";
-import { OperatorError, tryOrUndefined } from "../base/errors.js";
-import { parseBoolean, parseInteger } from "../base/go-values.js";
+import { OperatorError, runIgnoringOperatorError } from "../base/errors.js";
+import { parseGoBoolean, parseGoInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { Command, OptionSpec, ParsedArgs } from "./command.js";
 
@@ -160,19 +160,19 @@ function createArguments(flags: ParsedArgs["flags"], positionals: readonly strin
 }
 
 function parseBooleanFlag(flag: string, text: string): boolean {
-  const value = parseBoolean(text);
+  const value = parseGoBoolean(text);
   if (value !== undefined) return value;
   throw new FlagError(`invalid boolean value ${JSON.stringify(text)} for -${flag}: parse error`);
 }
 
 function parseIntegerFlag(flag: string, text: string): number {
-  const value = parseInteger(text);
+  const value = parseGoInteger(text);
   if (typeof value === "number") return value;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: ${value}`);
 }
 
 function parseDurationFlag(flag: string, text: string): Millis {
-  const duration = tryOrUndefined(() => parseDuration(text));
+  const duration = runIgnoringOperatorError(() => parseDuration(text));
   if (duration !== undefined && Math.abs(duration) < maxDuration) return duration;
   const hint =
     duration === undefined ? explainDurationSyntax(flag, text) : "The duration is too long.";
@@ -206,7 +206,7 @@ export async function createUnknownSubcommandError(
  * lazily, because it is needed only for mistyped names.
  */
 export async function suggestName(input: string, known: readonly { readonly name: string }[]) {
-  const { suggest } = await import("../base/suggest.js");
+  const { findClosestMatch } = await import("../base/suggest.js");
   const names = known.map(({ name }) => name);
-  return suggest(input, names);
+  return findClosestMatch(input, names);
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { FlagError, HelpWanted, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { Command, Terminal } from "./command.js";
@@ -24,7 +24,7 @@ export async function start(): Promise<void> {
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
-    if (errnoCode(error) !== "EPIPE") {
+    if (getErrnoCode(error) !== "EPIPE") {
       err.write(`gossipd: cannot write to standard output: ${formatSystemError(error)}\n`);
     }
     process.exit(1);

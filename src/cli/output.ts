@@ -1,4 +1,4 @@
-import { sortedByKey } from "../base/compare-strings.js";
+import { sortEntriesByKey } from "../base/compare-strings.js";
 import { OperatorError } from "../base/errors.js";
 import { formatLocalTime } from "../system/timers.js";
 import type { OptionSpec, ParsedArgs, Terminal } from "./command.js";
@@ -80,7 +80,7 @@ export function escapeJsonCharacter(character: string): string {
  * JSON.
  */
 export function toSortedObject<Value>(pairs: ReadonlyMap<string, Value>): Record<string, Value> {
-  return Object.fromEntries(sortedByKey(pairs));
+  return Object.fromEntries(sortEntriesByKey(pairs));
 }
 
 /**

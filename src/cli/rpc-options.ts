@@ -1,5 +1,5 @@
 import { formatHostPort } from "../base/address.js";
-import { OperatorError, withPrefixAsync, wrapOperatorError } from "../base/errors.js";
+import { OperatorError, withErrorPrefixAsync, wrapOperatorError } from "../base/errors.js";
 import { stripQuotes } from "../base/shell-words.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
@@ -93,7 +93,7 @@ export async function callAgent<T>(
   request: (agent: RpcClient) => Promise<T>,
 ): Promise<T> {
   return await withAgent(args, terminal, (agent) =>
-    withPrefixAsync(errorPrefix, () => request(agent)),
+    withErrorPrefixAsync(errorPrefix, () => request(agent)),
   );
 }
 

@@ -1,4 +1,4 @@
-import { withPrefixAsync } from "../base/errors.js";
+import { withErrorPrefixAsync } from "../base/errors.js";
 import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter } from "../rpc/api.js";
@@ -10,13 +10,13 @@ export async function fetchNodeName(
   agent: RpcClient,
   errorPrefix = "Error querying agent",
 ): Promise<string> {
-  const stats = await withPrefixAsync(errorPrefix, () => agent.stats());
+  const stats = await withErrorPrefixAsync(errorPrefix, () => agent.stats());
   return stats.get("agent")?.get("name") ?? "";
 }
 
 /** Returns the members known to the agent, optionally filtered. */
 export function fetchMembers(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
-  return withPrefixAsync("Error retrieving members", () => agent.members(filter));
+  return withErrorPrefixAsync("Error retrieving members", () => agent.members(filter));
 }
 
 export function getAliveNames(members: readonly Member[]): string[] {
@@ -25,7 +25,7 @@ export function getAliveNames(members: readonly Member[]): string[] {
 
 /** Calls {@link queryMembers} and adds Serf's error prefix on failure. */
 export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<void> {
-  return withPrefixAsync("Error sending query", () => queryMembers(...args));
+  return withErrorPrefixAsync("Error sending query", () => queryMembers(...args));
 }
 
 /**
@@ -37,5 +37,5 @@ export function queryPeers(
   request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {
   const limited = { ...request, timeout: seconds(3), afterAck: 500 };
-  return withPrefixAsync("Error sending query", () => collectResponses(agent, limited));
+  return withErrorPrefixAsync("Error sending query", () => collectResponses(agent, limited));
 }

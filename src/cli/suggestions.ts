@@ -1,4 +1,4 @@
-import { suggest } from "../base/suggest.js";
+import { findClosestMatch } from "../base/suggest.js";
 
 /**
  * For each command, the names that users are likely to try instead: the opposite of another command,
@@ -81,7 +81,7 @@ function findSynonyms(table: typeof commandSynonyms, input: string): string[] {
  */
 function suggestSpelling(input: string, names: readonly string[]): string | undefined {
   const candidates = names.filter((name) => !areOpposites(input.toLowerCase(), name));
-  return suggest(input, candidates);
+  return findClosestMatch(input, candidates);
 }
 
 const negation = /^(un|no|disable)-?/;

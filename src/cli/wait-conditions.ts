@@ -1,5 +1,5 @@
-import { sortedByKey } from "../base/compare-strings.js";
-import { withPrefixAsync } from "../base/errors.js";
+import { sortEntriesByKey } from "../base/compare-strings.js";
+import { withErrorPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
 import { formatTruncatedList, pluralize } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
@@ -63,7 +63,7 @@ export function createSettledCondition(now: () => number): WaitCondition {
   let changedAt = 0;
   return async (agent) => {
     if (supportsSelfCommand) {
-      const self = await withPrefixAsync("Error querying agent", () =>
+      const self = await withErrorPrefixAsync("Error querying agent", () =>
         agent.askIfSupported("self", {}),
       );
       if (self !== undefined) return toSettledState(self);
@@ -109,7 +109,7 @@ function findDisagreement(
   digests: ReadonlyMap<string, DigestResponse>,
 ) {
   const { present } = createViewDigest(members);
-  const names = sortedByKey(digests).flatMap(([name, digest]) =>
+  const names = sortEntriesByKey(digests).flatMap(([name, digest]) =>
     digest.present === present ? [] : name,
   );
   if (names.length === 0) return undefined;

@@ -1,5 +1,5 @@
 import { binarySearch } from "../base/collections.js";
-import { type Random, randomIntBelow, shuffle } from "../base/random.js";
+import { type RandomSource, randomIntBelow, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { NameIndex, TargetMatch } from "./name-index.js";
 import {
@@ -29,7 +29,7 @@ export interface Zone {
   readonly ttl: number;
   /** The name index, or undefined until the member list is known. */
   readonly directory: NameIndex | undefined;
-  readonly random: Random;
+  readonly random: RandomSource;
 }
 
 export interface DnsClient {
@@ -178,7 +178,7 @@ function selectTargets(
   { targetSet, maxTargets = Number.POSITIVE_INFINITY }: TargetMatch,
   type: TargetRecordType,
   { ip, maxBytes }: ResponseBudget,
-  random: Random,
+  random: RandomSource,
 ): { readonly targets: readonly DnsTarget[]; readonly isTruncated: boolean } {
   const { suspected, healthy } = targetSet.forType(type);
   let remainingBytes = maxBytes;

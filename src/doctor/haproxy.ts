@@ -1,5 +1,5 @@
 import { stat } from "node:fs/promises";
-import { canonicalIp } from "../base/address.js";
+import { normalizeIp } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { validateHaproxyConfig } from "../lb/haproxy/check.js";
@@ -255,7 +255,7 @@ function checkServerHealth(
 function matchesAddress({ disabled, ip, port }: ConfigServer, address: string): boolean {
   const [, host = "", livePort] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
   if (disabled || ip === undefined || host === "") return true;
-  return canonicalIp(host) === ip && Number(livePort) === port;
+  return normalizeIp(host) === ip && Number(livePort) === port;
 }
 
 interface PortOwner extends SocketOwner {

@@ -1,7 +1,7 @@
 import { constants, type Dirent, openSync, readdirSync, readSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { suggest } from "../base/suggest.js";
+import { findClosestMatch } from "../base/suggest.js";
 import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
 import { withFileDescriptor } from "../system/read-text.js";
 import { type FindingCollector, quotePath } from "./finding.js";
@@ -49,7 +49,7 @@ export function findSimilarPath(path: string, hints: readonly string[] = []): st
   const hinted = candidates.find((candidate) =>
     hints.includes(candidate.slice(0, -(extension ?? "").length)),
   );
-  const similar = hinted ?? suggest(name, names) ?? candidates[0];
+  const similar = hinted ?? findClosestMatch(name, names) ?? candidates[0];
   return similar === undefined ? undefined : join(directory, similar);
 }
 

@@ -1,5 +1,5 @@
 import { ignoreOperatorError } from "../base/errors.js";
-import { isObject, parseObject } from "../base/json-object.js";
+import { isObject, tryParseJsonObject } from "../base/json-object.js";
 import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
 import {
   type PortState,
@@ -196,7 +196,7 @@ const listenStates = ["yes", "loopback", "no", "unknown"] as const;
  * could have sent it.
  */
 function parseReachResponse(payload: Uint8Array): ReachResponse | undefined {
-  const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
+  const { alive, now, ...rest } = tryParseJsonObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   const application = parseApplicationReport(rest.application);
   return {

@@ -1,7 +1,7 @@
 import { basename, resolve } from "node:path";
 import { formatHostPort, formatIp } from "../base/address.js";
 import { countOccurrences } from "../base/collections.js";
-import { catchOperatorError, tryOrUndefined } from "../base/errors.js";
+import { catchOperatorError, runIgnoringOperatorError } from "../base/errors.js";
 import { balancerTag, getMemberState, type Member } from "../base/member.js";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { LbConfig } from "../lb/config/config.js";
@@ -87,7 +87,7 @@ async function checkLbConfig(
   const health = { isolated: false, awareness: 0 };
   const view = connection && { self, members: members.map(toLbMember), health, joined: true };
   const hasAgentAccess = setup === undefined || (await isAgentLocal(setup));
-  const status = tryOrUndefined(() => readLbStatus(statusFilePath(config.stateDir)));
+  const status = runIgnoringOperatorError(() => readLbStatus(statusFilePath(config.stateDir)));
   return checkBalancers({
     config,
     path,

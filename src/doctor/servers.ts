@@ -1,6 +1,6 @@
 import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
-import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
+import { formatHostPort, formatIp, normalizeIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { classifySocketError } from "../observe/reachability.js";
 import {
@@ -98,7 +98,7 @@ async function checkServer(
     "backend",
     `server ${name} at ${formatHostPort(host, port)}`,
   );
-  const ip = canonicalIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
+  const ip = normalizeIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
     return findings.fail(`cannot resolve ${host}`, {
       cause: "the proxy resolves host names at start-up and fails to start if one does not resolve",

@@ -4,7 +4,7 @@ import { getRequestListener, RequestError } from "@hono/node-server";
 import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
-import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
+import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { rejectForeignRequest, rejectIfBacklogged, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
@@ -141,7 +141,7 @@ function toHttpError(error: unknown, { log }: HttpHost): HttpError {
       throw error;
     });
   }
-  log.error({ reason: errorMessage(error) }, "http request failed");
+  log.error({ reason: getErrorMessage(error) }, "http request failed");
   return new HttpError(500, "internal server error", "See the agent's log for details.");
 }
 

@@ -1,4 +1,4 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
@@ -49,7 +49,7 @@ export type HttpLimits = Readonly<ReturnType<typeof createHttpLimits>>;
 
 /** The agent services that the HTTP server depends on. */
 export interface HttpHost {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /**
    * Bearer token required for write requests. If empty, writes are allowed only over Unix sockets.
    */

@@ -4,7 +4,7 @@ import {
   isNonNegativeInteger,
   isObject,
   isStringArray,
-  parseJson,
+  tryParseJson,
 } from "../base/json-object.js";
 import { HttpError } from "./http-error.js";
 import type { RouteContext } from "./route.js";
@@ -117,7 +117,7 @@ export async function readFields<Values>(
   c: RouteContext,
   table: FieldTable<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
-  const body = parseJson(await readJsonText(c));
+  const body = tryParseJson(await readJsonText(c));
   if (body === undefined) throw new HttpError(400, "the request body is not valid JSON");
   if (!isObject(body)) throw invalidValueError("the request body", "a JSON object");
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {

@@ -1,4 +1,4 @@
-import { memberEvents, memberStatuses } from "../base/member.js";
+import { memberEventKinds, memberStatuses } from "../base/member.js";
 import { adminStates } from "../lb/model.js";
 import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
 import { agentEventKinds } from "../observe/why/event-descriptors.js";
@@ -261,7 +261,7 @@ const schemas = {
       "their current state.",
     {
       at: dateTimeSchema,
-      event: enumSchema(...memberEvents),
+      event: enumSchema(...memberEventKinds),
       members: arraySchema(schemaRef("MemberInfo")),
     },
   ),

@@ -12,7 +12,7 @@ import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
 import { ConnectionLimiter } from "../base/connection-limiter.js";
-import { errorMessage, OperatorError } from "../base/errors.js";
+import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { bind } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
@@ -101,7 +101,7 @@ export class HttpServer {
     server.on("clientError", handleClientError);
     const boundAddress = await listenAt(server, address);
     server.on("error", (error) => {
-      host.log.error({ reason: errorMessage(error) }, "failed to accept http connection");
+      host.log.error({ reason: getErrorMessage(error) }, "failed to accept http connection");
     });
     this.#servers.push(server);
     return boundAddress;
@@ -187,7 +187,7 @@ export class HttpServer {
       this.#app = undefined;
       // The import can fail if an upgrade replaced the files under a running agent. That must not
       // take the agent down.
-      state.host.log.error({ reason: errorMessage(error) }, "http request failed");
+      state.host.log.error({ reason: getErrorMessage(error) }, "http request failed");
       const { body, status } = new HttpError(500, "internal server error", "Restart the agent.");
       outgoing.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     }

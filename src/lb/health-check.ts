@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
-import { errnoCode } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
@@ -105,7 +105,7 @@ function classifyResponse({ headers, statusCode = 500 }: IncomingMessage): Attem
 }
 
 function classifyError(error: Error): AttemptResult {
-  const code = errnoCode(error);
+  const code = getErrnoCode(error);
   // The service is up if it responds in a protocol other than HTTP, or demands a client certificate
   // that only the proxy has.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { fingerprint: "" };

@@ -1,4 +1,4 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerReconciled } from "../observe/agent-event.js";
 import type { BalancerConfig } from "./config/config.js";
@@ -9,7 +9,7 @@ import type { ProxyDeps, ProxyDriver } from "./proxy.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LbHost {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   now(): Instant;
   /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;

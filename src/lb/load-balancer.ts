@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { catchOperatorError, errorMessage, OperatorError } from "../base/errors.js";
+import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { balancerTag, isOutOfService } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
@@ -266,7 +266,7 @@ export class LoadBalancer {
     } catch (error) {
       // A full disk must not block shutdown. The next process ignores a lock whose owner has
       // exited.
-      const fields = { folder: this.#stateDir.path, error: errorMessage(error) };
+      const fields = { folder: this.#stateDir.path, error: getErrorMessage(error) };
       this.#host.log.warn(fields, "failed to release state directory lock");
     }
   }

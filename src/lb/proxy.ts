@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Instant } from "../base/units.js";
 import type { CheckTransport } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./model.js";
@@ -115,7 +115,7 @@ export interface StateStore {
 
 /** Dependencies that every proxy driver receives. */
 export interface ProxyDeps {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   now(): Instant;
   readonly stateStore: StateStore;
 }

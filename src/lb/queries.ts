@@ -1,6 +1,6 @@
 import { parseDuration } from "../base/duration.js";
 import { asOperatorError, OperatorError } from "../base/errors.js";
-import { getJsonField, parseObject } from "../base/json-object.js";
+import { getJsonField, tryParseJsonObject } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainResponse, LbCommand } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
@@ -153,7 +153,7 @@ export function isOverrideValue(value: unknown): value is AdminState | "none" {
 
 /** Parses a {@link WireLbCommand}. Throws OperatorError if it is invalid. */
 export function parseLbCommand(text: string, now: Instant): LbCommand {
-  const value = parseObject(text);
+  const value = tryParseJsonObject(text);
   if (value === undefined) throw new OperatorError("the command must be a JSON object");
   return { ...decodeCommand(value, now), balancer: stringField(value, "balancer") };
 }
@@ -234,5 +234,5 @@ export function parseVirtualIpResponse(payload: Bytes): VirtualIpResponse | unde
 
 function parseJsonLines(payload: Bytes): Readonly<Record<string, unknown>>[] {
   const lines = new TextDecoder().decode(payload).split("\n");
-  return lines.map(parseObject).filter((value) => value !== undefined);
+  return lines.map(tryParseJsonObject).filter((value) => value !== undefined);
 }

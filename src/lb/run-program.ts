@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { OutputTail } from "../base/output-tail.js";
 import { pluralize } from "../base/phrases.js";
-import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildExit } from "../system/child.js";
 import { defaultSearchPath } from "../system/paths.js";
@@ -65,7 +65,7 @@ export async function runProgram(
     signal: signal ?? undefined,
     timedOut: exit === undefined,
     output: spawnError === undefined ? output.text() : formatSystemError(spawnError),
-    missing: errnoCode(spawnError) === "ENOENT",
+    missing: getErrnoCode(spawnError) === "ENOENT",
   };
   return { ...result, failure: describeFailure(argv[0] ?? "", timeout, result) };
 }

@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { lruSet } from "../base/collections.js";
+import { setLruEntry } from "../base/collections.js";
 
 /** LRU cache of recent hashes. Every poll hashes the same few texts. */
 const hashCache = new Map<string, string>();
@@ -8,7 +8,7 @@ const maxCacheEntries = 6;
 /** Returns a hash for comparing texts without retaining them. */
 export function hashText(text: string): string {
   const digest = hashCache.get(text) ?? hash("sha256", text).slice(0, 32);
-  lruSet(hashCache, text, digest, maxCacheEntries);
+  setLruEntry(hashCache, text, digest, maxCacheEntries);
   return digest;
 }
 

@@ -1,5 +1,5 @@
 import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
-import { errorMessage } from "../base/errors.js";
+import { getErrorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
 export type Validated<T> =
@@ -112,7 +112,7 @@ export function filterTemplateTags(tags: ReadonlyMap<string, string>): ReadonlyM
 
 /** Returns an error's message as one truncated line, because it may contain long program output. */
 export function formatErrorLine(error: unknown): string {
-  const line = errorMessage(error)
+  const line = getErrorMessage(error)
     .replace(/\s*\n\s*/g, "; ")
     .trim();
   return line.length > 1_000 ? `${line.slice(0, 1_000)}...` : line;

@@ -1,4 +1,4 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 
 import type { StringRecord } from "./members.js";
 
@@ -163,7 +163,7 @@ export interface AgentOptions {
    * `logger.info({ component, ...fields }, message)`. The logger's own level applies, not
    * `logLevel`. Default: none.
    */
-  readonly logger?: Log | undefined;
+  readonly logger?: StructuredLogger | undefined;
   /** Minimum level of the lines passed to `log`. Default: `info`. */
   readonly logLevel?: "trace" | "debug" | "info" | "warn" | "err" | undefined;
 

@@ -13,8 +13,8 @@ import { LogRouter } from "../agent/log/logs.js";
 import { planAgent } from "../agent/preflight/plan.js";
 import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
-import { suggest } from "../base/suggest.js";
-import type { Warn } from "../base/trailing-data.js";
+import { findClosestMatch } from "../base/suggest.js";
+import type { WarningCallback } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
 import { isStringRecord } from "./arguments.js";
 import { callWithRpcCode, toClusterEvent } from "./conversions.js";
@@ -78,7 +78,7 @@ export async function startEmbedded(
   if (logger !== undefined) logs.forwardTo(logger);
   // Fall back to a process warning so that ignored keys or settings are noticed even without a
   // `log` or `logger` option.
-  const warn: Warn = (warning) => {
+  const warn: WarningCallback = (warning) => {
     if (log === undefined && logger === undefined)
       process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
     else logs.forComponent("agent").warn({}, warning);
@@ -160,7 +160,7 @@ function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings 
 function suggestOptionName(name: string): string | undefined {
   const field = findOptionByFlag(name)?.field ?? name;
   const renamed = [...optionsByName].find(([, option]) => option.field === field)?.[0];
-  return renamed ?? suggest(name, ["log", "logger", ...optionsByName.keys()]);
+  return renamed ?? findClosestMatch(name, ["log", "logger", ...optionsByName.keys()]);
 }
 
 /**

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { memberEvents } from "../base/member.js";
+import { memberEventKinds } from "../base/member.js";
 import { type Payload, validateFunction, validateString } from "./arguments.js";
 import type { Member } from "./members.js";
 
@@ -82,7 +82,7 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
 export type Listener<Event> = (event: Event) => unknown;
 
 export function isMemberEventType(name: string): name is MemberEventType {
-  return memberEvents.some((type: MemberEventType) => type === name);
+  return memberEventKinds.some((type: MemberEventType) => type === name);
 }
 
 /** Validates the arguments of `on`. Throws {@link OperatorError} if either is invalid. */

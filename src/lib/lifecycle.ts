@@ -1,9 +1,9 @@
-import { deferred } from "../base/deferred.js";
+import { createDeferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
 /** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
 export class Lifecycle {
-  readonly #closed = deferred<string>();
+  readonly #closed = createDeferred<string>();
   /** Resolves with the reason once shutdown is complete. */
   readonly closed = this.#closed.promise;
   #stop: () => Promise<void> = async () => {};
@@ -33,7 +33,7 @@ export class Lifecycle {
    */
   async runUntilClosed<Result>(operation: () => Promise<Result>): Promise<Result> {
     this.throwIfClosed();
-    const aborted = deferred<never>();
+    const aborted = createDeferred<never>();
     this.#pending.add(aborted.reject);
     try {
       return await Promise.race([operation(), aborted.promise]);

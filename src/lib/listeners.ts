@@ -1,4 +1,4 @@
-import { errorMessage } from "../base/errors.js";
+import { getErrorMessage } from "../base/errors.js";
 import {
   type ClusterEvent,
   type EventName,
@@ -50,7 +50,7 @@ export class ListenerRegistry {
 export function invokeListener<Event>(name: string, listener: Listener<Event>, event: Event): void {
   const warn = (error: unknown): void => {
     const detail = error instanceof Error ? error.stack : undefined;
-    process.emitWarning(`listener for ${name} failed: ${errorMessage(error)}`, {
+    process.emitWarning(`listener for ${name} failed: ${getErrorMessage(error)}`, {
       type: "GossipdWarning",
       code: "GOSSIPD_LISTENER",
       ...(detail === undefined ? {} : { detail }),

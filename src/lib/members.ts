@@ -1,4 +1,4 @@
-import { distanceNanos } from "../base/coordinate-distance.js";
+import { estimateRttNanos } from "../base/coordinate-distance.js";
 import { nanosPerMilli } from "../base/units.js";
 
 /** String key-value pairs as a plain object. */
@@ -62,5 +62,5 @@ export function estimateRtt(
 ): number | undefined {
   if (a === undefined || b === undefined) return undefined;
   if (a.vec.length !== b.vec.length) return undefined;
-  return distanceNanos(a, b) / nanosPerMilli;
+  return estimateRttNanos(a, b) / nanosPerMilli;
 }

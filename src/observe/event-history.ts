@@ -1,4 +1,4 @@
-import { lruSet } from "../base/collections.js";
+import { setLruEntry } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
 import type { Observation, ProbeAcked } from "../swim/observation.js";
 import { type AgentEvent, maxListedNodes } from "./agent-event.js";
@@ -114,7 +114,7 @@ export class EventHistory {
     const samples = this.#roundTrips.get(node) ?? [];
     samples.push({ at: this.#wallClock(), rtt });
     if (samples.length > maxRoundTrips) samples.shift();
-    lruSet(this.#roundTrips, node, samples, maxRttMembers);
+    setLruEntry(this.#roundTrips, node, samples, maxRttMembers);
   }
 }
 

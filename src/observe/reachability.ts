@@ -1,4 +1,4 @@
-import { errnoCode } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.js";
 import type { ApplicationReport } from "./setup.js";
 
 /**
@@ -15,7 +15,7 @@ const unreachableCodes = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCE
 
 /** Maps a socket error to the reachability of the target address. */
 export function classifySocketError(error: unknown): "refused" | "unreachable" | "silent" {
-  const code = errnoCode(error) ?? "";
+  const code = getErrnoCode(error) ?? "";
   if (code === "ECONNREFUSED") return "refused";
   return unreachableCodes.includes(code) ? "unreachable" : "silent";
 }

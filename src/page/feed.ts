@@ -1,4 +1,4 @@
-import { errorMessage } from "../base/errors.js";
+import { getErrorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson } from "../observe/topics.js";
@@ -241,7 +241,7 @@ async function toResponseError(response: Response): Promise<Error> {
 
 /** Returns the reason for a disconnect. `fetch` throws a `TypeError` if it cannot connect. */
 function describeDisconnect(error: unknown): string {
-  return error instanceof TypeError ? "the connection failed" : errorMessage(error);
+  return error instanceof TypeError ? "the connection failed" : getErrorMessage(error);
 }
 
 /**

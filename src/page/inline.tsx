@@ -1,5 +1,5 @@
 import type { ComponentProps, JSX } from "preact";
-import { sortedByKey } from "../base/compare-strings.js";
+import { sortEntriesByKey } from "../base/compare-strings.js";
 import type { SentencePart } from "./descriptions.js";
 import { sanitizeText, truncateMiddle } from "./format.js";
 import { useActions } from "./hooks.js";
@@ -24,7 +24,7 @@ export function MemberName({ name, maxLength }: { name: string; maxLength?: numb
 /** Renders tags as buttons that search for members with the same tag. */
 export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
   const { searchFor } = useActions();
-  return sortedByKey(Object.entries(tags)).map(([key, value]) => {
+  return sortEntriesByKey(Object.entries(tags)).map(([key, value]) => {
     const search = (event: MouseEvent) => {
       event.stopPropagation();
       searchFor(`${key}=${value}`);

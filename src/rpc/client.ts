@@ -1,4 +1,4 @@
-import { deferred } from "../base/deferred.js";
+import { createDeferred } from "../base/deferred.js";
 import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
@@ -123,7 +123,7 @@ export class RpcClient {
     listener: (reply: RpcQueryReply) => void,
   ): Promise<RemoteQuery> {
     const connection = this.#connection;
-    const done = deferred();
+    const done = createDeferred();
     // Avoid an unhandled rejection: a caller that stops the query does not await `done`.
     const ended = done.promise.catch(() => {});
     const onRecord = (value: unknown, seq: number): void => {

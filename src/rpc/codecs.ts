@@ -1,4 +1,4 @@
-import { sortedByKey } from "../base/compare-strings.js";
+import { sortEntriesByKey } from "../base/compare-strings.js";
 import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
 
@@ -61,7 +61,7 @@ export function mapOf<T>(item: Codec<T>): Codec<ReadonlyMap<string, T>> {
   return {
     encode: (map) =>
       new Map(
-        sortedByKey(map).map(([key, value]) => [stringCodec.encode(key), item.encode(value)]),
+        sortEntriesByKey(map).map(([key, value]) => [stringCodec.encode(key), item.encode(value)]),
       ),
     decode(value, field) {
       const map = new Map<string, T>();

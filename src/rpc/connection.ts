@@ -1,10 +1,10 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
-import { deferred } from "../base/deferred.js";
+import { createDeferred } from "../base/deferred.js";
 import { formatDuration } from "../base/duration.js";
-import { errorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { getErrorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { toRpcError } from "./errors.js";
 import { FramingError, ValueReader } from "./framing.js";
@@ -112,7 +112,7 @@ export class RpcConnection {
     this.#socket = socket;
     this.timeouts = timeouts;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    socket.on("error", (error) => this.end(errorMessage(error)));
+    socket.on("error", (error) => this.end(getErrorMessage(error)));
     this.closed = new Promise((resolve) => {
       socket.on("close", () => resolve(this.end("connection closed by the agent")));
     });
@@ -148,7 +148,7 @@ export class RpcConnection {
     const seq = this.#lastSeq;
     const { explains, request, response } = commands[command];
     this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
-    const { promise, reject, resolve } = deferred<RpcResponse<C>>();
+    const { promise, reject, resolve } = createDeferred<RpcResponse<C>>();
     const settle = (error: string, value?: unknown): void => {
       const shouldDecode = value !== undefined && (error === "" || explains);
       resolve({ error, body: shouldDecode ? response.decode(value) : undefined });
@@ -273,7 +273,7 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
     if (error instanceof OperatorError) throw error;
     // If the host has several addresses, there is one error per address.
     const first: unknown = error instanceof AggregateError ? error.errors[0] : error;
-    const code = errnoCode(first);
+    const code = getErrnoCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
       throw new OperatorError(`dial tcp: lookup ${host}: no such host`, {
         code: "GOSSIPD_ERR_HOST_NOT_FOUND",

@@ -1,12 +1,12 @@
 import { isUtf8 } from "node:buffer";
 import { Packr } from "msgpackr/pack";
 import {
-  bodyBytes,
-  isExtension,
-  isString,
-  lengthWidth,
-  nestedValueCount,
-  unusedTag,
+  countNestedValues,
+  getLengthFieldBytes,
+  getValueBodyBytes,
+  isExtensionTag,
+  isStringTag,
+  neverUsedMsgpackTag,
 } from "../base/msgpack-tags.js";
 
 /** Thrown when the peer violates the protocol. The connection is then closed. */
@@ -183,19 +183,19 @@ export class ValueReader {
   #scanToken(): boolean {
     const type = this.#buffer[this.#scanned] as number;
     // The protocol does not use msgpack extension types.
-    if (type === unusedTag || isExtension(type)) {
+    if (type === neverUsedMsgpackTag || isExtensionTag(type)) {
       throw new FramingError(`unsupported MessagePack type 0x${type.toString(16)}`);
     }
-    const width = lengthWidth(type);
+    const width = getLengthFieldBytes(type);
     const body = this.#scanned + 1 + width;
     if (body > this.#end) return false;
     const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#scanned + 1, width);
-    const values = nestedValueCount(type, length);
-    const end = body + bodyBytes(type, length);
+    const values = countNestedValues(type, length);
+    const end = body + getValueBodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
       throw new FramingError(`value exceeds the limit of ${this.#maxValueBytes} bytes`);
     }
-    if (isString(type)) {
+    if (isStringTag(type)) {
       if (end > this.#end) return false;
       if (!isUtf8(this.#buffer.subarray(body, end))) this.#recordNonUtf8String(body, end);
     }

@@ -1,11 +1,11 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { seconds } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 
 /** State and services shared by all sessions of an RPC server. */
 export interface RpcHost {
   readonly api: RpcApi;
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly limits: RpcLimits;
   /** Validates an auth token. Undefined if no authentication is required. */
   readonly verifyToken: ((text: string) => boolean) | undefined;

@@ -2,9 +2,9 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
-import { canonicalIp, formatHostPort } from "../base/address.js";
+import { formatHostPort, normalizeIp } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import { formatSystemError, listenErrorCode } from "../base/system-errors.js";
+import { classifyListenError, formatSystemError } from "../base/system-errors.js";
 
 type ServerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
@@ -20,7 +20,7 @@ export async function bind(server: Server, address: ServerAddress): Promise<numb
         : `tcp ${formatHostPort(address.host, address.port)}`;
     throw new OperatorError(`listen ${name}: bind: ${formatSystemError(cause)}`, {
       cause,
-      code: listenErrorCode(cause),
+      code: classifyListenError(cause),
     });
   });
   const bound = server.address();
@@ -28,7 +28,7 @@ export async function bind(server: Server, address: ServerAddress): Promise<numb
 }
 
 export function clientIp({ remoteAddress = "" }: Socket): string {
-  return canonicalIp(remoteAddress) ?? remoteAddress;
+  return normalizeIp(remoteAddress) ?? remoteAddress;
 }
 
 /**

@@ -1,4 +1,4 @@
-import { deferred } from "../base/deferred.js";
+import { createDeferred } from "../base/deferred.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { RpcApi, RpcQueryParams, RpcQueryReply } from "./api.js";
 import type { RemoteQuery, RpcClient } from "./client.js";
@@ -35,7 +35,7 @@ export async function queryMembers(
   const finalReplyKind = overrides.name.startsWith(internalPrefix) ? "ack" : "response";
   const pending = new Set(awaited);
   const timers = new Set<NodeJS.Timeout>();
-  const allReplied = deferred();
+  const allReplied = createDeferred();
   const markReplied = (name: string): void => {
     if (pending.delete(name) && pending.size === 0) allReplied.resolve();
   };
@@ -90,7 +90,7 @@ export function queryInProcess(
   params: RpcQueryParams,
   onReply: (reply: RpcQueryReply) => void,
 ): RemoteQuery {
-  const done = deferred();
+  const done = createDeferred();
   const unsubscribe = api.query(params, (record) => {
     if (record.kind === "done") done.resolve();
     else onReply(record);

@@ -1,7 +1,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { ConnectionLimiter } from "../base/connection-limiter.js";
-import { errorMessage } from "../base/errors.js";
+import { getErrorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
@@ -70,7 +70,7 @@ export class RpcServer {
   async listen(host: string, port: number): Promise<number> {
     const bound = await bind(this.#server, { host, port });
     this.#server.on("error", (error) => {
-      this.#host.log.error({ reason: errorMessage(error) }, "failed to accept rpc connection");
+      this.#host.log.error({ reason: getErrorMessage(error) }, "failed to accept rpc connection");
     });
     return bound;
   }

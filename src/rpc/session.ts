@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
-import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
-import { parseObject } from "../base/json-object.js";
+import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
+import { tryParseJsonObject } from "../base/json-object.js";
 import type { KeyReport } from "../base/key-report.js";
 import type { Sequence } from "./codecs.js";
 import { FramingError, ValueReader } from "./framing.js";
@@ -194,7 +194,7 @@ export class Session {
       return { ...result, body: encode(result.body) };
     } catch (error) {
       if (error instanceof InvariantError) throw error;
-      const reason = errorMessage(error);
+      const reason = getErrorMessage(error);
       if (!(error instanceof OperatorError)) {
         this.#host.log.error({ command, reason }, "rpc request failed");
       }
@@ -218,7 +218,7 @@ export class Session {
         this.#authenticated = true;
       },
       ask: async ({ body, topic }) => {
-        const params = parseObject(body);
+        const params = tryParseJsonObject(body);
         if (params === undefined) return { error: "request body must be a JSON object" };
         return { body: JSON.stringify(await api.ask(topic, params)) };
       },

@@ -1,6 +1,6 @@
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { type Meter, noopMeter } from "../base/meter.js";
-import type { Random } from "../base/random.js";
+import type { RandomSource } from "../base/random.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Host } from "../swim/host.js";
@@ -19,7 +19,7 @@ export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
   /**
    * Loggers for the two layers, which Serf users know as the `serf` and `memberlist` components.
    */
-  readonly logs: { readonly serf: Log; readonly swim: Log };
+  readonly logs: { readonly serf: StructuredLogger; readonly swim: StructuredLogger };
   /**
    * Persists the keyring, primary key first. Without it, key changes are lost on restart. It is
    * called before a change is acknowledged, and the change is rolled back if it throws {@link
@@ -74,8 +74,8 @@ export interface SerfBaseContext {
   readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
   /** The sink for Serf's telemetry. */
   readonly meter: Meter;
-  readonly random: Random;
-  readonly log: Log;
+  readonly random: RandomSource;
+  readonly log: StructuredLogger;
   /** The timers of both Serf and SWIM. The driver waits for the earliest. */
   readonly timers: TimerQueue;
   readonly counters: SerfCounters;

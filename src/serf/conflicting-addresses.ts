@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import { lruSet } from "../base/collections.js";
+import { setLruEntry } from "../base/collections.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import type { LocalNameConflict } from "../swim/host.js";
 
@@ -61,7 +61,7 @@ export class ConflictingAddresses {
       return existing;
     }
     const added = { latest: conflict, isNewcomer, cooldownUntil: now, unresponsiveAt: undefined };
-    lruSet(this.#entries, key, added, maxAddresses);
+    setLruEntry(this.#entries, key, added, maxAddresses);
     return added;
   }
 

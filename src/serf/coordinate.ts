@@ -1,5 +1,5 @@
-import { distanceNanos, rawDistance } from "../base/coordinate-distance.js";
-import type { Random } from "../base/random.js";
+import { computeRawDistance, estimateRttNanos } from "../base/coordinate-distance.js";
+import type { RandomSource } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CoordinateMessage } from "../wire/serf-codec.js";
 
@@ -61,7 +61,7 @@ export interface CoordinateCounters {
 /** Maintains the local Vivaldi coordinate, which is updated by every acked direct ping. */
 export class CoordinateClient {
   readonly #self: string;
-  readonly #random: Random;
+  readonly #random: RandomSource;
   #coordinate: Coordinate;
   readonly #adjustments = new Array<number>(vivaldi.adjustmentWindow).fill(0);
   #adjustmentIndex = 0;
@@ -78,7 +78,7 @@ export class CoordinateClient {
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
 
-  constructor(self: string, random: Random, start = createCoordinate()) {
+  constructor(self: string, random: RandomSource, start = createCoordinate()) {
     this.#self = self;
     this.#random = random;
     this.#coordinate = start;
@@ -124,7 +124,7 @@ export class CoordinateClient {
     const from = this.#coordinates.get(a);
     const to = this.#coordinates.get(b);
     if (from === undefined || to === undefined) return undefined;
-    return distanceNanos(from, to) / nanosPerMilli;
+    return estimateRttNanos(from, to) / nanosPerMilli;
   }
 
   forgetNode(node: string): void {
@@ -151,7 +151,7 @@ export class CoordinateClient {
   #updateVivaldi(remote: Coordinate, measured: number): void {
     const { ce, cc, errorMax, zeroThreshold } = vivaldi;
     const local = this.#coordinate;
-    const distance = nanosToSeconds(distanceNanos(local, remote));
+    const distance = nanosToSeconds(estimateRttNanos(local, remote));
     const rtt = Math.max(measured, zeroThreshold);
     const relativeError = Math.abs(distance - rtt) / rtt;
     const weight = local.error / Math.max(local.error + remote.error, zeroThreshold);
@@ -166,7 +166,8 @@ export class CoordinateClient {
    * (Lee et al., TON 18.1).
    */
   #updateAdjustment(remote: Coordinate, measured: number): void {
-    this.#adjustments[this.#adjustmentIndex] = measured - rawDistance(this.#coordinate, remote);
+    this.#adjustments[this.#adjustmentIndex] =
+      measured - computeRawDistance(this.#coordinate, remote);
     this.#adjustmentIndex = (this.#adjustmentIndex + 1) % vivaldi.adjustmentWindow;
     let sum = 0;
     for (const sample of this.#adjustments) sum += sample;
@@ -180,7 +181,7 @@ export class CoordinateClient {
    * 2007).
    */
   #updateGravity(): void {
-    const distance = nanosToSeconds(distanceNanos(origin, this.#coordinate));
+    const distance = nanosToSeconds(estimateRttNanos(origin, this.#coordinate));
     const ratio = distance / vivaldi.gravityRho;
     this.#coordinate = applyForce(this.#coordinate, -ratio * ratio, origin, this.#random);
   }
@@ -226,7 +227,7 @@ function applyForce(
   coordinate: Coordinate,
   force: number,
   reference: Coordinate,
-  random: Random,
+  random: RandomSource,
 ): Coordinate {
   const { adjustment, error, vec: from } = coordinate;
   const offset = from.map((component, index) => component - (reference.vec[index] as number));
@@ -245,7 +246,7 @@ function applyForce(
 }
 
 /** Returns a random non-zero vector, used to separate two coincident coordinates. */
-function randomDirection(random: Random): readonly number[] {
+function randomDirection(random: RandomSource): readonly number[] {
   const candidate = origin.vec.map(() => random.next() - 0.5);
   return magnitude(candidate) > vivaldi.zeroThreshold ? candidate : origin.vec.with(0, 1);
 }

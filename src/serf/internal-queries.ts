@@ -1,4 +1,4 @@
-import { type Address, sameAddress } from "../base/address.js";
+import { type Address, isSameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
@@ -90,7 +90,7 @@ export class InternalQueryHandler {
       !isFromClaimant ||
       !canVerify ||
       existing === undefined ||
-      sameAddress(existing.address, newAddress)
+      isSameAddress(existing.address, newAddress)
     ) {
       done(undefined);
       return;

@@ -1,6 +1,6 @@
 import { encodeBase64 } from "../base/base64.js";
 import { asOperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
@@ -101,7 +101,7 @@ export function handleListKeys(
   return undefined;
 }
 
-function failureResponse(log: Log, message: string, logMessage = message): Bytes {
+function failureResponse(log: StructuredLogger, message: string, logMessage = message): Bytes {
   log.error({}, logMessage);
   return encodeSerfMessage({ ...baseResponse, message });
 }

@@ -1,4 +1,4 @@
-import { formatIp, sameAddress } from "../base/address.js";
+import { formatIp, isSameAddress } from "../base/address.js";
 import { compareByName } from "../base/compare-strings.js";
 import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
@@ -207,7 +207,7 @@ function previousStates(updates: readonly MemberChange[]): ReadonlyMap<string, M
  */
 function expandChange(change: MemberChange): readonly MemberChange[] {
   const { before, kind, member } = change;
-  if (kind === "member-update" && before && !sameAddress(before.address, member.address)) {
+  if (kind === "member-update" && before && !isSameAddress(before.address, member.address)) {
     const status = before.status === "leaving" ? "left" : "failed";
     return [createDeparture(status, before), { kind: "member-join", member }];
   }
@@ -248,7 +248,7 @@ function diffEvents(last: LastEmitted | undefined, pending: PendingChange): Memb
   if (last?.presence === "here") {
     const departed = createDeparture(departedAs, last.member);
     if (presence === "reaped") return [departed, { kind: "member-reap", member: departed.member }];
-    const isSameAddress = sameAddress(last.member.address, member.address);
+    const isSameAddress = isSameAddress(last.member.address, member.address);
     if (presence !== "here") {
       return isSameAddress
         ? [createDeparture(presence, last.member)]
@@ -284,7 +284,7 @@ function asAlive(member: Member): Member {
  */
 function isEquivalent(a: Member, b: Member): boolean {
   return (
-    sameAddress(a.address, b.address) &&
+    isSameAddress(a.address, b.address) &&
     sameTags(a.tags, b.tags) &&
     sameRange(a.protocol, b.protocol) &&
     sameRange(a.delegate, b.delegate)

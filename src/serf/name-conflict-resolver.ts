@@ -1,6 +1,6 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
@@ -238,7 +238,7 @@ export function queryNameConflict(
   }
 }
 
-function decodeVote(log: Log, from: string, payload: Bytes): ConflictVote | undefined {
+function decodeVote(log: StructuredLogger, from: string, payload: Bytes): ConflictVote | undefined {
   const response = tryDecode(decodeSerfMessage, payload);
   if (response instanceof DecodeError) {
     log.error({ from, reason: response.message }, "failed to decode conflict query response");
@@ -254,7 +254,7 @@ export function countVotes(
   { ours, theirs }: Claimants,
 ): VoteCounts {
   const votesFor = (claimant: Address): number =>
-    votes.filter(({ address }) => address !== undefined && sameAddress(address, claimant)).length;
+    votes.filter(({ address }) => address !== undefined && isSameAddress(address, claimant)).length;
   return { responses: votes.length, ours: votesFor(ours), theirs: votesFor(theirs) };
 }
 

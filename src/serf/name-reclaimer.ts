@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { LocalNameConflict } from "../swim/host.js";
 import type { PreviousAddress } from "../swim/local-member.js";
@@ -196,7 +196,7 @@ export class NameReclaimer {
       (time, vote, running, count) => {
         if (count >= swim.members.activeCount - 1) running.end(time);
         if (found || vote.address === undefined) return;
-        if (sameAddress(vote.address, swim.local.address)) return;
+        if (isSameAddress(vote.address, swim.local.address)) return;
         found = true;
         const wait = staleResponseIntervals * Math.ceil(Math.log10(swim.members.activeCount + 1));
         timers.at(time + gossipIntervals(wait), (firedAt) => running.end(firedAt));
@@ -207,7 +207,9 @@ export class NameReclaimer {
   #handleVotes(now: Instant, attempt: ReclaimAttempt, votes: readonly ConflictVote[]): void {
     const { log, swim } = this.#ctx;
     const stalePeers = votes.flatMap(({ address, from }) =>
-      address === undefined || sameAddress(address, swim.local.address) ? [] : [{ from, address }],
+      address === undefined || isSameAddress(address, swim.local.address)
+        ? []
+        : [{ from, address }],
     );
     const unaware = votes.filter(({ address }) => address === undefined);
     swim.self.announceTo(unaware.map(({ from }) => from));

@@ -1,5 +1,5 @@
 import { RE2JS } from "re2js";
-import { lruSet } from "../base/collections.js";
+import { setLruEntry } from "../base/collections.js";
 
 /** Maximum expression length. A stock query, including its filters, is at most 1024 bytes. */
 const maxExpressionLength = 1_024;
@@ -34,7 +34,7 @@ export class PatternCache {
     if (cost > maxCachedCost) return tryCompile(expression);
     const isCached = this.#compiled.has(expression);
     const pattern = isCached ? this.#compiled.get(expression) : tryCompile(expression);
-    lruSet(this.#compiled, expression, pattern, maxCachedPatterns);
+    setLruEntry(this.#compiled, expression, pattern, maxCachedPatterns);
     return pattern;
   }
 }

@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { randomIntBelow } from "../base/random.js";
-import { repeat } from "../base/timers.js";
+import { scheduleRepeating } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";
@@ -14,14 +14,14 @@ import type { SerfContext } from "./context.js";
 export function startReaper(ctx: SerfContext, now: Instant): void {
   const { config, membership, timers } = ctx;
   let leaving: ReadonlySet<string> = new Set();
-  repeat(timers, now, config.reapInterval, (time) => membership.reap(time));
-  repeat(timers, now, config.broadcastTimeout, () => {
+  scheduleRepeating(timers, now, config.reapInterval, (time) => membership.reap(time));
+  scheduleRepeating(timers, now, config.broadcastTimeout, () => {
     for (const [name, { member }] of membership.leaving) {
       if (name !== config.name && leaving.has(name)) resendLeaveIntent(ctx, member);
     }
     leaving = new Set(membership.leaving.keys());
   });
-  repeat(timers, now, config.reconnectInterval, (time) => reconnect(ctx, time));
+  scheduleRepeating(timers, now, config.reconnectInterval, (time) => reconnect(ctx, time));
 }
 
 /**

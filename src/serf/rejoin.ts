@@ -1,5 +1,5 @@
 import type { Address } from "../base/address.js";
-import { formatAddress, sameAddress } from "../base/address.js";
+import { formatAddress, isSameAddress } from "../base/address.js";
 import { randomIntBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
 import type { SerfContext } from "./context.js";
@@ -22,7 +22,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   // Skip our own address, which may be recorded under a previous name. Reaching ourselves is not a
   // rejoin.
   const targets = previous.filter(
-    ({ name, address }) => name !== config.name && !sameAddress(address, config.advertise),
+    ({ name, address }) => name !== config.name && !isSameAddress(address, config.advertise),
   );
   let isFirstPass = true;
   if (targets.length > 0) tryAll(startedAt);

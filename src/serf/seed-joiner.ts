@@ -1,7 +1,7 @@
 import type { Address } from "../base/address.js";
 import { formatAddress } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { shuffle } from "../base/random.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { SerfContext } from "./context.js";
@@ -32,7 +32,7 @@ export interface SeedOptions {
    */
   readonly maxRetries: number;
   /** The logger of the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly onContact: () => void;
   readonly onGiveUp: () => void;
 }

@@ -3,7 +3,7 @@ import { compareByName } from "../base/compare-strings.js";
 import { assert } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
-import { repeat, type TimerQueue } from "../base/timers.js";
+import { scheduleRepeating, type TimerQueue } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
 import type { StreamId } from "../swim/host.js";
@@ -86,7 +86,7 @@ export class Serf {
     startReaper(this.#ctx, now);
     recorder?.start(timers, now);
     startRejoin(this.#ctx, now);
-    repeat(timers, now, config.queueCheckInterval, () => {
+    scheduleRepeating(timers, now, config.queueCheckInterval, () => {
       broadcasts.checkDepth();
       meter.sample("memberlist.queue.broadcasts", swim.queuedBroadcasts);
     });

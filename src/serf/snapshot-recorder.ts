@@ -1,5 +1,5 @@
 import type { Member, MemberEventKind } from "../base/member.js";
-import { repeat, type Timers } from "../base/timers.js";
+import { scheduleRepeating, type Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport.js";
@@ -32,7 +32,7 @@ export class SnapshotRecorder {
   }
 
   start(timers: Timers, now: Instant): void {
-    repeat(timers, now, clockInterval, () => this.#recordClock());
+    scheduleRepeating(timers, now, clockInterval, () => this.#recordClock());
   }
 
   recordMemberEvent(kind: MemberEventKind, recordMemberEvent: Member): void {

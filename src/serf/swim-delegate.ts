@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import { distanceNanos } from "../base/coordinate-distance.js";
+import { estimateRttNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Delegate, LocalNameConflict } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
@@ -54,7 +54,7 @@ export class SwimDelegate implements Delegate {
     coordinates.update(member.name, coordinate, rtt);
     const after = coordinates.coordinate;
     if (after === before) return;
-    meter.sample("serf.coordinate.adjustment-ms", distanceNanos(before, after) / 1e6);
+    meter.sample("serf.coordinate.adjustment-ms", estimateRttNanos(before, after) / 1e6);
   }
 
   handleUserMessage(now: Instant, payload: Bytes): void {

@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
-import { deferred } from "../base/deferred.js";
-import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { createDeferred } from "../base/deferred.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { findInPath, getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
@@ -74,9 +74,9 @@ const interruptedStatus = 130;
  * own session.
  */
 export class ProcessApplication {
-  readonly #started = deferred();
-  readonly #orphaned = deferred();
-  readonly #ended = deferred<ApplicationExit>();
+  readonly #started = createDeferred();
+  readonly #orphaned = createDeferred();
+  readonly #ended = createDeferred<ApplicationExit>();
   /** Resolves when the process is running. Stays pending if the spawn fails. */
   readonly started = this.#started.promise;
   /**
@@ -279,7 +279,7 @@ function describeSpawnFailure(
   environment: Environment,
   error: unknown,
 ): ApplicationExit {
-  const code = errnoCode(error);
+  const code = getErrnoCode(error);
   const found = listExecutableCandidates(program, environment.PATH).find((path) =>
     existsSync(path),
   );

@@ -1,13 +1,13 @@
 import { constants as system } from "node:os";
 import { formatExitStatus } from "../base/application-exit.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Application, ApplicationExit } from "./application.js";
 import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 
 /** The supervisor's dependencies and callbacks. */
 export interface SupervisorHost {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   now(): Instant;
   /** Calls `run` after `delay`. Returns a function that cancels the timer. */
   after(delay: Millis, run: () => void): () => void;

@@ -1,5 +1,5 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import { lruSet } from "../base/collections.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import { setLruEntry } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
@@ -141,8 +141,8 @@ export class AddressChangeVerifier {
       const alive = this.#pending.get(name) ?? first;
       this.#pending.delete(name);
       this.#cacheResult(time, member, oldAddress, oldResponded);
-      const isUnchanged = members.get(name) === member && sameAddress(member.address, oldAddress);
-      const isAtNewAddress = newResponded && sameAddress(alive, newAddress);
+      const isUnchanged = members.get(name) === member && isSameAddress(member.address, oldAddress);
+      const isAtNewAddress = newResponded && isSameAddress(alive, newAddress);
       if (!isUnchanged || member.state === "left") {
         listener.reevaluate(time, alive);
       } else if (oldResponded) {
@@ -186,7 +186,7 @@ export class AddressChangeVerifier {
     const { gossipInterval, probeInterval } = this.#ctx.config.timing;
     // Cache the result so that forged alive messages cannot trigger a probe each.
     const expiresAt = now + (answered ? probeInterval : noResponseTtlIntervals * gossipInterval);
-    lruSet(this.#results, name, { address, answered, expiresAt }, maxCachedResults);
+    setLruEntry(this.#results, name, { address, answered, expiresAt }, maxCachedResults);
   }
 
   #getCachedResult(
@@ -195,7 +195,7 @@ export class AddressChangeVerifier {
   ): VerificationResult | undefined {
     const cached = this.#results.get(name);
     if (cached === undefined) return undefined;
-    if (now < cached.expiresAt && sameAddress(cached.address, address)) return cached;
+    if (now < cached.expiresAt && isSameAddress(cached.address, address)) return cached;
     this.#results.delete(name);
     return undefined;
   }

@@ -1,4 +1,4 @@
-import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
+import { bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes, hasIpLength } from "../wire/plain-bytes.js";
 import type { Alive } from "../wire/swim-messages.js";
@@ -79,7 +79,7 @@ export function judgeAlive(alive: Alive, context: AliveContext): AliveVerdict {
   // distinguish from no entry.
   if (member === undefined) return alive.incarnation > 0 ? "introduce" : "ignore";
   if (expired) return alive.incarnation > 0 ? "accept" : "ignore";
-  if (!sameAddress(member.address, alive)) {
+  if (!isSameAddress(member.address, alive)) {
     // A name can be reused immediately after a graceful leave. After a failure, it is reserved
     // until the entry expires.
     if (member.state === "left") return "accept";
@@ -99,7 +99,8 @@ function judgeLocalAlive(alive: Alive, member: SwimMember): AliveVerdict {
     return alive.incarnation < member.incarnation ? "ignore" : "refute";
   }
   const same =
-    sameBytes(alive.meta ?? emptyBytes, member.meta) && sameBytes(alive.versions, member.versions);
+    bytesEqual(alive.meta ?? emptyBytes, member.meta) &&
+    bytesEqual(alive.versions, member.versions);
   return same ? "ignore" : "refute";
 }
 
@@ -170,8 +171,8 @@ function applyAlive(
   counters.aliveClaims += 1;
   const joined = isDeadOrLeft(member);
   const refuted = member.state === "suspect";
-  const updated = !sameBytes(member.meta, meta);
-  const moved = !sameAddress(member.address, alive);
+  const updated = !bytesEqual(member.meta, meta);
+  const moved = !isSameAddress(member.address, alive);
   sender.broadcast(alive, alive.node);
   if (host.observe !== undefined) observeAlive(host, now, member, alive, isNew);
   if (moved) {
@@ -179,7 +180,7 @@ function applyAlive(
     host.log.info({ incarnation }, `Member ${member.name} moved from ${before} to ${after}`);
   }
   // Adopt the IP encoding that the member now advertises (see `Address`).
-  if (moved || !sameBytes(member.address.ip, alive.ip)) {
+  if (moved || !bytesEqual(member.address.ip, alive.ip)) {
     member.address = { ip: alive.ip, port: alive.port };
   }
   if (updated) member.meta = meta;
@@ -213,7 +214,7 @@ function observeAlive(
     host.observe?.({ kind: "cleared", node, why: "refuted", incarnation, after: duration });
   }
   const to = formatAddress(alive);
-  const from = sameAddress(address, alive) ? undefined : formatAddress(address);
+  const from = isSameAddress(address, alive) ? undefined : formatAddress(address);
   if (!isDeadOrLeft(member)) {
     if (from !== undefined) host.observe?.({ kind: "moved", node, from, to, incarnation });
     return;
@@ -234,6 +235,6 @@ function observeAlive(
  * local node.
  */
 function internVersions({ local }: SwimContext, versions: Bytes, current: Bytes): Bytes {
-  if (sameBytes(versions, current)) return current;
-  return sameBytes(versions, local.versions) ? local.versions : versions;
+  if (bytesEqual(versions, current)) return current;
+  return bytesEqual(versions, local.versions) ? local.versions : versions;
 }

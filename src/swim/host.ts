@@ -1,7 +1,7 @@
 import type { Address } from "../base/address.js";
-import type { Log } from "../base/log.js";
+import type { StructuredLogger } from "../base/log.js";
 import type { Meter } from "../base/meter.js";
-import type { Random } from "../base/random.js";
+import type { RandomSource } from "../base/random.js";
 import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./member.js";
@@ -31,8 +31,8 @@ export interface Host {
    * delay them separately, to model memberlist's goroutines blocking on a full send buffer.
    */
   readonly sendTimers: Timers;
-  readonly random: Random;
-  readonly log: Log;
+  readonly random: RandomSource;
+  readonly log: StructuredLogger;
   emit(output: SwimOutput): void;
   /**
    * Returns a 12-byte nonce that never repeats for the same key. It is unpredictable in an agent

@@ -1,4 +1,10 @@
-import { type Address, formatAddress, formatIp, sameAddress, sameBytes } from "../base/address.js";
+import {
+  type Address,
+  bytesEqual,
+  formatAddress,
+  formatIp,
+  isSameAddress,
+} from "../base/address.js";
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
@@ -65,9 +71,9 @@ export class LocalMember {
     source: UpdateSource,
   ): void {
     const { local } = this.#ctx;
-    if (node !== local.name || sameBytes(local.address.ip, ip)) return;
+    if (node !== local.name || bytesEqual(local.address.ip, ip)) return;
     const isCurrent = source === "join" || incarnation >= local.incarnation;
-    if (isCurrent && sameAddress(local.address, { ip, port })) local.address = { ip, port };
+    if (isCurrent && isSameAddress(local.address, { ip, port })) local.address = { ip, port };
   }
 
   /**
@@ -76,7 +82,7 @@ export class LocalMember {
    */
   move(now: Instant, address: Address): void {
     const { delegate, host, local, neighbours } = this.#ctx;
-    if (this.leaving || sameAddress(local.address, address)) return;
+    if (this.leaving || isSameAddress(local.address, address)) return;
     const before = this.#aliveMessage();
     local.address = address;
     neighbours.invalidate();
@@ -102,7 +108,7 @@ export class LocalMember {
    */
   update(now: Instant, meta: Bytes, onFinished: () => void): void {
     const { delegate, local } = this.#ctx;
-    const changed = !sameBytes(local.meta, meta);
+    const changed = !bytesEqual(local.meta, meta);
     this.#broadcastAlive(meta, onFinished);
     if (changed) delegate.membership.handleUpdate(now, local);
   }
@@ -178,7 +184,7 @@ export class LocalMember {
     for (const name of names) {
       const member = members.get(name);
       if (member === undefined || member === local) continue;
-      if (sameAddress(member.address, local.address)) continue;
+      if (isSameAddress(member.address, local.address)) continue;
       if (count >= maxDirectRecipients) return;
       count += 1;
       yield member;

@@ -1,4 +1,4 @@
-import { type Random, randomIntBelow } from "../base/random.js";
+import { type RandomSource, randomIntBelow } from "../base/random.js";
 import type { RecordMap } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { RemoteState } from "../wire/swim-messages.js";
@@ -37,10 +37,10 @@ export class Members {
   /** Index of the next member to probe. Those before it have been probed in this round. */
   #cursor = 0;
   #activeCount: number;
-  readonly #random: Random;
+  readonly #random: RandomSource;
   readonly #capacity: number;
 
-  constructor(random: Random, capacity: number, { records, ring } = createMemberStore()) {
+  constructor(random: RandomSource, capacity: number, { records, ring } = createMemberStore()) {
     this.#random = random;
     this.#capacity = capacity;
     this.#records = records;

@@ -1,4 +1,4 @@
-import { type Address, sameAddress } from "../base/address.js";
+import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { Ping } from "../wire/swim-messages.js";
 import { randomAlivePeers, type SwimBaseContext } from "./base-context.js";
@@ -72,7 +72,7 @@ export class NameProbe {
    */
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
     const { address, name } = this.#ctx.local;
-    if (sourceNode !== name || !sameAddress(address, { ip: sourceIp, port: sourcePort })) return;
+    if (sourceNode !== name || !isSameAddress(address, { ip: sourceIp, port: sourcePort })) return;
     this.#pending.get(seq)?.(now, false);
   }
 }

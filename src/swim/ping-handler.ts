@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { hasIpLength } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
@@ -99,7 +99,7 @@ export class PingHandler {
     if (member === undefined || member.state === "alive" || member.state === "left") return;
     const observed = { ip, port: member.address.port };
     if (
-      sameAddress(member.address, observed) ||
+      isSameAddress(member.address, observed) ||
       !this.#mismatchLimiter.shouldReport(now, member, observed)
     )
       return;

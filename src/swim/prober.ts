@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
@@ -48,7 +48,7 @@ export class Prober {
   notePacketFrom(from: Address): void {
     const probe = this.#current;
     if (probe === undefined || probe.diagnostics.receivedPacket) return;
-    if (sameAddress(probe.target.address, from)) probe.diagnostics.receivedPacket = true;
+    if (isSameAddress(probe.target.address, from)) probe.diagnostics.receivedPacket = true;
   }
 
   /**
@@ -140,7 +140,7 @@ export class Prober {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
       delegate.handleRoundTrip(probe.target, rtt, payload);
     } else {
-      const viaRelay = probe.relays.some(({ address }) => sameAddress(address, from));
+      const viaRelay = probe.relays.some(({ address }) => isSameAddress(address, from));
       reportProbe(this.#ctx, now, probe, viaRelay ? "helped" : "late");
     }
     this.#finishProbe(now, probe, -1);

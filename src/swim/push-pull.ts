@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
+import { type Address, bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
 import { handleAlive, isValidAlive } from "./alive.js";
@@ -83,7 +83,7 @@ export function pushPull(
     return `received a message of kind ${outcome.kind}, expected push-pull`;
   };
   const deadline = now + config.timing.streamTimeout;
-  const isPeer = (member: SwimMember): boolean => sameAddress(member.address, to);
+  const isPeer = (member: SwimMember): boolean => isSameAddress(member.address, to);
   streams.dial(to, localState(ctx, now, join, isPeer), deadline, (time, outcome) => {
     const failure = handleResponse(time, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
@@ -118,7 +118,7 @@ export function handlePushPull(
   // ephemeral port. A sender that knows no other member, as after a restart, ignores suspect and
   // dead entries about others, so it can safely be sent all of them.
   const isPeer = ({ address }: SwimMember): boolean =>
-    request.members.length <= 1 || sameAddress(address, { ip: from.ip, port: address.port });
+    request.members.length <= 1 || isSameAddress(address, { ip: from.ip, port: address.port });
   // Reply before merging, so that a joining node is not sent its own entry as if we already knew
   // it.
   reply(localState(ctx, now, request.join, isPeer));
@@ -173,7 +173,7 @@ function mergeMember(
   self.adoptIpEncoding(entry, source);
   // Unlike gossiped suspect and dead messages, a push/pull entry includes the address, so we can
   // tell that it is not about us.
-  const isNameConflict = node === local.name && !sameAddress(local.address, entry);
+  const isNameConflict = node === local.name && !isSameAddress(local.address, entry);
   if (isNameConflict && !self.leaving && isValidAlive({ ...entry, kind: "alive" })) {
     self.reportNameConflict(now, entry, source);
     if (state !== "left") return;
@@ -255,7 +255,7 @@ function haveSameVersions(common: Bytes | undefined, remote: readonly PushNodeSt
   if (common === undefined) return false;
   const sample: NodeVersions = { name: "", state: "alive", versions: common };
   if (findVersionMismatch([sample], []) !== undefined) return false;
-  return remote.every(({ versions }) => sameBytes(versions, common));
+  return remote.every(({ versions }) => bytesEqual(versions, common));
 }
 
 function versionAt({ versions }: NodeVersions, index: number): number {

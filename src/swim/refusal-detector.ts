@@ -1,4 +1,4 @@
-import { type Address, sameAddress } from "../base/address.js";
+import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Suspect } from "../wire/swim-messages.js";
 import { randomAlivePeers } from "./base-context.js";
@@ -141,7 +141,7 @@ export class RefusalDetector {
     }
     if (!this.trustsRefusals(suspect)) return;
     const accuser = members.get(message.from);
-    const isFromAccuser = accuser !== undefined && sameAddress(accuser.address, from);
+    const isFromAccuser = accuser !== undefined && isSameAddress(accuser.address, from);
     if (!isFromAccuser) {
       if (this.#considered.has(suspicion)) return;
       this.#considered.add(suspicion);

@@ -1,6 +1,6 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
-import { errnoCode } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.js";
 
 /** The type of file at a path. */
 export type PathKind = "missing" | "folder" | "file" | "other";
@@ -13,7 +13,7 @@ export function trySyscall<T>(call: () => T): T | undefined {
   try {
     return call();
   } catch (error) {
-    if (errnoCode(error) === undefined) throw error;
+    if (getErrnoCode(error) === undefined) throw error;
     return undefined;
   }
 }

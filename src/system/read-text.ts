@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
-import { errnoCode, formatSystemError } from "../base/system-errors.js";
+import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { decodeFileText, decodeLossless } from "./text-encoding.js";
 
 /**
@@ -28,7 +28,7 @@ export function readTextFileIfExists(path: string, maxBytes = defaultMaxBytes): 
   try {
     return readTextFile(path, maxBytes);
   } catch (error) {
-    if (errnoCode((error as OperatorError).cause) === "ENOENT") return undefined;
+    if (getErrnoCode((error as OperatorError).cause) === "ENOENT") return undefined;
     throw error;
   }
 }

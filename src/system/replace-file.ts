@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { errnoCode } from "../base/system-errors.js";
+import { getErrnoCode } from "../base/system-errors.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
 import { trySyscall } from "./paths.js";
 import { withFileDescriptor } from "./read-text.js";
@@ -42,7 +42,7 @@ export function replaceFile(path: string, text: string, permissions: Permissions
     renameSync(tempPath, target);
   } catch (error) {
     rmSync(tempPath, { force: true });
-    if (existing === undefined || !requiresInPlaceWrite(errnoCode(error))) throw error;
+    if (existing === undefined || !requiresInPlaceWrite(getErrnoCode(error))) throw error;
     writeFileInPlace(target, Buffer.from(text));
     return;
   }
@@ -58,7 +58,7 @@ function resolveTarget(path: string): string {
   try {
     return realpathSync(path);
   } catch (error) {
-    if (errnoCode(error) !== "ENOENT") throw error;
+    if (getErrnoCode(error) !== "ENOENT") throw error;
     const entry = lstatSync(path, { throwIfNoEntry: false });
     return entry?.isSymbolicLink() ? resolve(dirname(path), readlinkSync(path)) : path;
   }

@@ -1,13 +1,13 @@
-import { errorMessage, OperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
-import { errnoCode, errnoMessage } from "../base/system-errors.js";
+import { getErrorMessage, OperatorError } from "../base/errors.js";
+import type { StructuredLogger } from "../base/log.js";
+import { getErrnoCode, getErrnoMessage } from "../base/system-errors.js";
 
 /**
  * Describes a system error without the syscall and its arguments, using Go's wording where known.
  */
 export function describeSystemError(error: unknown): string {
-  const code = errnoCode(error);
-  return code === undefined ? errorMessage(error) : (errnoMessage(code) ?? code);
+  const code = getErrnoCode(error);
+  return code === undefined ? getErrorMessage(error) : (getErrnoMessage(code) ?? code);
 }
 
 /** Runs `fn` and converts any error into an {@link OperatorError} of the form `prefix: reason`. */
@@ -21,7 +21,7 @@ export function wrapSystemError<T>(prefix: string, fn: () => T): T {
 
 /** Describes a system error or an `OperatorError`. Rethrows any other error. */
 export function describeOrRethrow(error: unknown): string {
-  if (error instanceof OperatorError || errnoCode(error) !== undefined)
+  if (error instanceof OperatorError || getErrnoCode(error) !== undefined)
     return describeSystemError(error);
   throw error;
 }
@@ -34,13 +34,13 @@ type DiskErrorMessages = Readonly<{ failed: string; stillFailing?: string; recov
  * attempt.
  */
 export class DiskErrorTracker {
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   readonly #path: string;
   readonly #messages: DiskErrorMessages;
   /** Whether the most recent attempt failed. */
   isFailing = false;
 
-  constructor(log: Log, path: string, messages: DiskErrorMessages) {
+  constructor(log: StructuredLogger, path: string, messages: DiskErrorMessages) {
     this.#log = log;
     this.#path = path;
     this.#messages = messages;
@@ -53,7 +53,7 @@ export class DiskErrorTracker {
     try {
       operation();
     } catch (error) {
-      if (errnoCode(error) === undefined) throw error;
+      if (getErrnoCode(error) === undefined) throw error;
       const reason = describeSystemError(error);
       if (!this.isFailing) this.#log.error({ path, reason }, failed);
       else if (stillFailing !== undefined) this.#log.debug({ path, reason }, stillFailing);

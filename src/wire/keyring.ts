@@ -1,4 +1,4 @@
-import { sameBytes } from "../base/address.js";
+import { bytesEqual } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 
@@ -42,16 +42,16 @@ export class Keyring {
   /** Makes an installed key the primary. */
   use(key: Bytes): void {
     if (!this.#has(key)) throw new OperatorError("Requested key is not in the keyring");
-    const secondaries = this.#keys.filter((installed) => !sameBytes(installed, key));
+    const secondaries = this.#keys.filter((installed) => !bytesEqual(installed, key));
     this.#keys = [Uint8Array.from(key), ...secondaries];
   }
 
   /** Removes a key if it is installed. Throws if it is the primary. */
   remove(key: Bytes): void {
-    if (sameBytes(key, this.primary)) {
+    if (bytesEqual(key, this.primary)) {
       throw new OperatorError("Removing the primary key is not allowed");
     }
-    this.#keys = this.#keys.filter((installed) => !sameBytes(installed, key));
+    this.#keys = this.#keys.filter((installed) => !bytesEqual(installed, key));
   }
 
   /** Rolls back to an earlier result of {@link keys}. */
@@ -60,6 +60,6 @@ export class Keyring {
   }
 
   #has(key: Bytes): boolean {
-    return this.#keys.some((installed) => sameBytes(installed, key));
+    return this.#keys.some((installed) => bytesEqual(installed, key));
   }
 }

@@ -1,5 +1,5 @@
 import { compareByName } from "../base/compare-strings.js";
-import { isString, lengthWidth } from "../base/msgpack-tags.js";
+import { getLengthFieldBytes, isStringTag } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { bytesEqualAt, internBytes, internString } from "./intern.js";
@@ -268,15 +268,15 @@ export class Reader {
     if ((tag & 0xe0) === 0xa0) return tag & 0x1f;
     if (tag === 0xc0) return 0;
     const isBin = tag >= 0xc4 && tag <= 0xc6;
-    if (!isBin && !isString(tag)) throw unexpected("a string", tag);
-    return this.#unsigned(lengthWidth(tag));
+    if (!isBin && !isStringTag(tag)) throw unexpected("a string", tag);
+    return this.#unsigned(getLengthFieldBytes(tag));
   }
 
   /** Reads the length of an array, or returns -1 if `tag` is not an array header. */
   #arrayLength(tag: number): number {
     let items = -1;
     if ((tag & 0xf0) === 0x90) items = tag & 0x0f;
-    else if (tag === 0xdc || tag === 0xdd) items = this.#unsigned(lengthWidth(tag));
+    else if (tag === 0xdc || tag === 0xdd) items = this.#unsigned(getLengthFieldBytes(tag));
     if (items > this.#bytes.length - this.position) throw truncated();
     return items;
   }
@@ -284,7 +284,7 @@ export class Reader {
   #mapLength(tag: number): number {
     let pairs: number;
     if ((tag & 0xf0) === 0x80) pairs = tag & 0x0f;
-    else if (tag === 0xde || tag === 0xdf) pairs = this.#unsigned(lengthWidth(tag));
+    else if (tag === 0xde || tag === 0xdf) pairs = this.#unsigned(getLengthFieldBytes(tag));
     else throw unexpected("a map", tag);
     if (2 * pairs > this.#bytes.length - this.position) throw truncated();
     return pairs;

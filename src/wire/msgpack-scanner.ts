@@ -1,4 +1,9 @@
-import { bodyBytes, lengthWidth, nestedValueCount, unusedTag } from "../base/msgpack-tags.js";
+import {
+  countNestedValues,
+  getLengthFieldBytes,
+  getValueBodyBytes,
+  neverUsedMsgpackTag,
+} from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { readUnsigned } from "./plain-bytes.js";
@@ -29,13 +34,14 @@ export class Scanner {
     while (this.pending > 0) {
       if (this.position >= end) return false;
       const tag = bytes[this.position] as number;
-      if (tag === unusedTag) throw new DecodeError("malformed", "invalid msgpack type byte c1");
-      const width = lengthWidth(tag);
+      if (tag === neverUsedMsgpackTag)
+        throw new DecodeError("malformed", "invalid msgpack type byte c1");
+      const width = getLengthFieldBytes(tag);
       const body = this.position + 1 + width;
       if (body > end) return false;
       const length = readUnsigned(bytes, body - width, width);
-      this.position = body + bodyBytes(tag, length);
-      this.pending += nestedValueCount(tag, length) - 1;
+      this.position = body + getValueBodyBytes(tag, length);
+      this.pending += countNestedValues(tag, length) - 1;
     }
     return this.position <= end;
   }

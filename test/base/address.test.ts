@@ -2,11 +2,11 @@ import { isIP } from "node:net";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
+  bytesEqual,
   formatAddress,
   formatIp,
+  isSameAddress,
   parseIp,
-  sameAddress,
-  sameBytes,
   toMappedIp,
   toUnmappedIp,
 } from "../../src/base/address.js";
@@ -135,9 +135,9 @@ describe("address formatting and comparison", () => {
 
   test("treats addresses as equal only if both IP and port match", () => {
     const address = { ip: bytes("7f000001"), port: 1 };
-    expect(sameAddress(address, { ip: bytes("7f000001"), port: 1 })).toBe(true);
-    expect(sameAddress(address, { ...address, port: 2 })).toBe(false);
-    expect(sameAddress(address, { ...address, ip: bytes("7f000002") })).toBe(false);
+    expect(isSameAddress(address, { ip: bytes("7f000001"), port: 1 })).toBe(true);
+    expect(isSameAddress(address, { ...address, port: 2 })).toBe(false);
+    expect(isSameAddress(address, { ...address, ip: bytes("7f000002") })).toBe(false);
   });
 
   test.for([
@@ -147,7 +147,7 @@ describe("address formatting and comparison", () => {
     { one: "0102", other: "0103", same: false },
     { one: "0102", other: "010203", same: false },
   ])('sameBytes("$one", "$other") returns $same', ({ one, other, same }) => {
-    expect(sameBytes(bytes(one), bytes(other))).toBe(same);
+    expect(bytesEqual(bytes(one), bytes(other))).toBe(same);
   });
 });
 
@@ -161,8 +161,8 @@ test.for([
 ] as const)("sameAddress for %s and %s returns %s", ([a, b, same]) => {
   const address = { ip: parseIp(a) as Uint8Array, port: 7946 };
   const from = { ip: parseIp(b) as Uint8Array, port: 7946 };
-  expect(sameAddress(address, from)).toBe(same);
-  expect(sameAddress(address, { ...from, port: 7947 })).toBe(false);
+  expect(isSameAddress(address, from)).toBe(same);
+  expect(isSameAddress(address, { ...from, port: 7947 })).toBe(false);
 });
 
 test("converts IPv4 to and from the mapped form and leaves IPv6 unchanged", () => {

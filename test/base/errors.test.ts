@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { assert, errorMessage, InvariantError, OperatorError } from "../../src/base/errors.js";
+import { assert, getErrorMessage, InvariantError, OperatorError } from "../../src/base/errors.js";
 
 describe("errors", () => {
   test("assert throws InvariantError only when the condition is false", () => {
@@ -14,7 +14,7 @@ describe("errors", () => {
     { thrown: undefined, reason: "undefined" },
     { thrown: 7, reason: "7" },
   ])("errorMessage($thrown) returns $reason", ({ thrown, reason }) => {
-    expect(errorMessage(thrown)).toBe(reason);
+    expect(getErrorMessage(thrown)).toBe(reason);
   });
 
   test("includes the error class name when an error is stringified", () => {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { findJsonSyntaxError, parseFirstJson } from "../../src/base/json-value.js";
+import { findJsonSyntaxError, parseFirstJsonValue } from "../../src/base/json-value.js";
 
 test.for([
   { text: '{"a":1}', value: { a: 1 } },
@@ -11,7 +11,7 @@ test.for([
   { text: "12,", value: 12 },
   { text: '"x" y', value: "x" },
 ])("parses only the first JSON value in $text", ({ text, value }) => {
-  expect(parseFirstJson(text)).toEqual(value);
+  expect(parseFirstJsonValue(text)).toEqual(value);
 });
 
 test("locates a syntax error after very long strings", () => {
@@ -56,7 +56,7 @@ test.for([
   { text: "nonsense", fault: syntaxErrorAt(1, 1, "a value") },
   { text: "}", fault: syntaxErrorAt(1, 1, "a value") },
 ])("rejects invalid JSON $text with a descriptive error", ({ text, fault }) => {
-  expect(() => parseFirstJson(text)).toThrow(fault);
+  expect(() => parseFirstJsonValue(text)).toThrow(fault);
 });
 
 describe("findJsonSyntaxError", () => {
@@ -79,7 +79,7 @@ describe("findJsonSyntaxError", () => {
         const text = `[${parts.join("")}]`;
         const error = findJsonSyntaxError(text, 0);
         if (isJson(text)) expect(error).toBeUndefined();
-        else if (error === undefined) expect(parseFirstJson(text)).toBeDefined();
+        else if (error === undefined) expect(parseFirstJsonValue(text)).toBeDefined();
       }),
       { numRuns: 2_000 },
     );
@@ -97,6 +97,6 @@ describe("findJsonSyntaxError", () => {
 test("does not quote the input in a syntax error", () => {
   const key = "c2VjcmV0IGtleSBvZiAxNg==";
   for (const text of [`["${key}", x]`, `["${key}" "${key}"]`, `{"rpc_auth": ${key}}`, key]) {
-    expect(() => parseFirstJson(text)).toThrow(/^(?!.*(c2V|MTY|Ng==)).*line 1/);
+    expect(() => parseFirstJsonValue(text)).toThrow(/^(?!.*(c2V|MTY|Ng==)).*line 1/);
   }
 });

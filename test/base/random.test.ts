@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
+import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import "../support/seed.js";
 
-const takeNumbers = (random: Random, count: number): number[] =>
+const takeNumbers = (random: RandomSource, count: number): number[] =>
   Array.from({ length: count }, () => random.next());
 
 /** A BigInt reference implementation of sfc32, following its author's description. */

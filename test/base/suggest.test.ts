@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { suggest } from "../../src/base/suggest.js";
+import { findClosestMatch } from "../../src/base/suggest.js";
 
 const known = ["bind", "node_name", "retry_join", "skip_leave_on_interrupt", "tags"];
 
@@ -14,9 +14,9 @@ test.for([
   ["leave_on_interrupt", undefined],
   ["", undefined],
 ] as const)("maps '%s' to the suggestion %s", ([input, expected]) => {
-  expect(suggest(input, known)).toBe(expected);
+  expect(findClosestMatch(input, known)).toBe(expected);
 });
 
 test("returns undefined when there are no candidates", () => {
-  expect(suggest("bind", [])).toBeUndefined();
+  expect(findClosestMatch("bind", [])).toBeUndefined();
 });

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { warnOfTrailingData } from "../../src/base/trailing-data.js";
+import { warnAboutTrailingData } from "../../src/base/trailing-data.js";
 
 function collectWarnings(text: string): string[] {
   const warnings: string[] = [];
   const file = { path: "a.json", text, knownKeys: new Set(["encrypt_key"]) };
-  warnOfTrailingData(file, (warning) => warnings.push(warning));
+  warnAboutTrailingData(file, (warning) => warnings.push(warning));
   return warnings;
 }
 

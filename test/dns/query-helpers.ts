@@ -1,5 +1,5 @@
 import packet from "dns-packet";
-import { type Random, SeededRandom } from "../../src/base/random.js";
+import { type RandomSource, SeededRandom } from "../../src/base/random.js";
 import { NameIndex } from "../../src/dns/name-index.js";
 import { type DnsResponse, handleDnsQuery } from "../../src/dns/responder.js";
 import type { LbMember } from "../../src/lb/model.js";
@@ -34,7 +34,7 @@ export interface DnsQueryOptions {
   readonly takes?: number;
   readonly services?: Readonly<Record<string, string>>;
   readonly isJoined?: boolean;
-  readonly random?: Random;
+  readonly random?: RandomSource;
   readonly ttl?: number;
 }
 

@@ -1,4 +1,4 @@
-import type { Log, LogFields } from "../../src/base/log.js";
+import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 import type { Member, MemberEventKind } from "../../src/base/member.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.js";
 
@@ -49,7 +49,7 @@ export function query(
 }
 
 /** Creates a logger that records each line as `LEVEL message {fields}`. */
-export function createRecordingLog(): Log & { readonly lines: string[] } {
+export function createRecordingLog(): StructuredLogger & { readonly lines: string[] } {
   const lines: string[] = [];
   const line = (level: string) => (fields: LogFields, message: string) => {
     const suffix = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;

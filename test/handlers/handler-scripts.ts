@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { errnoCode } from "../../src/base/system-errors.js";
+import { getErrnoCode } from "../../src/base/system-errors.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
@@ -125,7 +125,7 @@ function releaseReader(path: string): boolean {
     closeSync(pipe);
     return true;
   } catch (error) {
-    if (errnoCode(error) === "ENXIO") return false;
+    if (getErrnoCode(error) === "ENXIO") return false;
     throw error;
   }
 }

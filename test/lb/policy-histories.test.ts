@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Random, randomIntBelow, SeededRandom } from "../../src/base/random.js";
+import { type RandomSource, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Server } from "../../src/lb/model.js";
 import { maxSuspendedServers } from "../../src/lb/policy/admin-states.js";
@@ -278,7 +278,7 @@ const anyStep: fc.Arbitrary<MembershipStep> = fc.oneof(
   },
 );
 
-function randomStep(random: Random): MembershipStep {
+function randomStep(random: RandomSource): MembershipStep {
   const memberIndex = randomIntBelow(random, clusterSize);
   const roll = randomIntBelow(random, 100);
   if (roll < 24) return { kind: "join", who: memberIndex };

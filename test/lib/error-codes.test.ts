@@ -2,11 +2,11 @@ import { readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
 import {
   asOperatorError,
+  withErrorPrefixAsync,
   withFallbackCode,
-  withPrefixAsync,
   wrapOperatorError,
 } from "../../src/base/errors.js";
-import { errnoCode } from "../../src/base/system-errors.js";
+import { getErrnoCode } from "../../src/base/system-errors.js";
 import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../src/lib/index.js";
 import { rpcErrorCode } from "../../src/rpc/errors.js";
 
@@ -42,11 +42,11 @@ test("wrapping an OperatorError preserves its code", async () => {
   const error = new OperatorError("x", { code });
   expect(wrapOperatorError("outer", wrapOperatorError("inner", error)).code).toBe(code);
   expect(withFallbackCode(error, "GOSSIPD_ERR_INVALID_CONFIG").code).toBe(code);
-  expect(await codeOf(() => withPrefixAsync("outer", () => Promise.reject(error)))).toBe(code);
+  expect(await codeOf(() => withErrorPrefixAsync("outer", () => Promise.reject(error)))).toBe(code);
 });
 
 test("the code of an OperatorError is not mistaken for an errno name", () => {
-  expect(errnoCode(new OperatorError("x"))).toBeUndefined();
+  expect(getErrnoCode(new OperatorError("x"))).toBeUndefined();
 });
 
 test("docs/reference/library.md lists exactly the declared codes", () => {

@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import type { Log } from "../../src/base/log.js";
+import type { StructuredLogger } from "../../src/base/log.js";
 import type { RpcLimits } from "../../src/rpc/host.js";
 import { RpcServer } from "../../src/rpc/server.js";
 import { RawRpcClient } from "./raw-client.js";
@@ -33,7 +33,7 @@ export class TestRpcServer {
     const capture = (level: string) => (fields: object, message: string) => {
       this.logged.push(`${level} ${message} ${JSON.stringify(fields)}`);
     };
-    const log: Log = {
+    const log: StructuredLogger = {
       trace: () => {},
       debug: () => {},
       info: capture("info"),

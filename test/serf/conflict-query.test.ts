@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type Address, formatAddress, sameAddress } from "../../src/base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../../src/base/address.js";
 import { InternalQueryHandler } from "../../src/serf/internal-queries.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { makeSerfMember } from "../support/members.js";
@@ -43,7 +43,7 @@ function runVerification(query: QueryMessage, responsive: readonly Address[], in
           asked.push(formatAddress(target));
           done(
             now,
-            responsive.some((candidate) => sameAddress(candidate, target)),
+            responsive.some((candidate) => isSameAddress(candidate, target)),
           );
         },
       },

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { distanceNanos } from "../../src/base/coordinate-distance.js";
+import { estimateRttNanos } from "../../src/base/coordinate-distance.js";
 import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,
@@ -44,7 +44,9 @@ test("reproduces the coordinates of a stock Serf client bit for bit", () => {
   for (const step of recording.steps) {
     client.update(step.node, fromRecorded(step.other), step.rtt_ns / 1e6);
     expect(client.coordinate).toEqual(fromRecorded(step.after));
-    expect(distanceNanos(client.coordinate, fromRecorded(step.other))).toBe(step.distance_ns_after);
+    expect(estimateRttNanos(client.coordinate, fromRecorded(step.other))).toBe(
+      step.distance_ns_after,
+    );
   }
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress, sameAddress, toMappedIp } from "../../src/base/address.js";
+import { formatAddress, isSameAddress, toMappedIp } from "../../src/base/address.js";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -295,7 +295,7 @@ describe("a node that rejoins", () => {
     }
     const aliveMessages = local
       .takeSent()
-      .filter(({ message, to }) => message.kind === "alive" && sameAddress(to, peerAddress(1)));
+      .filter(({ message, to }) => message.kind === "alive" && isSameAddress(to, peerAddress(1)));
     expect(aliveMessages.length).toBeGreaterThan(2);
     expect(aliveMessages.length).toBeLessThan(10);
   });

@@ -1,4 +1,4 @@
-import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
+import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seed-joiner.js";
 import { silentLog } from "../../src/sim/engine/process.js";
@@ -202,7 +202,7 @@ const removedSeed = -1;
  * themselves; otherwise the members form a chain or a tree. Some seeds point to permanently removed
  * hosts.
  */
-function generateSeedGraph(random: Random, members: number): SeedGraph {
+function generateSeedGraph(random: RandomSource, members: number): SeedGraph {
   const seeds: number[][][] = Array.from({ length: members }, () => []);
   const shape = (["star", "star", "name", "chain", "tree"] as const)[randomIntBelow(random, 5)];
   const named = Array.from({ length: Math.min(members, 3) }, (_, index) => index);

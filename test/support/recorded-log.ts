@@ -1,13 +1,13 @@
-import type { Log, LogFields } from "../../src/base/log.js";
+import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 
 export interface LogLine {
-  readonly level: keyof Log;
+  readonly level: keyof StructuredLogger;
   readonly message: string;
   readonly fields: LogFields;
 }
 
 /** A `Log` that records every line for assertions. */
-export class RecordedLog implements Log {
+export class RecordedLog implements StructuredLogger {
   readonly lines: LogLine[] = [];
 
   trace(fields: LogFields, message: string): void {
@@ -31,7 +31,7 @@ export class RecordedLog implements Log {
   }
 
   /** Returns the messages logged at `level`, in order. */
-  messagesAt(level: keyof Log): string[] {
+  messagesAt(level: keyof StructuredLogger): string[] {
     return this.lines.filter((line) => line.level === level).map((line) => line.message);
   }
 }

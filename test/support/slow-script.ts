@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import { type Random, randomIntBelow } from "../../src/base/random.js";
+import { type RandomSource, randomIntBelow } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
 import { parseHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
@@ -11,7 +11,7 @@ import { RecordedLog } from "./recorded-log.js";
 
 interface SlowScriptOptions {
   readonly filter: string;
-  readonly random: Random;
+  readonly random: RandomSource;
   /** Exclusive upper bound on the duration of a handler run. */
   readonly maxDuration: Millis;
   /** Percentage of runs that fail without side effects and are retried. */

@@ -1,5 +1,5 @@
 import { type Address, formatAddress, parseIp } from "../../src/base/address.js";
-import type { Log, LogFields } from "../../src/base/log.js";
+import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
@@ -59,7 +59,7 @@ export class TestHost implements Host {
   readonly random: SeededRandom;
   readonly outputs: SwimOutput[] = [];
   readonly lines: string[] = [];
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly meter = new RecordedMeter();
   readonly observations: Observation[] = [];
   #nonces = 0;

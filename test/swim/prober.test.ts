@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { sameBytes } from "../../src/base/address.js";
+import { bytesEqual } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
 import type { Ack, IndirectPing, Ping } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
@@ -26,7 +26,7 @@ describe("direct ping", () => {
     const { ping, packet } = startProbing(1);
     expect(packet.to).toBe("10.0.0.2:7946");
     expect(ping).toMatchObject({ seq: 1, node: "m2", sourcePort: 7_946, sourceNode: "me" });
-    expect(sameBytes(ping.sourceIp, Uint8Array.of(10, 0, 0, 1))).toBe(true);
+    expect(bytesEqual(ping.sourceIp, Uint8Array.of(10, 0, 0, 1))).toBe(true);
   });
 
   test("piggybacks broadcasts after the ping and adds no checksum", () => {

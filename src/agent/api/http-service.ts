@@ -1,4 +1,4 @@
-import { withPrefixAsync } from "../../base/errors.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { HttpHost } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
@@ -61,7 +61,7 @@ export function createHttpService(context: ServiceContext): Component {
     };
     const httpServer = new HttpServer(host, plan.connections.http);
     server = httpServer;
-    await withPrefixAsync("Error starting HTTP listener", async () => {
+    await withErrorPrefixAsync("Error starting HTTP listener", async () => {
       for (const address of plan.http) listeners.http.push(await httpServer.listen(address));
     });
   }

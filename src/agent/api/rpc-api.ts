@@ -1,7 +1,7 @@
 import { arch, availableParallelism } from "node:os";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { type RpcApi, rejectedKeyReport, type Stats, type StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
@@ -16,7 +16,7 @@ import type { TopicRouter } from "../queries/introspection.js";
 import type { LbComponent } from "../services/lb-component.js";
 
 interface ApiContext {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly logs: Pick<LogRouter, "monitor" | "forComponent">;
   readonly serf: Serf;
   readonly driver: Pick<Driver, "runCommand" | "dispatch">;

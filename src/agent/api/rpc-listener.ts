@@ -2,9 +2,9 @@ import {
   asOperatorError,
   ignoreOperatorError,
   OperatorError,
-  withPrefix,
+  withErrorPrefix,
 } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
@@ -12,7 +12,7 @@ import { isRpcExposed } from "../config/rpc-exposure.js";
 import { type ListenAddresses, splitRpcAddress, toLocalClientAddress } from "../net/addresses.js";
 
 export interface RpcListenerDeps {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly liveSettings: Pick<LiveSettings, "settings">;
   /** Holds the RPC address, which is set once the server is listening. */
   readonly listeners: Pick<ListenAddresses, "rpc">;
@@ -26,7 +26,7 @@ export function createRpcListener(
   const listen = async (): Promise<void> => {
     const { rpcAddr: address } = liveSettings.settings;
     try {
-      const { host, port } = withPrefix("listen tcp", () => splitRpcAddress(address));
+      const { host, port } = withErrorPrefix("listen tcp", () => splitRpcAddress(address));
       const listening =
         host === "" ? listenOnAllAddresses(server, port) : server.listen(host, port);
       listeners.rpc = toLocalClientAddress(host, await listening);

@@ -3,10 +3,10 @@ import { join } from "node:path";
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
-import { parseFirstJson } from "../../base/json-value.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
 import { formatTruncatedList } from "../../base/phrases.js";
-import { suggest } from "../../base/suggest.js";
-import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
+import { findClosestMatch } from "../../base/suggest.js";
+import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
@@ -26,7 +26,7 @@ import {
 export function readConfigPaths(
   paths: readonly string[],
   onError: ConfigErrorHandler,
-  warn?: Warn,
+  warn?: WarningCallback,
 ): ConfigLayer[] {
   const files = paths.flatMap((path) => tryOrReport(onError, () => listConfigFiles(path)) ?? []);
   return files.flatMap(
@@ -47,13 +47,17 @@ function isDirectory(path: string): boolean {
   return wrapReadError(path, () => statSync(path).isDirectory());
 }
 
-function readConfigFile(path: string, onError: ConfigErrorHandler, warn?: Warn): ConfigLayer {
+function readConfigFile(
+  path: string,
+  onError: ConfigErrorHandler,
+  warn?: WarningCallback,
+): ConfigLayer {
   const text = wrapReadError(path, () => readTextFile(path));
-  warnOfTrailingData({ path, text, knownKeys: getKnownKeys("") }, warn);
+  warnAboutTrailingData({ path, text, knownKeys: getKnownKeys("") }, warn);
   const onDecodeError: ConfigErrorHandler = (error) => {
     onError(new OperatorError(`Error decoding '${path}': ${error.message}`, { cause: error }));
   };
-  const object = tryOrReport(onDecodeError, () => parseFirstJson(text)) ?? null;
+  const object = tryOrReport(onDecodeError, () => parseFirstJsonValue(text)) ?? null;
   const { values, errors } = decodeValues(object);
   if (errors.length > 0) onDecodeError(new OperatorError(errors.join("; ")));
   return { values, getSource: () => ({ kind: "file", name: path }) };
@@ -123,7 +127,7 @@ function formatInvalidKeys(path: string, keys: readonly string[]): string {
 function suggestKey(path: string, key: string, known: ReadonlySet<string>): string | undefined {
   const option = findOptionByFlag(`${path}${key}`);
   if (option === undefined) {
-    const similar = suggest(key, known);
+    const similar = findClosestMatch(key, known);
     return similar && `"${similar}"`;
   }
   if (option.key === undefined) return `the -${option.flag} flag`;

@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import { formatDuration, parseDuration } from "../../base/duration.js";
-import { OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { stripQuotes } from "../../base/shell-words.js";
-import type { Warn } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { type AnyHandlerSpec, parseHandler } from "../../handlers/dispatch/handler-spec.js";
 import type { Environment } from "../../system/process-group.js";
 import { getInterfaceAddresses } from "../net/interfaces.js";
@@ -62,7 +62,7 @@ export interface ParsedFlag {
 export function loadConfig(
   inputs: ConfigInputs,
   onError: ConfigErrorHandler = throwConfigError,
-  warn?: Warn,
+  warn?: WarningCallback,
 ): Config {
   const flags = readFlagLayer(inputs.flags, onError);
   const environment = readEnvironmentLayer(inputs.environment, onError);
@@ -214,7 +214,7 @@ function parseFlagValue(
     case "duration":
     case "limit":
       if (value === "") return option.kind === "duration" ? 0 : previous;
-      return withPrefix(`Error: -${flag}`, () => parseDuration(value));
+      return withErrorPrefix(`Error: -${flag}`, () => parseDuration(value));
     case "list":
       return [...((previous as readonly string[] | undefined) ?? []), value];
     case "object":

@@ -1,4 +1,4 @@
-import { OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { NamingConfig } from "../../dns/name-index.js";
 import type { Selector } from "../../lb/selector.js";
@@ -39,7 +39,7 @@ export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefi
   return {
     addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "HOST:PORT or PORT")),
     ttl: Math.ceil(dnsTtl / 1_000),
-    allow: dnsAllow.map((text) => withPrefix("dns_allow", () => parseIpRange(text))),
+    allow: dnsAllow.map((text) => withErrorPrefix("dns_allow", () => parseIpRange(text))),
     ...(await parseDnsNaming(settings)),
   };
 }
@@ -77,7 +77,7 @@ export async function parseDnsNaming({
     if (typeof text !== "string")
       throw new OperatorError(`${errorPrefix}: expected a selector string such as "role=web"`);
     const { parseSelector } = await lazyImport(() => import("../../lb/selector.js"));
-    const selector = withPrefix(errorPrefix, () => parseSelector(text));
+    const selector = withErrorPrefix(errorPrefix, () => parseSelector(text));
     services.set(key, selector);
   }
   return { domain, services };

@@ -1,9 +1,9 @@
 import { parseDuration } from "../../base/duration.js";
-import { errorMessage, OperatorError } from "../../base/errors.js";
-import { parseBoolean, parseInteger } from "../../base/go-values.js";
-import { isStringArray, parseJson, parseObject } from "../../base/json-object.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { parseGoBoolean, parseGoInteger } from "../../base/go-values.js";
+import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json-object.js";
 import { stripQuotes } from "../../base/shell-words.js";
-import { suggest } from "../../base/suggest.js";
+import { findClosestMatch } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
@@ -63,7 +63,7 @@ export function unknownVariableWarnings(environment: Environment): string[] {
   return unknown.sort().map((name) => {
     const suffix = name.slice(prefix.length);
     const suggestion =
-      findOptionByFlag(suffix)?.variable.slice(prefix.length) ?? suggest(suffix, known);
+      findOptionByFlag(suffix)?.variable.slice(prefix.length) ?? findClosestMatch(suffix, known);
     const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
     return `Warning: unknown environment variable ${name}${hint}`;
   });
@@ -95,32 +95,32 @@ function readVariable(option: SettingOption, text: string): unknown {
     case "text":
       return text;
     case "integer": {
-      const value = parseInteger(text);
+      const value = parseGoInteger(text);
       return typeof value === "number" ? value : fail("expected an integer");
     }
     case "switch":
     case "toggle":
-      return parseBoolean(text) ?? fail("expected true or false");
+      return parseGoBoolean(text) ?? fail("expected true or false");
     case "duration":
     case "limit":
       try {
         return parseDuration(text);
       } catch (error) {
-        return fail(`${errorMessage(error)} (expected a duration such as 30s or 1m30s)`);
+        return fail(`${getErrorMessage(error)} (expected a duration such as 30s or 1m30s)`);
       }
     case "list":
       return readList(option, text, fail);
     case "tags":
       return readTags(text, fail);
     case "object":
-      return parseObject(text) ?? fail("expected a JSON object");
+      return tryParseJsonObject(text) ?? fail("expected a JSON object");
   }
 }
 
 function readList(option: SettingOption, text: string, fail: Fail): string[] {
   const isAddressList = option.value === "address";
   if (isAddressList ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
-    const value = parseJson(text);
+    const value = tryParseJson(text);
     return isStringArray(value)
       ? value
       : fail("a value that starts with [ must be a JSON array of strings");
@@ -143,7 +143,7 @@ function splitAddresses(line: string): string[] {
 
 function readTags(text: string, fail: Fail): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
-    const object = parseObject(text);
+    const object = tryParseJsonObject(text);
     if (object && isStringArray(Object.values(object))) return new Map(Object.entries(object));
     return fail("a value that starts with { must be a JSON object with string values");
   }

@@ -1,7 +1,7 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { Warn } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";
 import { describeSource } from "./merge.js";
@@ -13,7 +13,7 @@ import { describeSource } from "./merge.js";
  */
 export async function loadLbConfig(
   { origins, settings }: Config,
-  warn?: Warn,
+  warn?: WarningCallback,
 ): Promise<LbConfig | undefined> {
   const { lbFile, loadBalancer } = settings;
   if (lbFile === "" && loadBalancer === undefined) return undefined;

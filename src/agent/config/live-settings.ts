@@ -1,5 +1,5 @@
 import { asOperatorError, catchOperatorError, OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { sameTags } from "../../serf/tags.js";
 import { moreVerboseLevel, parseLevel } from "../log/log-levels.js";
@@ -12,7 +12,7 @@ import { checkTagsFileConflict } from "./tag-sources.js";
 export interface LiveSettingsDeps {
   readonly hub: Pick<EventHub, "setHandlers">;
   /** Logger for the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly logs: Pick<LogRouter, "setLevel">;
   readonly tags: { reconfigure(configured: Settings["tags"]): Promise<void> };
 }
@@ -92,7 +92,7 @@ export function mergeReloadable(before: Settings, after: Settings): Settings {
  * Logs one line per applied change and one line for all changes that require a restart. Tags are
  * logged separately by `logTagChanges`.
  */
-export function logSettingChanges(log: Log, before: Settings, after: Settings): void {
+export function logSettingChanges(log: StructuredLogger, before: Settings, after: Settings): void {
   // A role change is logged as a change of the `role` tag.
   const changed = options.filter(
     ({ field }) => field !== "role" && hasChanged(field, before, after),
@@ -126,7 +126,7 @@ export function logSettingChanges(log: Log, before: Settings, after: Settings): 
 }
 
 /** Logs one line for each configured tag that changed. */
-export function logTagChanges(log: Log, before: Settings, after: Settings): void {
+export function logTagChanges(log: StructuredLogger, before: Settings, after: Settings): void {
   for (const tag of new Set([...before.tags.keys(), ...after.tags.keys()].sort())) {
     const [from, to] = [before.tags.get(tag), after.tags.get(tag)];
     if (from !== to) log.info({ tag, from, to }, "configured tag changed");

@@ -1,7 +1,7 @@
-import { sortedByKey } from "../../base/compare-strings.js";
-import { OperatorError, withPrefix } from "../../base/errors.js";
-import { parseFirstJson } from "../../base/json-value.js";
-import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
+import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFileIfExists } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
@@ -20,7 +20,7 @@ export interface AgentFiles {
  * Reads the tags file and the keyring. Throws {@link OperatorError} if they conflict with the
  * settings.
  */
-export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
+export function readAgentFiles(settings: Settings, warn?: WarningCallback): AgentFiles {
   checkTagsFileConflict(settings);
   return {
     tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
@@ -32,14 +32,17 @@ export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
  * Reads the tags file. Returns undefined if `path` is empty or the file does not exist. Throws
  * {@link OperatorError} if the file is unreadable or is not a JSON object of strings.
  */
-export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, string> | undefined {
+export function readTagsFile(
+  path: string,
+  warn?: WarningCallback,
+): ReadonlyMap<string, string> | undefined {
   if (path === "") return undefined;
   const text = wrapSystemError(`Failed to read tags file: open ${path}`, () =>
     readTextFileIfExists(path),
   );
   if (text === undefined) return undefined;
-  warnOfTrailingData({ path, text }, warn);
-  return withPrefix("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
+  warnAboutTrailingData({ path, text }, warn);
+  return withErrorPrefix("Failed to decode tags file", () => decodeTags(parseFirstJsonValue(text)));
 }
 
 function decodeTags(value: unknown): ReadonlyMap<string, string> {
@@ -58,7 +61,7 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  * and mode 0600. Throws {@link OperatorError}.
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
-  const value = Object.fromEntries(sortedByKey(tags));
+  const value = Object.fromEntries(sortEntriesByKey(tags));
   wrapSystemError(`Failed to write tags file: open ${path}`, () =>
     replaceJsonValue(path, value, "owner"),
   );

@@ -1,8 +1,8 @@
 import { encodeBase64 } from "../../base/base64.js";
-import { OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { isStringArray } from "../../base/json-object.js";
-import { parseFirstJson } from "../../base/json-value.js";
-import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
+import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
@@ -18,7 +18,7 @@ import { replaceJsonValue } from "./replace-json.js";
  */
 export function loadKeyring(
   settings: Pick<Settings, "encryptKey" | "keyringFile">,
-  warn?: Warn,
+  warn?: WarningCallback,
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
   if (keyringFile === "") return keyringFromKey(encryptKey);
@@ -27,9 +27,9 @@ export function loadKeyring(
   const keys = readKeyringFile(keyringFile, warn);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>
-    withPrefix("Failed to decode key from keyring", () => decodeKey(key)),
+    withErrorPrefix("Failed to decode key from keyring", () => decodeKey(key)),
   );
-  return withPrefix("Failed to restore keyring", () => new Keyring(decoded));
+  return withErrorPrefix("Failed to restore keyring", () => new Keyring(decoded));
 }
 
 /**
@@ -47,13 +47,13 @@ export function saveKeyring(path: string, keys: readonly Bytes[]): void {
  */
 export function keyringFromKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
-  return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
+  return withErrorPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
 
-function readKeyringFile(path: string, warn?: Warn): readonly string[] {
+function readKeyringFile(path: string, warn?: WarningCallback): readonly string[] {
   const text = wrapSystemError(`open ${path}`, () => readTextFile(path));
-  warnOfTrailingData({ path, text }, warn);
-  const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
+  warnAboutTrailingData({ path, text }, warn);
+  const value = withErrorPrefix("Failed to decode keyring file", () => parseFirstJsonValue(text));
   if (isStringArray(value)) return value;
   throw new OperatorError(
     "Failed to decode keyring file: expected a JSON array of base64-encoded keys",

@@ -1,4 +1,4 @@
-import { tryOrUndefined } from "../../base/errors.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json-value.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextFile } from "../../system/read-text.js";
@@ -18,7 +18,7 @@ export function replaceJsonValue(path: string, value: unknown, permissions: Perm
 function readTrailingData(path: string): string {
   // Reading a named pipe would block.
   if (getPathKind(path) !== "file") return "";
-  const text = tryOrUndefined(() => readTextFile(path)) ?? "";
+  const text = runIgnoringOperatorError(() => readTextFile(path)) ?? "";
   const trailing = findTrailingData(text);
   return trailing === undefined ? "" : text.slice(trailing.valueEnd);
 }

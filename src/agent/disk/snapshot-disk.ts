@@ -18,7 +18,7 @@ import {
 } from "node:fs";
 import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { writeFileInPlace } from "../../system/in-place.js";
 
@@ -73,7 +73,7 @@ export const systemDisk = {
     try {
       linkSync(from, to);
     } catch (error) {
-      if (errnoCode(error) === "EEXIST" || lstatSync(to, { throwIfNoEntry: false })) throw error;
+      if (getErrnoCode(error) === "EEXIST" || lstatSync(to, { throwIfNoEntry: false })) throw error;
       copyFileSync(from, to, constants.COPYFILE_EXCL);
     }
   },

@@ -1,6 +1,6 @@
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   compactionThresholdBytes,
@@ -35,7 +35,7 @@ export function getCompactPath(path: string): string {
 
 export interface SnapshotFileDeps {
   readonly disk: SnapshotDisk;
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** Records the duration of compactions. */
   readonly meter?: Meter;
   readonly now: () => Instant;
@@ -260,7 +260,7 @@ export class SnapshotFile {
       try {
         operation();
       } catch (error) {
-        if (!requiresInPlaceWrite(errnoCode(error))) throw error;
+        if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
         this.#compactInPlace();
       }
     });

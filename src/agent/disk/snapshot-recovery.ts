@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import {
   compactSnapshot,
@@ -57,7 +57,7 @@ type RecoveryContext = SnapshotFileDeps & { readonly path: string };
  */
 export function recoverSnapshot(
   settings: Settings,
-  log: Log,
+  log: StructuredLogger,
   meter: Meter,
 ): RecoveredSnapshot | undefined {
   const { rejoinAfterLeave, snapshotPath } = settings;
@@ -181,7 +181,7 @@ function replaceDamaged(
     disk.rename(getCompactPath(path), path);
   } catch (error) {
     disk.remove(getCompactPath(path));
-    if (!requiresInPlaceWrite(errnoCode(error))) throw error;
+    if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
     writeAndSync(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));

@@ -1,4 +1,4 @@
-import { errorMessage } from "../../base/errors.js";
+import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
 import type { DropNoticeFormatter } from "../../base/non-blocking-writer.js";
 import { formatSystemError } from "../../base/system-errors.js";
@@ -85,7 +85,7 @@ export async function createJsonOutput(terminal: AgentTerminal): Promise<AgentOu
   });
   process.on("uncaughtException", (error: unknown) => {
     const stack = error instanceof Error ? error.stack : undefined;
-    terminal.out(format("error", "agent crashed", { reason: errorMessage(error), stack }));
+    terminal.out(format("error", "agent crashed", { reason: getErrorMessage(error), stack }));
     process.exit(1);
   });
   return {

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 
-export type LogLevel = keyof Log;
+export type LogLevel = keyof StructuredLogger;
 
 /** The log levels in ascending order of severity. */
 export const logLevels: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error"];

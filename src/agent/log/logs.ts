@@ -5,7 +5,7 @@ import { formatLocalTime } from "../../system/timers.js";
 
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Log, LogFields } from "../../base/log.js";
+import type { LogFields, StructuredLogger } from "../../base/log.js";
 import {
   findLevel,
   formatLevel,
@@ -62,7 +62,7 @@ export class LogRouter {
   readonly #history: LogRecord[] = [];
   readonly #monitors = new Set<{ readonly severity: number; readonly sink: LineSink }>();
   #copySink: TextSink | undefined;
-  #logger: Log | undefined;
+  #logger: StructuredLogger | undefined;
 
   /**
    * Creates a router. `write` receives the text for stdout, including newlines. Throws
@@ -79,7 +79,7 @@ export class LogRouter {
   }
 
   /** Creates the logger for a component. */
-  forComponent(component: string): Log {
+  forComponent(component: string): StructuredLogger {
     const createWriter = (level: LogLevel) => (entry: object) => {
       const { msg: message = "", ...fields } = entry as { msg?: string };
       this.#dispatch({ time: Date.now(), level, component, fields, message });
@@ -112,7 +112,7 @@ export class LogRouter {
   }
 
   /** Also sends all future records to a pino-compatible `logger`, which applies its own level. */
-  forwardTo(logger: Log): void {
+  forwardTo(logger: StructuredLogger): void {
     this.#logger = logger;
   }
 
@@ -156,7 +156,10 @@ export class LogRouter {
  * Writes a record to a pino-compatible logger. A field whose name is reserved gets a leading
  * underscore, so that the JSON object has no duplicate keys.
  */
-export function writeRecord(logger: Log, { component, fields, level, message }: LogRecord): void {
+export function writeRecord(
+  logger: StructuredLogger,
+  { component, fields, level, message }: LogRecord,
+): void {
   const entry: Record<string, unknown> = { component };
   for (const [key, value] of Object.entries(fields)) {
     entry[reservedKeys.has(key) ? `_${key}` : key] = value instanceof Error ? value.message : value;

@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { OperatorError, wrapOperatorError } from "../../base/errors.js";
 import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/listening-sockets.js";
 import {
@@ -114,7 +114,7 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
     if (error === undefined) return createStreamTransport(path, tag);
     // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
     // listening.
-    if (errnoCode(error) === "EPROTOTYPE") return createLoggerTransport(path, tag);
+    if (getErrnoCode(error) === "EPROTOTYPE") return createLoggerTransport(path, tag);
   }
   throw new OperatorError(
     `Unix syslog delivery error: no syslog daemon is listening on ${paths.join(", ")}`,

@@ -1,6 +1,6 @@
 import { formatIp } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
 import type { MemberFilter } from "../../rpc/api.js";
@@ -87,7 +87,7 @@ function compileAnchored(field: string, text: string): (value: string) => boolea
     return (value) => pattern.test(value);
   } catch (error) {
     // `compilePattern` only throws for invalid patterns.
-    const reason = errorMessage(error);
+    const reason = getErrorMessage(error);
     throw new OperatorError(`Failed to compile regex for ${field}: ${reason}`, {
       cause: error,
       code: "GOSSIPD_ERR_INVALID_FILTER",

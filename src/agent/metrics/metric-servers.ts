@@ -1,8 +1,8 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { formatHostPort, formatIp, parseIp } from "../../base/address.js";
-import { OperatorError, withPrefix } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
@@ -32,14 +32,14 @@ export function parseMetricServers(
   };
 }
 
-export function openSinks({ statsd, statsite }: MetricServers, log: Log) {
+export function openSinks({ statsd, statsite }: MetricServers, log: StructuredLogger) {
   const sinks = [statsite && openStatsite(statsite, log), statsd && openStatsd(statsd, log)];
   return sinks.filter((sink) => sink !== undefined);
 }
 
 function parseServer(key: string, text: string): MetricServer | undefined {
   if (text === "") return undefined;
-  return withPrefix(`Invalid ${key}`, () => {
+  return withErrorPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitRpcAddress(text);
     if (port === 0) throw new OperatorError(`address ${text}: invalid port`);
     // As in Go, an empty host means the local host.
@@ -137,7 +137,7 @@ const statsdRetryDelay = seconds(10);
 const outageResetTime = minutes(1);
 
 /** Opens a statsd sink, which sends lines over UDP. Metrics are lost while the server is down. */
-export function openStatsd({ host, ip, port }: MetricServer, log: Log): BatchingSink {
+export function openStatsd({ host, ip, port }: MetricServer, log: StructuredLogger): BatchingSink {
   const sink = new BatchingSink(maxPacketBytes);
   let lastErrorAt = Number.NEGATIVE_INFINITY;
   const logError = (error: Error | null): void => {
@@ -186,7 +186,7 @@ const maxBackoff: Millis = seconds(30);
 /** Opens a statsite sink, which sends lines over TCP and reconnects with exponential backoff. */
 export function openStatsite(
   address: MetricServer,
-  log: Log,
+  log: StructuredLogger,
   baseDelay = initialBackoff,
 ): BatchingSink {
   const { host, ip, port } = address;

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { formatLocalTime } from "../../system/timers.js";
@@ -193,7 +193,7 @@ function formatInterval({ counters, gauges, samples, start }: MetricInterval, st
     table: Map<string, Value>,
     format: (value: Value) => string,
   ) =>
-    sortedByKey(table).map(
+    sortEntriesByKey(table).map(
       ([name, value]) => `${timestamp}[${kind}] '${name}': ${format(value)}\n`,
     );
   return [

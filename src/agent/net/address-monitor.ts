@@ -1,6 +1,6 @@
-import { type Address, formatAddress, formatIp, sameIp, toMappedIp } from "../../base/address.js";
+import { type Address, formatAddress, formatIp, isSameIp, toMappedIp } from "../../base/address.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { EventHistory } from "../../observe/event-history.js";
@@ -33,7 +33,7 @@ interface AddressPolicy {
 }
 
 export interface AddressMonitorDeps {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly plan: AddressPolicy;
   /** The initial bind address. */
   readonly bound: Address;
@@ -135,7 +135,7 @@ export class AddressMonitor {
     if (this.#hostHasIp(ip) && !isDue) return;
     const chosen = await this.#chooseAddress();
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined && !sameIp(chosen, ip)) this.#advertise(toMappedIp(chosen));
+    if (chosen !== undefined && !isSameIp(chosen, ip)) this.#advertise(toMappedIp(chosen));
   }
 
   async #reportLostAddress(): Promise<void> {
@@ -146,7 +146,7 @@ export class AddressMonitor {
     if (hasAddress) this.#successor = undefined;
     const replacement = isLost ? await this.#chooseAddress() : undefined;
     // An address on a link that is down is not listed, but the route to the peers may still use it.
-    if (isLost && (replacement === undefined || sameIp(replacement, ip))) return;
+    if (isLost && (replacement === undefined || isSameIp(replacement, ip))) return;
     this.#hadAddress = hasAddress;
     if (replacement === undefined) return;
     this.#successor = { ip: replacement, port };
@@ -183,7 +183,7 @@ export class AddressMonitor {
   }
 
   #hostHasIp(ip: Bytes): boolean {
-    return this.#deps.routes.hostAddresses().some((hostIp) => sameIp(hostIp, ip));
+    return this.#deps.routes.hostAddresses().some((hostIp) => isSameIp(hostIp, ip));
   }
 
   #peers(): readonly Member[] {

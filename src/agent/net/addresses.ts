@@ -3,11 +3,11 @@ import {
   formatAddress,
   formatHostPort,
   formatIp,
+  isSameIp,
   parseIp,
-  sameIp,
   toMappedIp,
 } from "../../base/address.js";
-import { OperatorError, withPrefix, withPrefixAsync } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";
 import { parsePortOrService } from "../../system/port-number.js";
@@ -74,7 +74,7 @@ export async function resolveBind(settings: { readonly bind: string; readonly in
     const notice = `Using interface '${name}' address '${formatIp(chosen)}'`;
     return { address: { ip: chosen, port }, notice, chosenOf: name };
   }
-  if (!getInterfaceAddresses(name).some((candidate) => sameIp(candidate, ip))) {
+  if (!getInterfaceAddresses(name).some((candidate) => isSameIp(candidate, ip))) {
     throw new OperatorError(`Interface '${name}' has no '${formatIp(ip)}' address`);
   }
   return { address: { ip, port }, notice: undefined };
@@ -123,7 +123,7 @@ export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): A
 }
 
 function resolveHostPort(option: string, text: string): Promise<AdvertiseSpec & { ip: Bytes }> {
-  return withPrefixAsync(`Invalid ${option} address`, async () => {
+  return withErrorPrefixAsync(`Invalid ${option} address`, async () => {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
     return { ip: ip ?? (await keepAliveUntil(lookupPreferIpv4(host))), port };
@@ -169,7 +169,7 @@ export function parseHttpAddress(text: string): HttpAddress {
  * OperatorError}.
  */
 export function parseListenAddress(flag: string, text: string, forms: string) {
-  return withPrefix(`${flag} ${text}`, () => {
+  return withErrorPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
     if (port === undefined) throw new OperatorError(`missing port (expected ${forms})`);
     return { host: host === "" ? defaultHost : host, port };

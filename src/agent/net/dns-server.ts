@@ -4,8 +4,8 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import { formatHostPort } from "../../base/address.js";
 import { ConnectionLimiter } from "../../base/connection-limiter.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import { errnoCode, listenErrorCode } from "../../base/system-errors.js";
+import type { StructuredLogger } from "../../base/log.js";
+import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type DnsClient,
@@ -42,7 +42,7 @@ const maxQueryBytes = 4_096;
 const maxBufferedBytes = 262_144;
 
 export interface DnsHost {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly now: () => Instant;
   readonly schedule: Schedule;
   /** Returns the current zone. */
@@ -117,12 +117,12 @@ export class DnsServer {
       return formatHostPort(address, bound);
     } catch (error) {
       const hint =
-        errnoCode(error) === "EACCES"
+        getErrnoCode(error) === "EACCES"
           ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE, so use a higher port such as 8600"
           : "";
       const listenAddress = formatHostPort(host, port);
       const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;
-      throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
+      throw new OperatorError(message, { cause: error, code: classifyListenError(error) });
     }
   }
 

@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { type Address, sameAddress } from "../../base/address.js";
+import { type Address, isSameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
@@ -173,7 +173,7 @@ export class Driver {
    */
   #send(to: Address, payload: Bytes): void {
     const { address } = this.#serf.local;
-    if (!sameAddress(to, address)) {
+    if (!isSameAddress(to, address)) {
       this.#sockets.udp.send(to, payload);
       return;
     }

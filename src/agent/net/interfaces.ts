@@ -1,6 +1,6 @@
 import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
 import { parseIp } from "../../base/address.js";
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { isLinkLocal, isPrivate, isRoutable } from "./ip-ranges.js";
 
@@ -44,7 +44,7 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
     return networkInterfaces();
   } catch (error) {
     // Listing interfaces needs a socket, so it fails if we ran out of file descriptors.
-    const reason = `cannot list this host's network addresses: ${errorMessage(error)}`;
+    const reason = `cannot list this host's network addresses: ${getErrorMessage(error)}`;
     throw new OperatorError(reason, { cause: error });
   }
 }

@@ -4,11 +4,11 @@ import {
   formatAddress,
   formatHostPort,
   formatIp,
+  isSameIp,
   parseIp,
-  sameIp,
 } from "../../base/address.js";
-import { asOperatorError, OperatorError, withPrefixAsync } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import { asOperatorError, OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
 import { defaultGossipPort, splitHostPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
@@ -29,7 +29,7 @@ export type FindMembers = () => Promise<readonly Address[]>;
 
 export interface JoinerDeps {
   /** Logger for the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** The default port for addresses without one. */
   readonly bindPort: number;
   /**
@@ -97,7 +97,7 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
  * SRV records. Throws {@link OperatorError} if resolution fails.
  */
 export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
-  return withPrefixAsync(`Failed to resolve ${text}`, async () => {
+  return withErrorPrefixAsync(`Failed to resolve ${text}`, async () => {
     const service = parseSrvName(text);
     if (service !== undefined) return await resolveService(service);
     const { host, port } = parseTarget(text, defaultPort);
@@ -159,7 +159,7 @@ export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Add
     const host = text.slice(text.indexOf("/") + 1);
     // Parsing also fails for a seed with an explicit port, which needs no warning.
     const seedIp = parseIp(host === "localhost" ? "127.0.0.1" : host);
-    if (seedIp === undefined || !(isLoopback(seedIp) || sameIp(seedIp, ip))) return [];
+    if (seedIp === undefined || !(isLoopback(seedIp) || isSameIp(seedIp, ip))) return [];
     const suggestion = formatHostPort(host, defaultGossipPort);
     return [
       `Warning: seed ${text} is this agent's own address, because a seed without a port uses this agent's port (${port}). Did you mean ${suggestion}?`,

@@ -4,9 +4,9 @@ import { lookup, Resolver } from "node:dns/promises";
 import type { LookupFunction } from "node:net";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
-import { deferred } from "../../base/deferred.js";
-import { errorMessage, OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { createDeferred } from "../../base/deferred.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
 
 /**
@@ -53,7 +53,7 @@ export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> 
     const records = await resolver.resolveSrv(service);
     return records.toSorted((a, b) => a.priority - b.priority);
   } catch (error) {
-    const reason = describeLookupError(errnoCode(error) ?? errorMessage(error));
+    const reason = describeLookupError(getErrnoCode(error) ?? getErrorMessage(error));
     throw new OperatorError(`lookup ${service}: ${reason}`, { cause: error });
   }
 }
@@ -75,7 +75,7 @@ async function isNameServerResponsive(host: string): Promise<boolean> {
     await resolver.resolve4(host);
     return true;
   } catch (error) {
-    const code = errnoCode(error);
+    const code = getErrnoCode(error);
     return code !== "ECANCELLED" && code !== "ETIMEOUT";
   } finally {
     clearTimeout(timer);
@@ -86,7 +86,7 @@ async function lookupInProcess(host: string): Promise<LookupResult> {
   try {
     return { code: undefined, addresses: await lookup(host, { all: true, verbatim: true }) };
   } catch (error) {
-    return { code: errnoCode(error) ?? errorMessage(error), addresses: [] };
+    return { code: getErrnoCode(error) ?? getErrorMessage(error), addresses: [] };
   }
 }
 
@@ -141,12 +141,12 @@ export function isNodeBinary(path: string): boolean {
 export class LookupProcess {
   #process: ChildProcess | undefined;
   /** Pending lookups by host name. Concurrent lookups of the same host share one request. */
-  readonly #pending = new Map<string, ReturnType<typeof deferred<LookupResult>>>();
+  readonly #pending = new Map<string, ReturnType<typeof createDeferred<LookupResult>>>();
 
   async lookup(host: string): Promise<LookupResult> {
     const existing = this.#pending.get(host);
     if (existing !== undefined) return await existing.promise;
-    const result = deferred<LookupResult>();
+    const result = createDeferred<LookupResult>();
     this.#pending.set(host, result);
     this.#process ??= this.#start();
     // If the spawn failed for lack of file descriptors, there is no IPC channel and the error

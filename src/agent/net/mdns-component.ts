@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
-import { errorMessage } from "../../base/errors.js";
+import { getErrorMessage } from "../../base/errors.js";
 import type { Component } from "../component.js";
 import type { LogRouter } from "../log/logs.js";
 import type { FindMembers } from "./join-targets.js";
@@ -74,7 +74,7 @@ export class MdnsComponent implements Component {
     this.#discovery.close();
     this.#discovery = undefined;
     this.listen().catch((error: unknown) => {
-      this.#deps.logs.forComponent("agent").error({}, errorMessage(error));
+      this.#deps.logs.forComponent("agent").error({}, getErrorMessage(error));
     });
   }
 

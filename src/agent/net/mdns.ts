@@ -4,9 +4,9 @@ import { isIPv6 } from "node:net";
 import { networkInterfaces, platform } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Address } from "../../base/address.js";
-import { formatAddress, sameAddress } from "../../base/address.js";
+import { formatAddress, isSameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { readHeader, readMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
@@ -51,7 +51,7 @@ interface MulticastLink {
 
 interface DiscoveryOptions extends Announcement {
   /** Logger for the `agent.mdns` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** The interface name, or an empty string for all interfaces. */
   readonly interface: string;
   /**
@@ -123,7 +123,7 @@ export function createPeerFinder(
   const onRecords: RecordsListener = (records) => {
     for (const address of extractPeers(records, service)) {
       // Ignore the agent's own response.
-      if (sameAddress(address, advertised) || found.size >= maxPeers) continue;
+      if (isSameAddress(address, advertised) || found.size >= maxPeers) continue;
       found.set(formatAddress(address), address);
     }
   };
@@ -142,7 +142,7 @@ async function sendQueryOn(
   socket: Socket,
   link: MulticastLink,
   service: string,
-  log: Log,
+  log: StructuredLogger,
 ): Promise<void> {
   socket.bind(0);
   await once(socket, "listening");
@@ -186,7 +186,7 @@ async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
 async function openResponder(
   link: MulticastLink,
   responder: MdnsResponder,
-  log: Log,
+  log: StructuredLogger,
 ): Promise<Socket> {
   const socket = createSocket({ type: link.type, reuseAddr: true });
   // Bind to the group address so that hosts outside the link cannot query us. Windows does not
@@ -209,7 +209,7 @@ async function openResponder(
 }
 
 /** Joins the multicast group on all selected interfaces, including those that appear later. */
-function joinGroup(socket: Socket, link: MulticastLink, log: Log): void {
+function joinGroup(socket: Socket, link: MulticastLink, log: StructuredLogger): void {
   const joined = new Set<string>();
   const join = (): void => {
     const interfaces = link.interface === undefined ? firstIpv4PerInterface() : [link.interface];
@@ -230,13 +230,13 @@ function joinGroup(socket: Socket, link: MulticastLink, log: Log): void {
 }
 
 /** Configures a bound socket for sending to the multicast group. */
-function prepareToSend(socket: Socket, link: MulticastLink, log: Log): void {
+function prepareToSend(socket: Socket, link: MulticastLink, log: StructuredLogger): void {
   socket.on("error", (error) => logSocketError(log, error));
   socket.setMulticastTTL(255);
   if (link.interface !== undefined) socket.setMulticastInterface(link.interface);
 }
 
-function logSocketError(log: Log, error: unknown): void {
+function logSocketError(log: StructuredLogger, error: unknown): void {
   log.debug({ reason: describeSystemError(error) }, "mDNS socket error");
 }
 

@@ -1,7 +1,7 @@
-import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
-import { errorMessage } from "../../base/errors.js";
+import { type Address, formatAddress, formatIp, isSameIp } from "../../base/address.js";
+import { getErrorMessage } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { Log, LogFields } from "../../base/log.js";
+import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
 import type { EventHistory, HistoryEntry, WallTime } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
@@ -26,7 +26,7 @@ const maxTrackedMembers = 64;
 const maxDiagnoses = 8;
 
 interface PathContext {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "member">;
   readonly history: Pick<EventHistory, "subscribe" | "lastRoundTrip">;
   readonly files: { readonly keyring: Keyring | undefined };
@@ -98,7 +98,10 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
       log.warn(problem.fields, problem.message);
     } catch (error) {
       // The lazy import can fail if an upgrade has replaced the program's files.
-      log.debug({ reason: errorMessage(error) }, "failed to diagnose the network path to a member");
+      log.debug(
+        { reason: getErrorMessage(error) },
+        "failed to diagnose the network path to a member",
+      );
     } finally {
       isDiagnosing = false;
     }
@@ -133,9 +136,9 @@ export function diagnosePath(
   const advertised = formatAddress(findings.advertised);
   if (reach.tcp !== "answers") return undefined;
   const seen = findings.seenAs;
-  if (seen !== undefined && !sameIp(seen, findings.advertised.ip)) {
+  if (seen !== undefined && !isSameIp(seen, findings.advertised.ip)) {
     const fields = { member, advertised, seenAs: formatIp(seen) };
-    const isLocal = findings.localIps.some((ip) => sameIp(ip, seen));
+    const isLocal = findings.localIps.some((ip) => isSameIp(ip, seen));
     return { fields, message: isLocal ? wrongAddressMessage : natMessage };
   }
   if (reach.udp === "answers") {

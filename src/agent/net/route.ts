@@ -1,5 +1,5 @@
 import { createSocket } from "node:dgram";
-import { type Address, formatIp, parseIp, sameIp, toUnmappedIp } from "../../base/address.js";
+import { type Address, formatIp, isSameIp, parseIp, toUnmappedIp } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/listening-sockets.js";
 import { raceTimeout } from "../../system/timers.js";
@@ -64,7 +64,7 @@ export async function findSourceAddress(
   );
   const [first] = usable;
   if (first === undefined) return undefined;
-  if (usable.every(({ source }) => sameIp(source, first.source))) return first.source;
+  if (usable.every(({ source }) => isSameIp(source, first.source))) return first.source;
   const attempts = usable.map(({ source, to }) => ({
     source,
     answer: finder.canConnect(to, connectTimeout),

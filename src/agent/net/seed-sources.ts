@@ -1,6 +1,6 @@
 import type { Address } from "../../base/address.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handlers/script/handler-input.js";
@@ -30,7 +30,7 @@ interface SeedSettings {
 }
 
 export interface SeedDeps {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "joinSeeds">;
   readonly driver: Pick<Driver, "dispatch">;
   readonly liveSettings: { readonly settings: SeedSettings };

@@ -1,8 +1,8 @@
 import { createSocket, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
 import type { Address } from "../../base/address.js";
-import type { Log } from "../../base/log.js";
-import { errnoCode } from "../../base/system-errors.js";
+import type { StructuredLogger } from "../../base/log.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { IpStringCache } from "./ip-string-cache.js";
@@ -20,7 +20,11 @@ export interface Sockets {
  * Opens the TCP and UDP gossip sockets on the same port. Port 0 picks a port that is free for both.
  * Throws {@link OperatorError}.
  */
-export async function openSockets(bind: Address, limits: TcpLimits, log: Log): Promise<Sockets> {
+export async function openSockets(
+  bind: Address,
+  limits: TcpLimits,
+  log: StructuredLogger,
+): Promise<Sockets> {
   for (let attempt = 1; ; attempt += 1) {
     const tcp = await TcpStreams.listen(bind, limits, log);
     try {
@@ -28,7 +32,7 @@ export async function openSockets(bind: Address, limits: TcpLimits, log: Log): P
     } catch (error) {
       await tcp.stop();
       const shouldRetry =
-        bind.port === 0 && errnoCode(error) === "EADDRINUSE" && attempt < maxBindAttempts;
+        bind.port === 0 && getErrnoCode(error) === "EADDRINUSE" && attempt < maxBindAttempts;
       if (!shouldRetry)
         throw createListenError("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
     }
@@ -74,9 +78,9 @@ export class UdpSocket {
   sendErrors = 0;
   readonly #socket: Socket;
   readonly #ipCache: IpStringCache;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
 
-  private constructor(socket: Socket, ipCache: IpStringCache, log: Log) {
+  private constructor(socket: Socket, ipCache: IpStringCache, log: StructuredLogger) {
     this.#socket = socket;
     this.#ipCache = ipCache;
     this.#log = log;
@@ -84,7 +88,7 @@ export class UdpSocket {
   }
 
   /** Binds to the same address as the TCP listener. Rejects with the system error. */
-  static async bind({ dual, host, port }: BoundAddress, log: Log): Promise<UdpSocket> {
+  static async bind({ dual, host, port }: BoundAddress, log: StructuredLogger): Promise<UdpSocket> {
     const options = { ipv6Only: host.includes(":") && !dual, recvBufferSize: receiveBufferBytes };
     return new UdpSocket(await bindUdp(host, port, options), new IpStringCache(dual), log);
   }

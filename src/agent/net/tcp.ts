@@ -3,8 +3,8 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { type Address, formatAddress, formatIp } from "../../base/address.js";
 import { ConnectionLimiter } from "../../base/connection-limiter.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import { errnoCode, listenErrorCode } from "../../base/system-errors.js";
+import type { StructuredLogger } from "../../base/log.js";
+import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import { describeSystemError } from "../../system/system-errors.js";
@@ -61,7 +61,12 @@ export class TcpStreams {
   #handler: StreamHandler | undefined;
   #outbound = 0;
 
-  private constructor(server: Server, bound: BoundAddress, limits: TcpLimits, log: Log) {
+  private constructor(
+    server: Server,
+    bound: BoundAddress,
+    limits: TcpLimits,
+    log: StructuredLogger,
+  ) {
     this.#server = server;
     this.#limits = limits;
     this.#limiter = new ConnectionLimiter({
@@ -85,7 +90,11 @@ export class TcpStreams {
    * Listens on `address`. As in Go, a wildcard address is dual-stack if the host supports it.
    * Throws {@link OperatorError}.
    */
-  static async listen(address: Address, limits: TcpLimits, log: Log): Promise<TcpStreams> {
+  static async listen(
+    address: Address,
+    limits: TcpLimits,
+    log: StructuredLogger,
+  ): Promise<TcpStreams> {
     const isWildcard = isUnspecified(address.ip);
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     const hosts =
@@ -99,7 +108,7 @@ export class TcpStreams {
         return new TcpStreams(server, { host, port, dual }, limits, log);
       } catch (error) {
         failure = error;
-        if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(errnoCode(error) ?? "")) break;
+        if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(getErrnoCode(error) ?? "")) break;
       }
     }
     throw createListenError("TCP", address, failure);
@@ -186,7 +195,7 @@ export class TcpStreams {
     socket.on("error", (error) => {
       const reason = formatSocketError(socket, peer, error);
       if (!this.#open.delete(stream)) return;
-      this.#handler?.closed(stream, reason, errnoCode(error) === "ECONNREFUSED");
+      this.#handler?.closed(stream, reason, getErrnoCode(error) === "ECONNREFUSED");
     });
     socket.on("close", () => {
       this.#sockets.delete(socket);
@@ -203,7 +212,9 @@ export function createListenError(
   const location = `"${formatIp(address.ip)}" port ${address.port}`;
   const reason = `listen ${kind.toLowerCase()} ${formatAddress(address)}: bind: ${describeSystemError(cause)}`;
   const code =
-    errnoCode(cause) === "EADDRINUSE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : listenErrorCode(cause);
+    getErrnoCode(cause) === "EADDRINUSE"
+      ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"
+      : classifyListenError(cause);
   return new OperatorError(`Failed to start ${kind} listener on ${location}: ${reason}`, {
     cause,
     code,

@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { asOperatorError, type OperatorError, withPrefix } from "../../base/errors.js";
-import type { Warn } from "../../base/trailing-data.js";
+import { asOperatorError, type OperatorError, withErrorPrefix } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
@@ -36,7 +36,7 @@ interface SettingCheck {
   /** The settings whose sources are reported if the check fails. */
   readonly fields: readonly (keyof Settings)[];
   /** Throws {@link OperatorError} if the settings are invalid. */
-  readonly run: (settings: Settings, warn: Warn) => unknown;
+  readonly run: (settings: Settings, warn: WarningCallback) => unknown;
 }
 
 function fieldCheck<Field extends keyof Settings>(
@@ -99,7 +99,7 @@ export async function checkConfig(inputs: ConfigInputs) {
     });
   };
   const trailingData = new Set<string>();
-  const warn: Warn = (warning) => trailingData.add(warning);
+  const warn: WarningCallback = (warning) => trailingData.add(warning);
   const config = loadConfig(inputs, onError, warn);
   for (const { fields, run } of checks) {
     try {
@@ -179,5 +179,5 @@ function checkSnapshotPath(path: string): void {
 
 function checkSeed(field: "startJoin" | "retryJoin", text: string): void {
   if (field === "retryJoin" && parseSeedCommand(text)) return;
-  withPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
+  withErrorPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
 }

@@ -1,6 +1,6 @@
 import { type Address, formatIp, toMappedIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Warn } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import type { HttpAddress } from "../../http/server.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
@@ -56,7 +56,7 @@ export interface AgentPlan {
 }
 
 /** Resolves addresses and runs Serf's startup validations. Throws {@link OperatorError}. */
-export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan> {
+export async function planAgent(config: Config, warn?: WarningCallback): Promise<AgentPlan> {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);

@@ -1,5 +1,5 @@
-import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import { asOperatorError, getErrorMessage, OperatorError } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { stateTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
@@ -12,7 +12,7 @@ const validStates = ["ready", "draining", "maint", "starting"];
 
 export interface BuiltinQueryDeps {
   /** Logger for the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** The local member's name. */
   readonly self: string;
   readonly tags: Pick<LocalTags, "update">;
@@ -57,7 +57,8 @@ export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent)
     } catch (error) {
       if (error instanceof OperatorError) respond(query, `error: ${error.message}\n`);
       // Any cluster member can send a query, so an error must not crash the agent.
-      else log.error({ ...fields, reason: errorMessage(error) }, "failed to handle built-in query");
+      else
+        log.error({ ...fields, reason: getErrorMessage(error) }, "failed to handle built-in query");
     }
   }
 

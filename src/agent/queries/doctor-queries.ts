@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { asNumberInRange, parseObject } from "../../base/json-object.js";
+import { asNumberInRange, tryParseJsonObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
@@ -119,7 +119,7 @@ async function checkPort(port: number): Promise<PortState> {
  */
 function parseReachRequest(payload: Bytes) {
   if (payload.length > maxRequestBytes) return undefined;
-  const value = parseObject(decodeText(payload));
+  const value = tryParseJsonObject(decodeText(payload));
   if (value === undefined) return undefined;
   const { application: skip, node, port } = value;
   if (node !== undefined && typeof node !== "string") return undefined;

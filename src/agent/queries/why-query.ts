@@ -1,5 +1,5 @@
 import { binarySearch } from "../../base/collections.js";
-import { parseJson } from "../../base/json-object.js";
+import { tryParseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
 import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe/why/response.js";
@@ -30,7 +30,7 @@ export function handleWhyQuery(
   payload: Bytes,
   from: string,
 ): Bytes | undefined {
-  const request = parseWhyRequest(parseJson(decodeText(payload)));
+  const request = parseWhyRequest(tryParseJson(decodeText(payload)));
   if (request === undefined) return undefined;
   const { history, self, wallClock } = deps;
   const { node, page, within } = request;

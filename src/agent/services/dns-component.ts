@@ -1,7 +1,7 @@
 import { parseIp } from "../../base/address.js";
 import { asOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { DnsView, NameIndex } from "../../dns/name-index.js";
 import type { Zone } from "../../dns/responder.js";
@@ -18,7 +18,7 @@ import { isInRanges, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../
 
 export interface DnsComponentDeps {
   /** Logger for the `agent.dns` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly now: () => Instant;
   readonly schedule: Schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;

@@ -1,6 +1,6 @@
 import { asOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { BalancerAck } from "../../lb/acknowledgement.js";
@@ -16,7 +16,7 @@ import { now } from "../net/driver.js";
 import type { LbComponent } from "./lb-component.js";
 
 export interface DrainDeps {
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "members">;
   readonly liveSettings: Pick<LiveSettings, "settings">;
   readonly tags: Pick<LocalTags, "setTransient">;

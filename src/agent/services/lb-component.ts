@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
+import { asOperatorError, getErrorMessage, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { balancerTag } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -255,7 +255,7 @@ export class LbComponent {
     if (!this.#isRunning || this.#stopped !== undefined) return;
     // Dry-run balancers are not advertised, so that draining members do not wait for them.
     tags.setTransient(new Map([[balancerTag, this.names.join(",")]])).catch((error: unknown) => {
-      const reason = errorMessage(error);
+      const reason = getErrorMessage(error);
       log.warn(
         { reason },
         "failed to set the balancer tag; draining members will not wait for this load balancer",
@@ -267,7 +267,7 @@ export class LbComponent {
     const { log, tags } = this.#deps;
     tags.setTransient(new Map([["vip", value]])).catch((error: unknown) => {
       log.error(
-        { reason: errorMessage(error) },
+        { reason: getErrorMessage(error) },
         "failed to set the vip tag; another member may take over the virtual IP",
       );
     });

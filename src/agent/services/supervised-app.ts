@@ -1,4 +1,4 @@
-import { deferred } from "../../base/deferred.js";
+import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ProcessApplication } from "../../supervise/application.js";
 import { parseChecks } from "../../supervise/checks.js";
@@ -39,7 +39,7 @@ function createSupervisedApp(
   const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
   const config = { restart, hasChecks: checks.length > 0, interval, rise, fall };
   let supervisor: Supervisor | undefined;
-  const exited = deferred();
+  const exited = createDeferred();
   const kill = (): void => supervisor?.kill();
   return {
     stopSignal,

@@ -13,7 +13,7 @@ import {
   catchOperatorError,
   ignoreOperatorError,
   OperatorError,
-  tryOrUndefined,
+  runIgnoringOperatorError,
 } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
@@ -112,9 +112,11 @@ async function summarizeAgentConfig(
   const { origins, settings } = config;
   // Errors are ignored here because `checkConfig` has already reported them.
   const bind = await resolveBind(settings).catch(ignoreOperatorError);
-  const keyring = tryOrUndefined(() => loadKeyring(settings));
+  const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
-  const rpc = isDefault ? undefined : tryOrUndefined(() => splitRpcAddress(settings.rpcAddr));
+  const rpc = isDefault
+    ? undefined
+    : runIgnoringOperatorError(() => splitRpcAddress(settings.rpcAddr));
   const isConfigured = hasAgentConfig(inputs.flags, terminal.env);
   return {
     isConfigured,
@@ -174,7 +176,7 @@ function toConnectHost(host: string): string {
 
 /** Parses handler specifications and merges the filters of those that run the same script. */
 function parseConfiguredHandlers(values: readonly string[]): readonly ConfiguredHandler[] {
-  const specs = values.flatMap((text) => tryOrUndefined(() => parseHandler(text)) ?? []);
+  const specs = values.flatMap((text) => runIgnoringOperatorError(() => parseHandler(text)) ?? []);
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
     filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
     script,

@@ -1,5 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
-import { withPrefixAsync } from "../../base/errors.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -27,7 +27,7 @@ export const healthCommand: Command = {
       );
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const fetchInput = (agent: RpcClient) =>
-      withPrefixAsync("Error querying agent", () => fetchHealthInput(agent));
+      withErrorPrefixAsync("Error querying agent", () => fetchHealthInput(agent));
     const input = await withAgent(args, terminal, fetchInput, {
       connect: timeout,
       answer: timeout,

@@ -1,5 +1,5 @@
-import { sortedByKey } from "../../base/compare-strings.js";
-import { withPrefixAsync } from "../../base/errors.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, Terminal } from "../command.js";
@@ -30,9 +30,9 @@ export const infoCommand: Command = {
 
 function formatStats(stats: Stats): string {
   let text = "";
-  for (const [section, pairs] of sortedByKey(stats)) {
+  for (const [section, pairs] of sortEntriesByKey(stats)) {
     text += `${escapeControls(section)}:\n`;
-    for (const [key, value] of sortedByKey(pairs)) {
+    for (const [key, value] of sortEntriesByKey(pairs)) {
       text += `\t${escapeControls(key)} = ${escapeControls(value)}\n`;
     }
   }
@@ -67,10 +67,10 @@ async function streamLogsAndEvents(
   terminal: Terminal,
 ): Promise<number> {
   const stopped = waitForInterrupt(terminal).then(() => 0);
-  await withPrefixAsync("Error starting stream", () =>
+  await withErrorPrefixAsync("Error starting stream", () =>
     agent.stream("*", (event) => terminal.out(formatEventInfo(event))),
   );
-  await withPrefixAsync("Error starting monitor", () =>
+  await withErrorPrefixAsync("Error starting monitor", () =>
     agent.monitor(level, (line) => terminal.out(`${line}\n`)),
   );
   const code = await Promise.race([stopped, agent.closed.then(() => 1)]);

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { rejectedKeyReport } from "../../rpc/api.js";
@@ -58,7 +58,7 @@ export const keysCommand: Command = {
         throw new OperatorError(`${failure}: ${error}`);
       }
       terminal.out(`==> ${success}\n`);
-      const rows = sortedByKey(keys).map(([encodedKey, count]) => [
+      const rows = sortEntriesByKey(keys).map(([encodedKey, count]) => [
         encodedKey,
         `[${count}/${numNodes}]`,
       ]);
@@ -84,7 +84,7 @@ function parseKeyOperation(args: ParsedArgs): KeyOperation {
 }
 
 function formatFailures(messages: ReadonlyMap<string, string>): string {
-  const rows = sortedByKey(messages).map(([node, message]) => [
+  const rows = sortEntriesByKey(messages).map(([node, message]) => [
     "failed:",
     escapeField(node),
     escapeControls(message),

@@ -1,5 +1,5 @@
 import { compareStrings } from "../../base/compare-strings.js";
-import { withPrefixAsync } from "../../base/errors.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, ParsedArgs, Terminal } from "../command.js";
@@ -37,7 +37,7 @@ export const reachabilityCommand: Command = {
 };
 
 async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): Promise<number> {
-  const members = await withPrefixAsync("Error getting members", () => agent.members());
+  const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
   const live = getAliveNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
   const acked = new Set<string>();

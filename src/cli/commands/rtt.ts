@@ -1,5 +1,5 @@
-import { distanceNanos } from "../../base/coordinate-distance.js";
-import { OperatorError, withPrefixAsync } from "../../base/errors.js";
+import { estimateRttNanos } from "../../base/coordinate-distance.js";
+import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -30,14 +30,14 @@ export const rttCommand: Command = {
           `Error getting coordinates: incompatible dimensions (${from.vec.length} and ${to.vec.length})`,
         );
       }
-      const rtt = (distanceNanos(from, to) / nanosPerMilli).toFixed(3);
+      const rtt = (estimateRttNanos(from, to) / nanosPerMilli).toFixed(3);
       terminal.out(`Estimated ${firstNode} <-> ${secondNode} rtt: ${rtt} ms\n`);
       return 0;
     }),
 };
 
 async function fetchCoordinate(agent: RpcClient, node: string): Promise<RpcCoordinate> {
-  const coordinate = await withPrefixAsync("Error getting coordinates", () =>
+  const coordinate = await withErrorPrefixAsync("Error getting coordinates", () =>
     agent.coordinate(node),
   );
   if (coordinate !== undefined) return coordinate;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { compareStrings } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
-import { OperatorError, withPrefixAsync } from "../../base/errors.js";
+import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { balancerTag, stateTag } from "../../base/member.js";
 import { pluralize } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -77,14 +77,15 @@ async function changeState(
 ): Promise<number> {
   const self = await fetchNodeName(agent, "Error");
   const node = args.positionals[0] ?? self;
-  if (node === self) await withPrefixAsync("Error setting tags", () => setLocalState(agent, state));
+  if (node === self)
+    await withErrorPrefixAsync("Error setting tags", () => setLocalState(agent, state));
   else await setRemoteState(agent, node, state);
   terminal.out(`${escapeControls(node)} is ${state === "maint" ? "in maintenance" : state}\n`);
   if (args.isEnabled("no-wait")) return 0;
   const target = state === "ready" ? "serving" : "out";
   const timeout = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
-  const acks = await withPrefixAsync("Error", () =>
+  const acks = await withErrorPrefixAsync("Error", () =>
     waitForBalancerAcks(node, target, timeout, createBalancerCluster(agent), (updates) => {
       const waiting = updates.filter(({ done }) => !done);
       const descriptions = waiting.map(
@@ -121,7 +122,7 @@ async function setLocalState(agent: RpcClient, state: MemberState): Promise<void
 
 /** Asks another member to set its state tag, because a member can change only its own tags. */
 async function setRemoteState(agent: RpcClient, node: string, state: string): Promise<void> {
-  const members = await withPrefixAsync("Error getting members", () => agent.members());
+  const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
   const member = members.find(({ name }) => name === node);
   const quoted = escapeControls(node);
   if (member === undefined)
@@ -133,7 +134,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
       `Cannot change the state of ${quoted}: its status is ${member.status}, not alive.`,
     );
   }
-  const responses = await withPrefixAsync("Error sending query", () =>
+  const responses = await withErrorPrefixAsync("Error sending query", () =>
     collectResponses(agent, {
       name: "lb-state",
       payload: `${node} ${state}`,

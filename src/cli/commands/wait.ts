@@ -1,4 +1,4 @@
-import { deferred } from "../../base/deferred.js";
+import { createDeferred } from "../../base/deferred.js";
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -115,7 +115,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   let last: ConditionState = { isMet: false, description: "no response from the agent" };
   /** Hint to print if the last connection attempt found no agent. */
   let hint = "";
-  const finished = deferred();
+  const finished = createDeferred();
   const progressTimer = setInterval(showProgress, seconds(1));
   const cancel = timeout > 0 ? schedule(timeout, finished.resolve) : undefined;
   try {

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { OperatorError, withPrefixAsync } from "../../base/errors.js";
+import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { MemberReport } from "../../observe/why/member-report.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -55,7 +55,7 @@ export const whyCommand: Command = {
 
 async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
   const members = await fetchMembers(agent);
-  const responses = await withPrefixAsync("Error sending query", () =>
+  const responses = await withErrorPrefixAsync("Error sending query", () =>
     collectWhyReports(agent, getAliveNames(members), node, since),
   );
   const member = members.find(({ name }) => name === node);

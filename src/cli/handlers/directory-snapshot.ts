@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import { trySyscall } from "../../system/paths.js";
 
 /** Maximum number of files in a watched directory. */
@@ -95,7 +95,7 @@ function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Gene
     // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
     // readable.
     if (!isRoot) return;
-    throw new OperatorError(`${directory}: cannot read directory (${errnoCode(cause) ?? ""})`, {
+    throw new OperatorError(`${directory}: cannot read directory (${getErrnoCode(cause) ?? ""})`, {
       cause,
     });
   }

@@ -1,9 +1,9 @@
 import { parseIp } from "../../base/address.js";
-import { OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { isObject, isStringArray } from "../../base/json-object.js";
-import { parseFirstJson } from "../../base/json-value.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { Member } from "../../base/member.js";
-import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
+import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
@@ -29,14 +29,14 @@ export const sampleMembers: readonly Member[] = [
  * address: `addr` (`IP:PORT` or `IP`), or `ip` with an optional `port`. Tags and status are
  * optional. Throws {@link OperatorError} if the file is invalid.
  */
-export function readMembersFile(path: string, warn?: Warn): readonly Member[] {
-  const text = withPrefix(path, () => readTextFile(path, maxBytes));
-  warnOfTrailingData({ path, text }, warn);
-  const value = withPrefix(path, () => parseFirstJson(text));
+export function readMembersFile(path: string, warn?: WarningCallback): readonly Member[] {
+  const text = withErrorPrefix(path, () => readTextFile(path, maxBytes));
+  warnAboutTrailingData({ path, text }, warn);
+  const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
   return list.map((entry, index) =>
-    withPrefix(`${path}: member ${index + 1}`, () => parseMemberEntry(entry)),
+    withErrorPrefix(`${path}: member ${index + 1}`, () => parseMemberEntry(entry)),
   );
 }
 

@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { type RunOptions, ScriptRun } from "../../handlers/script/handler-runner.js";
 import { signalProcess } from "../../system/process-group.js";
@@ -81,7 +81,7 @@ function countUnreadBytes(fd: number): number {
   try {
     return readSync(fd, Buffer.alloc(pipeCapacityBytes));
   } catch (error) {
-    if (errnoCode(error) === "EAGAIN") return 0;
+    if (getErrnoCode(error) === "EAGAIN") return 0;
     throw error;
   }
 }

@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
 import { pluralize } from "../../base/phrases.js";
 import type { Bytes, Millis } from "../../base/units.js";
@@ -125,7 +125,7 @@ function formatHostileChanges({ done, left }: HostileChanges): string {
 
 /** Renders the environment variables and stdin that a script receives. */
 export function formatHandlerInput(environment: Environment, stdin: Bytes): string {
-  const variables = sortedByKey(Object.entries(environment)).map(
+  const variables = sortEntriesByKey(Object.entries(environment)).map(
     ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
   );
   const text = Buffer.from(stdin).toString("utf8");

@@ -2,7 +2,7 @@ import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { compareByName } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
-import { type Member, memberEvents } from "../../base/member.js";
+import { type Member, memberEventKinds } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
@@ -24,7 +24,7 @@ export const handlerTestCommand: Command = {
     "-members FILE":
       'JSON file with the event\'s members, in the format of "members -format json". Defaults to two sample web servers.',
     "-event KIND": {
-      value: [...memberEvents, "state", "state+json", "user:NAME", "query:NAME"],
+      value: [...memberEventKinds, "state", "state+json", "user:NAME", "query:NAME"],
       help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
     },
     "-payload TEXT": "Payload of the user event or query.",
@@ -108,10 +108,10 @@ function createHandlerEvent(
   if (kind === "query") {
     return { kind, id: 1, deadline: Number.POSITIVE_INFINITY, from: "", ...message };
   }
-  const memberEvent = memberEvents.find((type) => type === event);
+  const memberEvent = memberEventKinds.find((type) => type === event);
   if (memberEvent === undefined) {
     throw new OperatorError(
-      `-event: unknown event type "${event}" (expected ${memberEvents.join(", ")}, state, state+json, user:NAME or query:NAME)`,
+      `-event: unknown event type "${event}" (expected ${memberEventKinds.join(", ")}, state, state+json, user:NAME or query:NAME)`,
     );
   }
   if (sorted.length === 0)

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { escapeControls } from "../../base/escape-controls.js";
-import type { Log, LogFields } from "../../base/log.js";
+import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
@@ -26,7 +26,7 @@ export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
  */
 export async function openBalancer(
   config: LbConfig,
-  log: Log,
+  log: StructuredLogger,
   mode: "keep" | "look",
   lockTimeout: Millis = 0,
   hooks: Pick<LbHost, "publishClaim"> = {},
@@ -61,7 +61,10 @@ export type LogLevel = (typeof logLevels)[number];
  * Creates a logger that uses the agent's line format, in local time: `2024/01/31 12:00:00 [INFO]
  * lb: message key=value`.
  */
-export function createLineLogger(minLevel: LogLevel, write: (line: string) => void): Log {
+export function createLineLogger(
+  minLevel: LogLevel,
+  write: (line: string) => void,
+): StructuredLogger {
   const createMethod = (level: LogLevel) => (fields: LogFields, message: string) => {
     if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return;
     let line = `${formatLocalTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;

@@ -1,5 +1,5 @@
-import { compareStrings, sortedByKey } from "../../base/compare-strings.js";
-import { OperatorError, withPrefixAsync } from "../../base/errors.js";
+import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
+import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQueryNames } from "../../lb/queries.js";
@@ -36,7 +36,7 @@ export async function queryBalancers(
   const expected = getAliveNames(balancers).filter(
     (node) => nodes.length === 0 || nodes.includes(node),
   );
-  const responses = await withPrefixAsync("Error sending query", () =>
+  const responses = await withErrorPrefixAsync("Error sending query", () =>
     collectResponses(agent, {
       name,
       payload,
@@ -48,7 +48,7 @@ export async function queryBalancers(
     }),
   );
   const unresponsive = expected.filter((node) => !responses.has(node)).sort(compareStrings);
-  return { responses: sortedByKey(responses), unresponsive };
+  return { responses: sortEntriesByKey(responses), unresponsive };
 }
 
 export const noResponseError = new OperatorError(

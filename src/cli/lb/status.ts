@@ -1,5 +1,5 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import {
   parseStatusResponses,
@@ -134,17 +134,19 @@ interface BalancerSummary {
 }
 
 function summarizeByName(rows: readonly BalancerRow[]): BalancerSummary[] {
-  return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, instances]) => {
-    const counts = countOccurrences(instances.map(({ applied }) => applied ?? "none"));
-    const agrees = instances.every(
-      ({ form, version }) =>
-        version !== null &&
-        instances.every(
-          (row) => row.form !== form || (row.version === version && row.applied === version),
-        ),
-    );
-    return { balancer, members: instances.length, serving: Object.fromEntries(counts), agrees };
-  });
+  return sortEntriesByKey(groupBy(rows, ({ balancer }) => balancer)).map(
+    ([balancer, instances]) => {
+      const counts = countOccurrences(instances.map(({ applied }) => applied ?? "none"));
+      const agrees = instances.every(
+        ({ form, version }) =>
+          version !== null &&
+          instances.every(
+            (row) => row.form !== form || (row.version === version && row.applied === version),
+          ),
+      );
+      return { balancer, members: instances.length, serving: Object.fromEntries(counts), agrees };
+    },
+  );
 }
 
 /** A virtual IP and each balancer's state with respect to it. */
@@ -160,7 +162,7 @@ function summarizeVirtualIps(responses: BalancerResponses["responses"]): Virtual
     const response = parseVirtualIpResponse(payload);
     return response === undefined ? [] : [{ member, ...response }];
   });
-  return sortedByKey(groupBy(states, ({ address }) => address)).map(([address, group]) => {
+  return sortEntriesByKey(groupBy(states, ({ address }) => address)).map(([address, group]) => {
     const holders = group.flatMap(({ holds, member }) => (holds ? [member] : []));
     const others = group.flatMap(({ holds, member, state }) => (holds ? [] : [{ member, state }]));
     return { address, holders, others };

@@ -1,5 +1,5 @@
 import { asOperatorError, ignoreOperatorError, OperatorError } from "../../base/errors.js";
-import { balancerTag, memberEvents } from "../../base/member.js";
+import { balancerTag, memberEventKinds } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
@@ -91,7 +91,7 @@ function parseLogLevel(args: ParsedArgs): LogLevel {
  * The events that the sidecar subscribes to. A member event only triggers a re-read of the member
  * list, which is the source of truth because an agent may coalesce or drop events.
  */
-const eventFilter = [...memberEvents, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
+const eventFilter = [...memberEventKinds, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
 
 /** Initial and maximum delay of the exponential backoff between reconnect attempts. */
 const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];

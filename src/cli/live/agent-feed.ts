@@ -1,6 +1,6 @@
-import { deferred } from "../../base/deferred.js";
+import { createDeferred } from "../../base/deferred.js";
 import { asOperatorError, OperatorError, type OperatorErrorCode } from "../../base/errors.js";
-import { memberEvents } from "../../base/member.js";
+import { memberEventKinds } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { resolvesWithin } from "../../system/timers.js";
@@ -51,7 +51,7 @@ export async function followAgent<T, Result>(
   let agent: RpcClient | undefined;
   let isStopped = false;
   let hasPendingEvent = false;
-  let wakeSignal = deferred();
+  let wakeSignal = createDeferred();
   try {
     return await Promise.race([until, runWithReconnect().then(() => until)]);
   } finally {
@@ -80,7 +80,7 @@ export async function followAgent<T, Result>(
     try {
       if (isStopped) return;
       // Subscribe before the first read so that no change is missed in between.
-      await agent.stream(memberEvents.join(","), wake);
+      await agent.stream(memberEventKinds.join(","), wake);
       const disconnected = agent.closed.then((reason) =>
         Promise.reject(new OperatorError(reason, { code: "GOSSIPD_ERR_CONNECTION_CLOSED" })),
       );
@@ -104,7 +104,7 @@ export async function followAgent<T, Result>(
   }
 
   function sleepUntilWoken(duration: Millis): Promise<unknown> {
-    wakeSignal = deferred();
+    wakeSignal = createDeferred();
     return resolvesWithin(duration, wakeSignal.promise);
   }
 

@@ -1,5 +1,5 @@
 import { countOccurrences } from "../../base/collections.js";
-import { deferred } from "../../base/deferred.js";
+import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
@@ -33,7 +33,7 @@ export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal
   let state: FeedState<T> | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
-  const { promise: quitRequested, resolve: quit } = deferred();
+  const { promise: quitRequested, resolve: quit } = createDeferred();
   terminal.onInterrupt(quit);
   await followAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
 

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 
 /** The change to one member between two member lists. */
@@ -18,7 +18,7 @@ export function diffMemberLists(
 ): MemberListChange[] {
   const previous = new Map(before.map((member) => [member.name, member]));
   const current = new Map(after.map((member) => [member.name, member]));
-  return sortedByKey(new Map([...previous, ...current])).flatMap(([name, member]) => {
+  return sortEntriesByKey(new Map([...previous, ...current])).flatMap(([name, member]) => {
     const previousMember = previous.get(name);
     if (previousMember === undefined) {
       const description = `new, ${member.status} at ${formatAddress(member.address)}`;
@@ -40,7 +40,7 @@ function describeMemberChanges(before: Member, after: Member): string[] {
   add(before.status, after.status);
   add(formatAddress(before.address), formatAddress(after.address));
   const keys = new Map([...before.tags, ...after.tags]);
-  for (const [key] of sortedByKey(keys)) {
+  for (const [key] of sortEntriesByKey(keys)) {
     const [oldValue, newValue] = [before.tags.get(key), after.tags.get(key)];
     if (oldValue === newValue) continue;
     if (newValue === undefined) changes.push(`tag ${key}=${oldValue} removed`);

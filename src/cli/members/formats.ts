@@ -1,8 +1,8 @@
 import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
 import { countOccurrences } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-strings.js";
-import { errorMessage, OperatorError, withPrefix } from "../../base/errors.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
@@ -132,7 +132,7 @@ export function formatMembersEnv(members: readonly Member[]): FormattedMembers {
       ["PORT", String(address.port)],
       ["STATUS", status],
     ]);
-    for (const [key, value] of sortedByKey(tags)) {
+    for (const [key, value] of sortEntriesByKey(tags)) {
       const variable = `TAG_${key.toUpperCase().replace(/[^A-Z0-9_]/g, "_")}`;
       if (values.has(variable)) {
         const tag = JSON.stringify(escapeControls(key));
@@ -173,7 +173,7 @@ export async function renderMembersTemplate(
   const text =
     path === undefined
       ? template.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
-      : withPrefix(`-template=${template}: cannot read file`, () => readTextFile(path));
+      : withErrorPrefix(`-template=${template}: cannot read file`, () => readTextFile(path));
   const { Liquid } = await import("liquidjs");
   const engine = new Liquid({
     strictVariables: true,
@@ -218,7 +218,8 @@ function stringify(value: unknown): string {
 
 /** Returns the line number and message of a template error, without Liquid's source excerpt. */
 function describeTemplateError(error: unknown): string {
-  if (!(error instanceof Error) || !("token" in error)) return escapeControls(errorMessage(error));
+  if (!(error instanceof Error) || !("token" in error))
+    return escapeControls(getErrorMessage(error));
   const { token, originalError, message } = error as LiquidError;
   const [line] = token.getPosition();
   const reason = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { compareByName, sortedByKey } from "../../base/compare-strings.js";
+import { compareByName, sortEntriesByKey } from "../../base/compare-strings.js";
 import { ignoreOperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
@@ -66,7 +66,7 @@ export function formatMembersText({ members, held }: MemberListing, detailed: bo
 
 /** Returns the name, address, status and tags cells of a member. */
 export function toMemberRow(member: Member): string[] {
-  const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
+  const tags = sortEntriesByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
     escapeField(member.name),
     formatAddress(member.address),

@@ -1,7 +1,11 @@
 import { formatAddress } from "../../base/address.js";
 import { compareByName } from "../../base/compare-strings.js";
-import { distanceNanos } from "../../base/coordinate-distance.js";
-import { ignoreOperatorError, tryOrUndefined, withPrefixAsync } from "../../base/errors.js";
+import { estimateRttNanos } from "../../base/coordinate-distance.js";
+import {
+  ignoreOperatorError,
+  runIgnoringOperatorError,
+  withErrorPrefixAsync,
+} from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/report/read-status.js";
@@ -56,7 +60,7 @@ export function createTopReader(filter: MemberFilter): (agent: RpcClient) => Pro
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
-    const stats = await withPrefixAsync("Error querying agent", () => agent.stats());
+    const stats = await withErrorPrefixAsync("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
     const self = await agent.askIfSupported("self", {});
     const health = Number(stats.get("serf")?.get("health_score"));
@@ -104,8 +108,9 @@ async function fetchGossipdMembers(agent: RpcClient, { name, status, tags }: Mem
     ...(status === "" ? {} : { status }),
     tags: Object.fromEntries(tags),
   };
-  return (await withPrefixAsync("Error retrieving members", () => agent.ask("members", request)))
-    .members;
+  return (
+    await withErrorPrefixAsync("Error retrieving members", () => agent.ask("members", request))
+  ).members;
 }
 
 /**
@@ -120,13 +125,13 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
   for (const name of getAliveNames(members).filter((candidate) => candidate !== node)) {
     const remote = await agent.coordinate(name).catch(ignoreOperatorError);
     if (remote === undefined || remote.vec.length !== local.vec.length) continue;
-    rtts.set(name, distanceNanos(local, remote) / nanosPerMilli);
+    rtts.set(name, estimateRttNanos(local, remote) / nanosPerMilli);
   }
   return rtts;
 }
 
 function readBalancerStatuses(stats: Stats): readonly BalancerStatus[] | null {
-  const status = tryOrUndefined(() => readAgentLbStatus(stats));
+  const status = runIgnoringOperatorError(() => readAgentLbStatus(stats));
   const isFresh =
     status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;
   return isFresh ? status.balancers : null;

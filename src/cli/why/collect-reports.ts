@@ -1,4 +1,4 @@
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
 import { type MemberReport, maxWhyPages, whyQuery } from "../../observe/why/member-report.js";
@@ -69,7 +69,7 @@ export async function collectWhyReports(
   }
   const withoutReport = expected.filter((name) => !partials.has(name));
   return {
-    reports: sortedByKey(partials).map(([name, { items, hasMore, historyStart }]) =>
+    reports: sortEntriesByKey(partials).map(([name, { items, hasMore, historyStart }]) =>
       buildMemberReport(name, items, historyStart, !hasMore),
     ),
     recordless: withoutReport.filter((name) => acked.has(name)),

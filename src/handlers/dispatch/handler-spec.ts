@@ -1,6 +1,6 @@
 import { groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
-import { memberEvents } from "../../base/member.js";
+import { memberEventKinds } from "../../base/member.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { JournalledHandler } from "../journal/run-record.js";
@@ -64,7 +64,7 @@ export function matchesFilter(filter: EventFilter, event: SerfEvent): boolean {
 
 const matchAll: EventFilter = { kind: "*", name: "" };
 
-const filterKinds: readonly EventFilter["kind"][] = ["*", ...memberEvents, "user", "query"];
+const filterKinds: readonly EventFilter["kind"][] = ["*", ...memberEventKinds, "user", "query"];
 
 function parseFilters(text: string, formatError: (filter: string) => string): EventFilter[] {
   if (text === "") return [matchAll];

@@ -1,5 +1,5 @@
 import { catchOperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
@@ -18,7 +18,7 @@ import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/han
 /** The agent services that handlers depend on. */
 export interface HandlerHost {
   /** Logger for the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   /** The driver's clock, which query deadlines refer to. */
   readonly now: () => Instant;
   /** Returns the current state of the local member. */

@@ -1,4 +1,4 @@
-import { sameAddress } from "../../base/address.js";
+import { isSameAddress } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
@@ -228,7 +228,7 @@ function isSameMemberList(a: readonly Member[], b: readonly Member[] | undefined
     if (member === counterpart) return true;
     if (counterpart === undefined || member.name !== counterpart.name) return false;
     return (
-      sameAddress(member.address, counterpart.address) && sameTags(member.tags, counterpart.tags)
+      isSameAddress(member.address, counterpart.address) && sameTags(member.tags, counterpart.tags)
     );
   });
 }

@@ -1,5 +1,5 @@
 import { groupBy } from "../../base/collections.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
@@ -40,7 +40,7 @@ import {
 
 export interface HandlerJournalDeps {
   /** Logger for the `agent` component. */
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
   /** Path of the journal file. If undefined, the journal is kept in memory only. */

@@ -9,7 +9,7 @@ import {
   statSync,
 } from "node:fs";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { quarantinePath } from "../../system/quarantine.js";
 import { replaceFile } from "../../system/replace-file.js";
@@ -32,7 +32,7 @@ const retryInterval: Millis = seconds(5);
 
 export interface JournalFileDeps {
   readonly path: string;
-  readonly log: Log;
+  readonly log: StructuredLogger;
   readonly now: () => Instant;
   /** Returns the full file content for a rewrite. */
   readonly serialize: () => string;
@@ -111,7 +111,10 @@ export class JournalFile {
  * undefined and the file must not be modified. Throws {@link OperatorError} if the file is not a
  * journal.
  */
-export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
+export function readJournal(
+  path: string,
+  log: StructuredLogger,
+): readonly JournalLine[] | undefined {
   const text = wrapSystemError(`-handler-journal ${path}`, () => {
     const exists = statSync(path, { throwIfNoEntry: false }) !== undefined;
     return exists ? stripBom(readFileSync(path)).toString("utf8") : "";
@@ -131,7 +134,7 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
  * Backs up the journal by copying it, because a bind-mounted file cannot be renamed. Returns false
  * on failure.
  */
-function backUpJournal(path: string, log: Log): boolean {
+function backUpJournal(path: string, log: StructuredLogger): boolean {
   try {
     const backupPath = quarantinePath(path, (name) => !existsSync(name));
     copyFileSync(path, backupPath, constants.COPYFILE_EXCL);

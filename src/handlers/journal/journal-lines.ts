@@ -3,7 +3,7 @@ import {
   isNonNegativeInteger,
   isObject,
   isStringArray,
-  parseObject,
+  tryParseJsonObject,
 } from "../../base/json-object.js";
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
@@ -74,13 +74,13 @@ function formatJsonLine(fields: LogFields): string {
 
 /** Whether the header line declares a newer format version than this release can read. */
 export function isNewerJournalFormat(headerLine: string): boolean {
-  const version = parseObject(headerLine)?.gossipdHandlerJournal;
+  const version = tryParseJsonObject(headerLine)?.gossipdHandlerJournal;
   return isNonNegativeInteger(version) && version > formatVersion;
 }
 
 /** Parses a journal line, or returns undefined if it is invalid. */
 export function parseJournalLine(text: string): JournalLine | undefined {
-  const fields = parseObject(text);
+  const fields = tryParseJsonObject(text);
   if (fields === undefined) return undefined;
   const { gossipdHandlerJournal: version, nextId, present, script } = fields;
   if (version === formatVersion && isNonNegativeInteger(nextId)) return { kind: "head", nextId };

@@ -1,5 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
@@ -57,7 +57,9 @@ export function buildHandlerEnvironment(
   self: Member,
   inherited: Environment,
 ): Environment {
-  const tags = sortedByKey(self.tags).map(([tag, value]) => [tagVariableName(tag), value] as const);
+  const tags = sortEntriesByKey(self.tags).map(
+    ([tag, value]) => [tagVariableName(tag), value] as const,
+  );
   const variables = Object.entries({
     ...Object.fromEntries(tags),
     SERF_EVENT: event.kind,
@@ -100,7 +102,7 @@ function formatMembersJson(members: readonly Member[]): string {
     port: member.address.port,
     addr: formatAddress(member.address),
     status: member.status,
-    tags: Object.fromEntries(sortedByKey(member.tags)),
+    tags: Object.fromEntries(sortEntriesByKey(member.tags)),
   }));
   return `${JSON.stringify({ members: list })}\n`;
 }
@@ -111,7 +113,7 @@ function formatMembersJson(members: readonly Member[]): string {
  */
 function formatMemberLine(member: Member): string {
   const role = member.tags.get("role") ?? "";
-  const tags = sortedByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
+  const tags = sortEntriesByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
   const columns = [escapeColumn(member.name), formatIp(member.address.ip), escapeColumn(role)];
   return `${[...columns, escapeColumn(tags.join(","))].join("\t")}\n`;
 }

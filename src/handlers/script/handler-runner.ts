@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import { errorMessage } from "../../base/errors.js";
+import { getErrorMessage } from "../../base/errors.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { Child } from "../../system/child.js";
@@ -121,7 +121,7 @@ export class ScriptRun {
       failure:
         spawnError === undefined
           ? (describeFailure(status, signal) ?? stopReason)
-          : errorMessage(spawnError),
+          : getErrorMessage(spawnError),
       exitStatus: status,
     };
   }

@@ -1,10 +1,10 @@
 import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
-import { parseFirstJson } from "../../base/json-value.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
 import { pluralize } from "../../base/phrases.js";
-import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
+import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 import { decodeLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
@@ -47,12 +47,12 @@ const agentSectionKey = "load_balancer";
  *
  * Throws {@link OperatorError} with one line per error.
  */
-export function readLbConfig(path: string, warn?: Warn): LbConfig {
+export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
   const errorPrefix = `Cannot read load balancer config ${path}`;
-  const text = withPrefix(errorPrefix, () => readTextFile(path));
+  const text = withErrorPrefix(errorPrefix, () => readTextFile(path));
   const knownKeys = new Set([...keyNames(topLevelKeys), "balancers", agentSectionKey]);
-  warnOfTrailingData({ path, text, knownKeys }, warn);
-  const value = withPrefix(path, () => parseFirstJson(text));
+  warnAboutTrailingData({ path, text, knownKeys }, warn);
+  const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const baseDir = dirname(resolve(path));
   const isAgentConfig = isObject(value) && getJsonField(value, "balancers") === undefined;
   const section = isAgentConfig ? getJsonField(value, agentSectionKey) : undefined;

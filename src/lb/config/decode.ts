@@ -1,5 +1,5 @@
 import { getJsonField, isObject } from "../../base/json-object.js";
-import { suggest } from "../../base/suggest.js";
+import { findClosestMatch } from "../../base/suggest.js";
 
 /** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
 export const invalid: unique symbol = Symbol("wrong");
@@ -141,7 +141,7 @@ export function rejectUnknownKeys(
 ): boolean {
   const unknown = Object.keys(object).filter((key) => !known.includes(key));
   for (const key of unknown) {
-    const suggestion = suggest(key.slice(0, 100), known);
+    const suggestion = findClosestMatch(key.slice(0, 100), known);
     const hint =
       suggestion === undefined
         ? `; valid keys are ${known.join(", ")}`

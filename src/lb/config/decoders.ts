@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
-import { catchOperatorError, tryOrUndefined } from "../../base/errors.js";
+import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { parseNetwork } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
@@ -81,7 +81,9 @@ export function duration(min: Millis, max: Millis = maxTimerDelay): Decoder<Mill
         );
       }
       const millis =
-        typeof value === "string" ? tryOrUndefined(() => parseDuration(value)) : undefined;
+        typeof value === "string"
+          ? runIgnoringOperatorError(() => parseDuration(value))
+          : undefined;
       if (millis === undefined)
         return location.reject(`expected a duration such as "1.5s", got ${describeValue(value)}`);
       return millis >= min && millis <= max

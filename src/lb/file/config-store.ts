@@ -1,7 +1,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/in-place.js";
 import { decodeLossless, type Encoding, encodeFileText } from "../../system/text-encoding.js";
 import { BackupRing } from "./backup-ring.js";
@@ -136,7 +136,7 @@ export class ConfigStore {
         this.#staged = { path, bytes, inPlace: !owned };
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
-        if (!unwritableDirectoryCodes.has(errnoCode(error) ?? "") || owner === undefined)
+        if (!unwritableDirectoryCodes.has(getErrnoCode(error) ?? "") || owner === undefined)
           throw error;
         await writeNewFile(this.#disk, this.#fallbackStagingPath, bytes, 0o600, undefined);
         this.#staged = { path: this.#fallbackStagingPath, bytes, inPlace: true };
@@ -258,7 +258,7 @@ export class ConfigStore {
         await syncDirectory(this.#disk, dirname(target));
         return;
       } catch (error) {
-        if (!requiresInPlaceWrite(errnoCode(error)) || before === undefined) throw error;
+        if (!requiresInPlaceWrite(getErrnoCode(error)) || before === undefined) throw error;
       }
     }
     await writePrivateFile(this.#disk, this.#journal, staged.bytes);

@@ -2,7 +2,7 @@ import type { Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode, formatSystemError } from "../../base/system-errors.js";
+import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
 import { decodeLossless } from "../../system/text-encoding.js";
 
 /**
@@ -22,7 +22,7 @@ const maxFileBytes = 16 * 1024 * 1024;
  */
 export function ignoreCode(code: string): (error: unknown) => undefined {
   return (error) => {
-    if (errnoCode(error) !== code) throw error;
+    if (getErrnoCode(error) !== code) throw error;
   };
 }
 
@@ -33,7 +33,7 @@ export const ignoreMissing = ignoreCode("ENOENT");
  */
 export function toDiskError(prefix: string, error: unknown, suffix = ""): OperatorError {
   if (error instanceof OperatorError) return error;
-  if (errnoCode(error) === undefined) throw error;
+  if (getErrnoCode(error) === undefined) throw error;
   return new OperatorError(`${prefix}: ${formatSystemError(error)}${suffix}`, { cause: error });
 }
 
@@ -132,7 +132,7 @@ export async function syncDirectory(disk: Disk, path: string): Promise<void> {
     const handle = await disk.open(path, "r");
     await handle.sync().finally(() => handle.close());
   } catch (error) {
-    if (errnoCode(error) === undefined) throw error;
+    if (getErrnoCode(error) === undefined) throw error;
   }
 }
 
@@ -167,7 +167,7 @@ export class CachedFile {
       return this.#snapshot;
     } catch (error) {
       this.#stamp = undefined;
-      if (errnoCode(error) === "ENOENT") return undefined;
+      if (getErrnoCode(error) === "ENOENT") return undefined;
       throw toDiskError(`cannot read ${this.path}`, error);
     }
   }

@@ -1,8 +1,8 @@
 import { link, mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { errorMessage, OperatorError } from "../../base/errors.js";
-import { isNonNegativeInteger, isObject, parseObject } from "../../base/json-object.js";
-import type { Log } from "../../base/log.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json-object.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessStartId } from "../../system/processes.js";
 import type { StateStore } from "../proxy.js";
@@ -28,11 +28,11 @@ export class StateDir {
   readonly path: string;
   /** Releases the lock. Undefined in read-only mode. */
   readonly #unlock: (() => Promise<void>) | undefined;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   /** Pending writes, at most one per state store. */
   readonly #writing = new Map<StateStore, Promise<void>>();
 
-  private constructor(path: string, log: Log, unlock?: () => Promise<void>) {
+  private constructor(path: string, log: StructuredLogger, unlock?: () => Promise<void>) {
     this.path = path;
     this.#unlock = unlock;
     this.#log = log;
@@ -42,7 +42,7 @@ export class StateDir {
    * Creates the directory with mode 0700 and locks it. Throws StateDirLockedError if another
    * process holds the lock, and OperatorError on I/O errors.
    */
-  static async open(path: string, log: Log): Promise<StateDir> {
+  static async open(path: string, log: StructuredLogger): Promise<StateDir> {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
       return new StateDir(path, log, await lockDirectory(path));
@@ -53,7 +53,7 @@ export class StateDir {
   }
 
   /** Opens the directory without locking it. Nothing is written to disk. */
-  static openReadOnly(path: string, log: Log): StateDir {
+  static openReadOnly(path: string, log: StructuredLogger): StateDir {
     return new StateDir(path, log);
   }
 
@@ -91,7 +91,7 @@ export class StateDir {
       if (isObject(stored) && stored.format === format) return stored.value;
       this.#log.warn({ path }, "ignoring state file in an unsupported format");
     } catch (error) {
-      this.#log.warn({ path, error: errorMessage(error) }, "ignoring unreadable state file");
+      this.#log.warn({ path, error: getErrorMessage(error) }, "ignoring unreadable state file");
     }
     return undefined;
   }
@@ -201,7 +201,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
 async function nextLockNumber(directory: string): Promise<number> {
   const newest = Math.max(0, ...(await listLockNumbers(directory)));
   const text = await readFile(join(directory, `lock-${newest}`), "utf8").catch(ignoreMissing);
-  const { pid, started } = parseObject(text ?? "") ?? {};
+  const { pid, started } = tryParseJsonObject(text ?? "") ?? {};
   if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
     return newest + 1;
   const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;

@@ -3,7 +3,7 @@ import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
 import type { LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
-import { errorMessage, InvariantError, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, InvariantError, OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/phrases.js";
@@ -242,7 +242,7 @@ function missingTagHint({ pools }: DesiredState, problem: string): string {
 /** Returns Liquid's own error message without the position that Liquid appends. */
 function liquidMessage(thrown: unknown): string {
   const original = thrown instanceof Error ? (thrown as LiquidError).originalError : undefined;
-  return oneLine(errorMessage(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
+  return oneLine(getErrorMessage(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
 }
 
 /** Formats a template error with its file and line, without Liquid's source excerpt. */
@@ -252,7 +252,7 @@ function formatTemplateError(
   error: unknown,
 ): string {
   if (!(error instanceof Error) || !("token" in error)) {
-    return `template ${template}: ${oneLine(errorMessage(error))}`;
+    return `template ${template}: ${oneLine(getErrorMessage(error))}`;
   }
   const { token } = error as LiquidError;
   const [line] = token.getPosition();

@@ -1,4 +1,4 @@
-import { canonicalIp, formatHostPort } from "../../base/address.js";
+import { formatHostPort, normalizeIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryListen } from "../../system/listening-sockets.js";
 import type { Directive } from "./parsed-config.js";
@@ -37,7 +37,7 @@ export function parseBindAddresses({ words, line }: Directive): readonly ListenA
     if (end < 0 || !(first >= 1 && last >= first && last <= 65_535)) return [];
     const named = text.slice(0, end);
     const wildcard = isIpv6 ? "::" : "0.0.0.0";
-    const host = named === "" || named === "*" ? wildcard : (canonicalIp(named) ?? named);
+    const host = named === "" || named === "*" ? wildcard : (normalizeIp(named) ?? named);
     const length = Math.min(last - first + 1, maxPortsPerRange);
     return Array.from({ length }, (_, index) => ({ host, port: first + index, line, ipv6Only }));
   });

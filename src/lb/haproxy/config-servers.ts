@@ -1,4 +1,4 @@
-import { canonicalIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/address.js";
 import type { CheckTransport } from "../health-check.js";
 import {
   type Directive,
@@ -85,7 +85,7 @@ function parseAddress(address: string): Pick<ConfigServer, "host" | "ip" | "port
   const [, bracketed, bare, port = "0"] =
     /^(?:\[([^\]]*)\]|(.*?))(?::\+?(\d+))?$/.exec(plain) ?? [];
   const host = bracketed ?? bare ?? "";
-  return { host, ip: canonicalIp(host), port: Number(port) };
+  return { host, ip: normalizeIp(host), port: Number(port) };
 }
 
 /**

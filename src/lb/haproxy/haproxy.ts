@@ -1,5 +1,10 @@
-import { lruSet, weakMemoize } from "../../base/collections.js";
-import { asOperatorError, errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
+import { setLruEntry, weakMemoize } from "../../base/collections.js";
+import {
+  asOperatorError,
+  getErrorMessage,
+  OperatorError,
+  runIgnoringOperatorError,
+} from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { Instant } from "../../base/units.js";
@@ -258,7 +263,10 @@ export class HaproxyDriver implements ProxyDriver {
       });
     } finally {
       const complain = (error: unknown) =>
-        this.#deps.log.error({ error: errorMessage(error) }, "failed to remove server state file");
+        this.#deps.log.error(
+          { error: getErrorMessage(error) },
+          "failed to remove server state file",
+        );
       if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(complain);
     }
     const { process } = await this.#running.observe(next, []);
@@ -269,13 +277,15 @@ export class HaproxyDriver implements ProxyDriver {
     const { context } = this.#launchWatcher;
     const cached = this.#parsed.get(text);
     const config = cached?.context === context ? cached : new ParsedConfig(text, context);
-    lruSet(this.#parsed, text, config, maxCachedTexts);
+    setLruEntry(this.#parsed, text, config, maxCachedTexts);
     return config;
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */
   #locatePools(config: ParsedConfig | undefined): readonly PoolLocation[] {
-    return tryOrUndefined(() => config?.locatePools(this.#pools, this.#config.file)) ?? [];
+    return (
+      runIgnoringOperatorError(() => config?.locatePools(this.#pools, this.#config.file)) ?? []
+    );
   }
 
   /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */

@@ -1,4 +1,4 @@
-import { canonicalIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/address.js";
 import { asOperatorError, ignoreOperatorError } from "../../base/errors.js";
 import {
   compareByPoolAndName,
@@ -94,7 +94,7 @@ const maxCachedAddresses = 10_000;
 function cachedIp(text: string): string | undefined {
   if (addressCache.has(text)) return addressCache.get(text);
   if (addressCache.size >= maxCachedAddresses) addressCache.clear();
-  const ip = canonicalIp(text);
+  const ip = normalizeIp(text);
   addressCache.set(text, ip);
   return ip;
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatDuration } from "../../base/duration.js";
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listening-sockets.js";
@@ -96,7 +96,9 @@ async function reloadViaMasterSocket(
   let lastState: MasterState | undefined;
   let lastError = "";
   do {
-    const state = await master.state(Math.min(requestTimeout, options.timeout)).catch(errorMessage);
+    const state = await master
+      .state(Math.min(requestTimeout, options.timeout))
+      .catch(getErrorMessage);
     if (typeof state === "string") lastError = state;
     else {
       lastState = state;
@@ -149,7 +151,7 @@ async function reloadViaSignal(
     process.kill(master, "SIGUSR2");
   } catch (error) {
     throw new OperatorError(
-      `cannot signal HAProxy (process ${master}) to reload: ${errorMessage(error)}`,
+      `cannot signal HAProxy (process ${master}) to reload: ${getErrorMessage(error)}`,
       { cause: error },
     );
   }

@@ -1,4 +1,4 @@
-import { canonicalIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 
 /** Returns a field from the output of `show info`. */
@@ -37,7 +37,7 @@ export function parseServerAddresses(response: string) {
     (row) => ({
       backend: row.be_name,
       name: `${row.be_name}/${row.srv_name}`,
-      ip: canonicalIp(row.srv_addr) ?? "",
+      ip: normalizeIp(row.srv_addr) ?? "",
       port: Number(row.srv_port),
     }),
   );

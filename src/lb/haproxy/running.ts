@@ -1,5 +1,5 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { failedObservation, type ProxyObservation } from "../model.js";
 import { checkDescriptors, estimateFileDescriptors, getFileDescriptorLimit } from "./check.js";
@@ -16,13 +16,13 @@ import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
  */
 export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   readonly #launchWatcher: HaproxyLaunchWatcher;
   #masterState: MasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
 
-  constructor(settings: HaproxyConfig, log: Log, launchWatcher: HaproxyLaunchWatcher) {
+  constructor(settings: HaproxyConfig, log: StructuredLogger, launchWatcher: HaproxyLaunchWatcher) {
     this.#settings = settings;
     this.#log = log;
     this.#launchWatcher = launchWatcher;

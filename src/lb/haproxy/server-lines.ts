@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { canonicalIp, formatHostPort } from "../../base/address.js";
+import { formatHostPort, normalizeIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
 import { type Server, serverKey } from "../model.js";
@@ -185,7 +185,7 @@ function parseIpAndPort(addressText: string): { ip: string; port: number } | und
   const end = addressText.lastIndexOf(":");
   if (end < 0) return undefined;
   const host = addressText.slice(0, end).replace(/^ipv[46]@/, "");
-  const ip = canonicalIp(host);
+  const ip = normalizeIp(host);
   const port = validatePort(addressText.slice(end + 1));
   return ip === undefined || port.error !== undefined ? undefined : { ip, port: port.value };
 }

@@ -1,9 +1,9 @@
 import { createConnection } from "node:net";
-import { deferred } from "../../base/deferred.js";
+import { createDeferred } from "../../base/deferred.js";
 import { formatDuration } from "../../base/duration.js";
 import { assert, OperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
 
@@ -22,7 +22,7 @@ const hints = {
 type SocketKind = keyof typeof hints;
 
 function isAccessDenied(error: unknown): boolean {
-  const code = errnoCode(error);
+  const code = getErrnoCode(error);
   return code === "EACCES" || code === "EPERM";
 }
 
@@ -38,7 +38,7 @@ function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: Soc
  */
 function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
   const socket = createConnection({ path }).setEncoding("utf8");
-  const { promise, resolve, reject } = deferred();
+  const { promise, resolve, reject } = createDeferred();
   const fail = (detail: string, cause?: unknown): void =>
     reject(
       new OperatorError(`${kind} socket ${path}: ${detail}`, {

@@ -1,5 +1,5 @@
 import { rm } from "node:fs/promises";
-import { canonicalIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/address.js";
 import { readBytes, realDisk, toDiskError, writePrivateFile } from "../file/disk.js";
 import { type AdminState, serverKey } from "../model.js";
 import { type ConfigServer, listConfigServers } from "./config-servers.js";
@@ -52,7 +52,7 @@ type CellReader = (name: string) => string;
 function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolean {
   if (Number(cell("srv_port")) !== port) return false;
   if (ip === undefined) return cell("srv_fqdn") === host;
-  return canonicalIp(cell("srv_addr")) === ip;
+  return normalizeIp(cell("srv_addr")) === ip;
 }
 
 /**

@@ -1,5 +1,5 @@
-import { lruSet } from "../../base/collections.js";
-import { errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
+import { setLruEntry } from "../../base/collections.js";
+import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, PoolHold, ProxyObservation } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
@@ -104,7 +104,7 @@ export class ManagedFile {
       counters.refusals += 1;
       this.#markRejected(
         text,
-        errorMessage(error),
+        getErrorMessage(error),
         retryBackoff(config.governor.retry, this.#validationFailures),
       );
       this.#validationFailures += 1;
@@ -114,7 +114,7 @@ export class ManagedFile {
       this.isValidating = false;
     }
     this.#validationFailures = 0;
-    lruSet(this.#validatedShapes, shape, true, maxShapes);
+    setLruEntry(this.#validatedShapes, shape, true, maxShapes);
   }
 
   #hashShape(text: string): string {
@@ -146,7 +146,7 @@ export class ManagedFile {
         "config file was edited externally; saved a backup",
       );
     } catch (error) {
-      const fields = { file: config.file, error: errorMessage(error) };
+      const fields = { file: config.file, error: getErrorMessage(error) };
       host.log.warn(fields, "config file was edited externally; failed to save a backup");
     }
   }
@@ -179,7 +179,7 @@ export class ManagedFile {
       yield* runTask("confirm");
       this.#confirmedHash = hash;
     } catch (error) {
-      const fields = { balancer: this.#ctx.config.name, error: errorMessage(error) };
+      const fields = { balancer: this.#ctx.config.name, error: getErrorMessage(error) };
       this.#ctx.host.log.warn(fields, "failed to back up last known-good config");
     }
   }
@@ -266,7 +266,7 @@ export function applyTakeoverHolds(
   if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
   const adopted = readAdoptedPools(stateStore);
   // If a pool has no block, the write reports that error later.
-  const populated = tryOrUndefined(() => proxy.populatedPools(text)) ?? new Set();
+  const populated = runIgnoringOperatorError(() => proxy.populatedPools(text)) ?? new Set();
   const held = awaited.filter(({ name }) => populated.has(name) && !adopted.includes(name));
   if (held.length === 0) return desired;
   const holds = held.map(({ name, servers }): PoolHold => {

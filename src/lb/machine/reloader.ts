@@ -1,4 +1,4 @@
-import { errorMessage } from "../../base/errors.js";
+import { getErrorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
@@ -59,7 +59,7 @@ export class Reloader {
       // Roll back only on an explicit rejection. After an unreachable proxy or an unverified
       // reload, the file may still be valid.
       if (error instanceof ConfigRejectedError)
-        yield* this.#rollBack(run, goal, text, errorMessage(error));
+        yield* this.#rollBack(run, goal, text, getErrorMessage(error));
       throw error;
     }
   }

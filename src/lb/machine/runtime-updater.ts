@@ -1,4 +1,4 @@
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type DesiredState,
@@ -95,7 +95,7 @@ export class RuntimeUpdater {
       this.scheduleRecheck({ ...plan, steps });
       this.#evictedVersion = goal.version;
     } catch (error) {
-      const fields = { balancer: config.name, error: errorMessage(error) };
+      const fields = { balancer: config.name, error: getErrorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged.
       const isAlreadyLogged = this.hasFailed || this.observed?.error !== undefined;
       host.log[isAlreadyLogged ? "debug" : "warn"](

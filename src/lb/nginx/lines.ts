@@ -1,5 +1,5 @@
 import { formatHostPort } from "../../base/address.js";
-import { sortedByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { type CheckTransport, plainTransport } from "../health-check.js";
 import { type LiveServer, type Pool, receivesTraffic, type Server } from "../model.js";
 import { shortHash } from "../text-hash.js";
@@ -42,7 +42,7 @@ function formatServerLine({ ip, port, weight, node }: Server, options: string): 
  * value.
  */
 export function computeGeneration(lines: ReadonlyMap<string, readonly string[]>): string {
-  return shortHash(JSON.stringify(sortedByKey(lines)));
+  return shortHash(JSON.stringify(sortEntriesByKey(lines)));
 }
 
 /**

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { redactUrl } from "../../base/address.js";
-import { asOperatorError, OperatorError, tryOrUndefined } from "../../base/errors.js";
+import { asOperatorError, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -148,7 +148,9 @@ export class NginxDriver implements ProxyDriver {
     const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
     // Without valid markers there are no managed blocks to strip, so return the text unchanged.
     return (
-      tryOrUndefined(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text
+      runIgnoringOperatorError(() =>
+        replaceBlocks(text, blocks, { optional: [generationBlock] }),
+      ) ?? text
     );
   }
 

@@ -1,5 +1,5 @@
-import { lruSet } from "../../base/collections.js";
-import { sortedByKey } from "../../base/compare-strings.js";
+import { setLruEntry } from "../../base/collections.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
@@ -43,7 +43,7 @@ export class FlapDamping {
       isSuppressed || value >= config.suppress
         ? now + this.#decayTime(value, config.reuse)
         : undefined;
-    lruSet(this.#penalties, node, { value, at: now, until }, maxMembers);
+    setLruEntry(this.#penalties, node, { value, at: now, until }, maxMembers);
   }
 
   /** Returns the time until which `node` is suppressed, or undefined if it is not. */
@@ -60,7 +60,7 @@ export class FlapDamping {
   /** Returns the members that have a penalty, sorted by name, and discards negligible penalties. */
   penalizedMembers(now: Instant): readonly DampedMember[] {
     const members: DampedMember[] = [];
-    for (const [node, penalty] of sortedByKey(this.#penalties)) {
+    for (const [node, penalty] of sortEntriesByKey(this.#penalties)) {
       const decayed = this.#decayedPenalty(now, penalty);
       const until = this.suppressedUntil(now, node);
       if (decayed < minPenalty && until === undefined) this.#penalties.delete(node);

@@ -1,4 +1,4 @@
-import { lruSet } from "../../base/collections.js";
+import { setLruEntry } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
@@ -144,7 +144,7 @@ export class ExclusivePool implements PoolPolicy {
 
   #retire(now: Instant, endpoint: Endpoint): void {
     const until = now + removalDelay(this.#pool);
-    lruSet(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
+    setLruEntry(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
   /**

@@ -1,6 +1,6 @@
 import { appendFile, rename, stat } from "node:fs/promises";
-import { errorMessage } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import { getErrorMessage } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LastReconcile } from "./status.js";
 
@@ -29,13 +29,13 @@ const maxPendingLines = 100;
 /** Append-only log of the changes made to the proxies, one JSON object per line. */
 export class AuditLog {
   readonly #path: string;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   /** Lines that have not been written yet, at most {@link maxPendingLines}. */
   #pending: string[] = [];
   #writing: Promise<void> | undefined;
   #hasLoggedError = false;
 
-  constructor(path: string, log: Log) {
+  constructor(path: string, log: StructuredLogger) {
     this.#path = path;
     this.#log = log;
   }
@@ -62,7 +62,7 @@ export class AuditLog {
         await appendFile(this.#path, lines, { mode: 0o600 });
         this.#hasLoggedError = false;
       } catch (error) {
-        const fields = { file: this.#path, error: errorMessage(error) };
+        const fields = { file: this.#path, error: getErrorMessage(error) };
         if (!this.#hasLoggedError) this.#log.warn(fields, "failed to write audit log");
         this.#hasLoggedError = true;
       }

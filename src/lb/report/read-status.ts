@@ -2,8 +2,8 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { parseJson } from "../../base/json-object.js";
-import { errnoCode, formatSystemError } from "../../base/system-errors.js";
+import { tryParseJson } from "../../base/json-object.js";
+import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
@@ -47,7 +47,7 @@ export function readLbStatus(path: string): LbStatus {
     if (error instanceof OperatorError) throw error;
     throw statusError(formatSystemError(error), error);
   }
-  const value = parseJson(text);
+  const value = tryParseJson(text);
   if (value === undefined) throw statusError("invalid JSON");
   // Light validation is enough, because only the load balancer writes to its private directory.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
@@ -85,7 +85,7 @@ export function isPidRunning(pid: number): boolean {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    return errnoCode(error) === "EPERM";
+    return getErrnoCode(error) === "EPERM";
   }
 }
 

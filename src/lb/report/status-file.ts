@@ -1,5 +1,5 @@
 import { rename, rm, writeFile } from "node:fs/promises";
-import { errorMessage } from "../../base/errors.js";
+import { getErrorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 import type { LbStatus } from "./status.js";
@@ -81,7 +81,7 @@ export class StatusFile {
       this.#hasLoggedError = false;
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {});
-      const fields = { file: path, error: errorMessage(error) };
+      const fields = { file: path, error: getErrorMessage(error) };
       if (!this.#hasLoggedError) this.#host.log.warn(fields, "failed to write status file");
       this.#hasLoggedError = true;
     }

@@ -1,5 +1,5 @@
-import { errorMessage } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import { getErrorMessage } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { writeFileInPlace } from "../../system/in-place.js";
 import type { BalancerStatus } from "./status.js";
 
@@ -34,11 +34,11 @@ export function areProxiesReachable(balancers: readonly BalancerStatus[]): boole
 /** Writes keepalived's `track_file`. */
 export class TrackFile {
   readonly #path: string;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   #written: number | undefined;
   #hasLoggedError = false;
 
-  constructor(path: string, log: Log) {
+  constructor(path: string, log: StructuredLogger) {
     this.#path = path;
     this.#log = log;
   }
@@ -53,7 +53,7 @@ export class TrackFile {
       // Write in place, because keepalived briefly sees a replaced file as missing.
       writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
-      const fields = { file: this.#path, reason: errorMessage(error) };
+      const fields = { file: this.#path, reason: getErrorMessage(error) };
       if (!this.#hasLoggedError) this.#log.error(fields, "failed to write track file");
       this.#hasLoggedError = true;
       return;

@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
 import { networkInterfaces } from "node:os";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import { type Ipv4Network, isInNetwork, parseNetwork, pickHost } from "../ipv4-network.js";
@@ -44,10 +44,10 @@ export class InterfaceAddress {
   readonly #ip: string;
   readonly #network: Ipv4Network;
   readonly #configuredInterface: string | undefined;
-  readonly #log: Log;
+  readonly #log: StructuredLogger;
   #hasArping = true;
 
-  constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: Log) {
+  constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: StructuredLogger) {
     this.#ip = stripPrefixLength({ address });
     this.#network = parseNetwork(address) ?? { base: 0, prefix: 32 };
     this.#configuredInterface = configuredInterface;

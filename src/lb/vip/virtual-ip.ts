@@ -1,4 +1,4 @@
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
 import { runHealthCheck } from "../health-check.js";
@@ -235,7 +235,7 @@ export class VirtualIp {
   }
 
   #reportError(error: unknown): void {
-    const reason = errorMessage(error);
+    const reason = getErrorMessage(error);
     if (reason === this.#error) return;
     this.#error = reason;
     this.#emitEvent("failed", reason);

@@ -1,5 +1,5 @@
 import { weakMemoize } from "../../base/collections.js";
-import { compareByName, sortedByKey } from "../../base/compare-strings.js";
+import { compareByName, sortEntriesByKey } from "../../base/compare-strings.js";
 import { fmix32 } from "../../base/random.js";
 
 /** The fields of a member on which all agents should agree. */
@@ -73,7 +73,7 @@ export class ViewDigest {
 
 /** Returns a digest of the tags, for responses in which the tags themselves do not fit. */
 export function tagsDigest(tags: ReadonlyMap<string, string>): string {
-  return hashStrings(sortedByKey(tags).flat());
+  return hashStrings(sortEntriesByKey(tags).flat());
 }
 
 /** Derived values that are memoised per entry. */

@@ -1,5 +1,5 @@
-import { compareStrings, sortedByKey } from "../../base/compare-strings.js";
-import { parseObject } from "../../base/json-object.js";
+import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
+import { tryParseJsonObject } from "../../base/json-object.js";
 import {
   bucketCount,
   isPresent,
@@ -57,7 +57,7 @@ export function handleViewRequest(
   view: ViewDigest,
   maxBytes: number,
 ): string | undefined {
-  const { after, ask, buckets } = parseObject(text) ?? {};
+  const { after, ask, buckets } = tryParseJsonObject(text) ?? {};
   if (ask === "digest") return JSON.stringify(toDigestResponse(view));
   if (ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
   if (ask !== "list" || !Array.isArray(buckets)) return undefined;
@@ -137,7 +137,7 @@ function utf8Length(text: string): number {
 }
 
 function parseResponse(text: string): Readonly<Record<string, unknown>> | undefined {
-  const response = parseObject(text);
+  const response = tryParseJsonObject(text);
   return (response?.v ?? 1) === 1 ? response : undefined;
 }
 
@@ -204,6 +204,6 @@ function diffMember(
 
 /** Formats the tags that are missing from `baseline` or have a different value there. */
 function formatTagDiff(tags: ViewEntry["tags"], baseline: ViewEntry["tags"]): string {
-  const differing = sortedByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
+  const differing = sortEntriesByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
   return differing.map(([key, value]) => `${key}=${value}`).join(",");
 }

@@ -1,5 +1,5 @@
 import { isNonNegativeInteger as count } from "../../base/json-object.js";
-import { memberEvents } from "../../base/member.js";
+import { memberEventKinds } from "../../base/member.js";
 import { pluralize } from "../../base/phrases.js";
 import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
 import type { PhraseFormatter } from "./diagnosis.js";
@@ -173,7 +173,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     repeatKey: ({ node, score }) => `${score} ${node}`,
   },
   told: {
-    fields: { event: oneOf(...memberEvents), nodes: isNameList, count },
+    fields: { event: oneOf(...memberEventKinds), nodes: isNameList, count },
     describe: (event) => `emitted ${event.event}${formatCountSuffix(event.count)}`,
     weight: () => 1,
     groupKey: ({ event }) => event,

@@ -1,4 +1,4 @@
-import { type Random, randomIntBelow } from "../../base/random.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
   compactionThresholdBytes,
@@ -56,7 +56,7 @@ export class VirtualDisk {
   }
 
   /** Simulates the end of the process. Buffered lines are lost. */
-  end(outcome: DiskOutcome, random: Random): void {
+  end(outcome: DiskOutcome, random: RandomSource): void {
     this.#buffered = "";
     const written = this.#text.length - this.#lastWriteOffset;
     if (outcome === "lost") this.#text = "";

@@ -1,4 +1,4 @@
-import { type Random, randomIntBelow } from "../../base/random.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 
 /** Baseline network behaviour when no fault is injected. */
@@ -89,7 +89,7 @@ function affectsLink({ both, from, to }: ActiveFault, source: number, target: nu
  */
 export class SimulatedNetwork {
   conditions: NetworkConditions;
-  readonly #random: Random;
+  readonly #random: RandomSource;
   /** The active faults. Bounded by the number of faults in the plan. */
   #active: ActiveFault[] = [];
   /** For each bandwidth-limited node, the time at which its send queue will be empty. */
@@ -97,7 +97,7 @@ export class SimulatedNetwork {
   /** Result buffer of {@link transmitDatagram}, reused between calls. */
   readonly #arrivals: Instant[] = [];
 
-  constructor(random: Random, conditions: NetworkConditions) {
+  constructor(random: RandomSource, conditions: NetworkConditions) {
     this.#random = random;
     this.conditions = conditions;
   }

@@ -1,7 +1,7 @@
 import type { Address } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import type { Random } from "../../base/random.js";
+import type { StructuredLogger } from "../../base/log.js";
+import type { RandomSource } from "../../base/random.js";
 import type { TimerCallback } from "../../base/timers.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { SerfConfig } from "../../serf/config.js";
@@ -23,7 +23,7 @@ const socketBufferBytes = 212_992;
 const maxUnsent = 65_536;
 
 const noop = (): void => {};
-export const silentLog: Log = {
+export const silentLog: StructuredLogger = {
   trace: noop,
   debug: noop,
   info: noop,
@@ -102,7 +102,7 @@ export class SimProcess {
     world: ProcessDeps,
     node: number,
     config: SerfConfig,
-    random: Random,
+    random: RandomSource,
     options: ProcessOptions,
   ) {
     const { createSerf = (...args) => new Serf(...args), saveKeyring = noop } = options;

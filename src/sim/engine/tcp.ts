@@ -1,6 +1,6 @@
 import { type Address, formatAddress } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
-import { type Random, randomIntBelow } from "../../base/random.js";
+import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import type { HostTable } from "./hosts.js";
@@ -55,11 +55,11 @@ const resetReason = "connection reset by peer";
 export class SimulatedTcp {
   readonly #world: TcpDeps;
   readonly #hosts: HostTable;
-  readonly #random: Random;
+  readonly #random: RandomSource;
   /** The open endpoints of each running process. */
   readonly #ends = new Map<SimProcess, Map<StreamId, StreamEnd>>();
 
-  constructor(world: TcpDeps, hosts: HostTable, random: Random) {
+  constructor(world: TcpDeps, hosts: HostTable, random: RandomSource) {
     this.#world = world;
     this.#hosts = hosts;
     this.#random = random;

@@ -8,7 +8,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { errorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { buildPlots, type Plot } from "./plots.js";
@@ -33,7 +33,7 @@ interface HtmlReport {
  */
 export function createReportWriter(path: string, assets: URL): (report: HtmlReport) => void {
   const toWriteError = (cause: unknown): OperatorError =>
-    new OperatorError(`-html=${path}: cannot write the file: ${errorMessage(cause)}`, { cause });
+    new OperatorError(`-html=${path}: cannot write the file: ${getErrorMessage(cause)}`, { cause });
   try {
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
       throw new Error("it is a directory");

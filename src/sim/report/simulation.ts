@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../../base/errors.js";
-import { errnoCode } from "../../base/system-errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
 import type { JobProgress, SimulationJob, SizeResult, WorkerMessage } from "./job.js";
 import { formatMemory } from "./units.js";
 
@@ -61,7 +61,7 @@ export async function simulate(
 
 /** Returns true if either the heap or an off-heap allocation ran out of memory. */
 function isOutOfMemory(error: unknown): boolean {
-  if (errnoCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
+  if (getErrnoCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
   return error instanceof RangeError && /allocation failed|maximum size/.test(error.message);
 }
 

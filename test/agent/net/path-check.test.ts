@@ -6,7 +6,7 @@ import {
 } from "../../../src/agent/net/path-check.js";
 import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
-import type { Log, LogFields } from "../../../src/base/log.js";
+import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
 import type { PingOutcome } from "../../../src/observe/reachability.js";
@@ -73,7 +73,7 @@ function setUpPathCheck(probed: ProbedPath) {
   const warnings: { fields: LogFields; message: string }[] = [];
   const probes: number[] = [];
   const noop = (): void => {};
-  const log: Log = {
+  const log: StructuredLogger = {
     trace: noop,
     debug: noop,
     info: noop,

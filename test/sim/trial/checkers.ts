@@ -1,4 +1,4 @@
-import { type Address, sameAddress } from "#base/address.js";
+import { type Address, isSameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { Serf } from "#serf/serf.js";
@@ -209,7 +209,8 @@ export function sequenceCheck(viewer: string): (event: SerfEvent) => void {
     for (const { address, name } of event.members) {
       const previous = known.get(name) ?? { presence: "unknown", address };
       known.set(name, { presence: to, address });
-      const isAddressValid = event.kind === "member-join" || sameAddress(previous.address, address);
+      const isAddressValid =
+        event.kind === "member-join" || isSameAddress(previous.address, address);
       if (isAddressValid && from.includes(previous.presence)) continue;
       throw new Violation(
         "what is told of members makes sense",

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress } from "#base/address.js";
+import { type Address, formatAddress, isSameAddress } from "#base/address.js";
 import type { SimProcess } from "#sim/process.js";
 import type { WorldNode } from "#sim/world.js";
 import type { Member } from "../../../src/base/member.js";
@@ -54,7 +54,7 @@ function describeLiveMismatch(
 ): string | undefined {
   if (member === undefined) return "for unknown, and it is here";
   if (member.status !== "alive") return `for ${member.status}, and it is here`;
-  if (!sameAddress(member.address, process.address)) return "to be elsewhere than it is";
+  if (!isSameAddress(member.address, process.address)) return "to be elsewhere than it is";
   for (const [tag, value] of tags) {
     if (member.tags.get(tag) !== value) {
       return `to have tag ${tag}=${member.tags.get(tag) ?? ""}, it is ${value}`;

@@ -1,4 +1,4 @@
-import { sameAddress } from "#base/address.js";
+import { isSameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { SimProcess } from "#sim/process.js";
@@ -143,7 +143,7 @@ export class InvariantMonitor implements WorldObserver {
         const member = this.#findUniqueProcess(name);
         if (!hasHealthyMajority || now - from < timeout || member === undefined) continue;
         if (!healthy.includes(viewer) || !healthy.includes(member)) continue;
-        if (!sameAddress(member.address, address) || member.serf.state !== "alive") continue;
+        if (!isSameAddress(member.address, address) || member.serf.state !== "alive") continue;
         throw new Violation(
           "nobody stays failed who is here",
           `${viewer.name} holds ${name} for ${status} since ${from / 1_000} s`,

@@ -1,4 +1,4 @@
-import { sameBytes } from "#base/address.js";
+import { bytesEqual } from "#base/address.js";
 import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
 import type { KeyChange } from "#serf/key-query-handler.js";
@@ -142,7 +142,7 @@ function toKeyBytes(key: number): Bytes {
 /** Returns the ID of a key, or NaN if the operator never issued it. */
 function toKeyId(bytes: Bytes): number {
   const key = (bytes[0] ?? 0) / 16;
-  return sameBytes(bytes, toKeyBytes(key)) ? key : Number.NaN;
+  return bytesEqual(bytes, toKeyBytes(key)) ? key : Number.NaN;
 }
 
 function formatKeys(keys: Keys = []): string {

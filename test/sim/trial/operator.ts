@@ -1,5 +1,5 @@
 import { OperatorError } from "#base/errors.js";
-import type { Random } from "#base/random.js";
+import type { RandomSource } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
 import type { KeyChange } from "#serf/key-query-handler.js";
 import { defaultQueryParams } from "#serf/queries.js";
@@ -43,7 +43,7 @@ export class Operator {
   readonly tags = new Map<SimProcess, ReadonlyMap<string, string>>();
   readonly sentEvents: SentEvent[] = [];
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: RandomSource;
   /** Commands that have not completed. */
   readonly #pending = new Set<{ what: string; by: SimProcess; since: Instant }>();
   /**
@@ -53,7 +53,7 @@ export class Operator {
   readonly #joined = new Map<SimProcess, LamportTime>();
   readonly leaving = new Set<SimProcess>();
 
-  constructor(world: World, random: Random) {
+  constructor(world: World, random: RandomSource) {
     this.#world = world;
     this.#random = random;
   }

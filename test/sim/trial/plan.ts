@@ -1,4 +1,4 @@
-import { type Random, randomIntBelow, SeededRandom } from "#base/random.js";
+import { type RandomSource, randomIntBelow, SeededRandom } from "#base/random.js";
 import { hours, type Instant, type Millis, seconds } from "#base/units.js";
 import type { DiskOutcome } from "#sim/disk.js";
 import type { LinkSet, NetworkConditions } from "#sim/network.js";
@@ -115,11 +115,11 @@ const onlyEncrypted: ReadonlySet<Kind> = new Set<Kind>(["corruption", "full-disk
  * Enables each extension to memberlist's failure detector in most plans, as agents do, and disables
  * it in the rest.
  */
-function drawExtensions(random: Random) {
+function drawExtensions(random: RandomSource) {
   return { refusals: randomBool(random, 0.9), isolation: randomBool(random, 0.9) };
 }
 
-function drawSettings(random: Random) {
+function drawSettings(random: RandomSource) {
   const reapsEarly = randomBool(random, 0.1);
   return {
     // With the smallest buffer, late events are dropped as too old.
@@ -132,7 +132,7 @@ function drawSettings(random: Random) {
 }
 
 /** Generates a node whose clock rate deviates by at most `drift`. */
-function drawNode(random: Random, drift: number): NodePlan {
+function drawNode(random: RandomSource, drift: number): NodePlan {
   return {
     startAt: randomIntBelow(random, 2_000),
     snapshot: randomBool(random, 0.5),
@@ -149,7 +149,7 @@ function isAction(kind: Kind): boolean {
 
 const restartModes = ["never", "same", "same", "elsewhere"] as const;
 
-function drawFault(random: Random, kind: Kind, index: number, size: number): Fault {
+function drawFault(random: RandomSource, kind: Kind, index: number, size: number): Fault {
   const node = randomIntBelow(random, size);
   switch (kind) {
     case "event": {
@@ -213,7 +213,7 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
  * Picks the links between a random subset and the other nodes or all nodes, in one or both
  * directions.
  */
-function drawLinks(random: Random, size: number): LinkSet {
+function drawLinks(random: RandomSource, size: number): LinkSet {
   const [subset, rest] = splitNodes(random, size);
   // Sometimes affect only one other node, because the invariants are stricter for nodes without
   // faults.
@@ -231,7 +231,7 @@ function drawLinks(random: Random, size: number): LinkSet {
 }
 
 /** Randomly splits the nodes into a non-empty subset and the rest. */
-function splitNodes(random: Random, size: number): [number[], number[]] {
+function splitNodes(random: RandomSource, size: number): [number[], number[]] {
   const probability = random.next();
   const subset: number[] = [];
   const others: number[] = [];
@@ -240,7 +240,7 @@ function splitNodes(random: Random, size: number): [number[], number[]] {
   return [subset.length > 0 ? subset : others.splice(0, 1), others];
 }
 
-function drawConditions(random: Random): NetworkConditions {
+function drawConditions(random: RandomSource): NetworkConditions {
   const faulty = randomBool(random, 0.4);
   return {
     latency: pick(random, [0.1, 0.2, 2, 20]),
@@ -253,10 +253,10 @@ function drawConditions(random: Random): NetworkConditions {
   };
 }
 
-function randomBool(random: Random, probability: number): boolean {
+function randomBool(random: RandomSource, probability: number): boolean {
   return random.next() < probability;
 }
 
-export function pick<T>(random: Random, choices: readonly T[]): T {
+export function pick<T>(random: RandomSource, choices: readonly T[]): T {
   return choices[randomIntBelow(random, choices.length)] as T;
 }

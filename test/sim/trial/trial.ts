@@ -1,4 +1,4 @@
-import { assert, errorMessage } from "#base/errors.js";
+import { assert, getErrorMessage } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
@@ -94,7 +94,7 @@ class Trial {
     } catch (error) {
       const rule = error instanceof Violation ? error.rule : "nothing throws";
       const stack = error instanceof Violation ? "" : `\n${(error as Error).stack ?? ""}`;
-      failure = { rule, message: `${errorMessage(error)}${stack}` };
+      failure = { rule, message: `${getErrorMessage(error)}${stack}` };
     }
     const { digest, lines } = this.#trace;
     const { falseAlarms } = this.#monitor;

@@ -1,5 +1,5 @@
 import { assert } from "../../../base/errors.js";
-import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.js";
+import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { Serf } from "../../../serf/serf.js";
 import type { Timing } from "../../../swim/config.js";
@@ -277,7 +277,7 @@ class ScenarioRun {
 }
 
 /** Randomly assigns members to each kind of fault. The rest stay healthy. */
-function assignRoles(scenario: Scenario, random: Random) {
+function assignRoles(scenario: Scenario, random: RandomSource) {
   const staying = Array.from({ length: scenario.nodes }, (_, index) => index);
   shuffle(random, staying);
   const killed = staying.splice(0, scenario.killed);
