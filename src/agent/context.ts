@@ -9,7 +9,7 @@ import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";
 import type { JoinResult } from "../swim/join.js";
 import type { Environment } from "../system/process-group.js";
-import { schedule } from "../system/timers.js";
+import { scheduleTimeout } from "../system/timers.js";
 import type { SupervisedApp } from "./component.js";
 import { LiveSettings } from "./config/live-settings.js";
 import type { AgentFiles } from "./disk/agent-files.js";
@@ -191,7 +191,9 @@ function createMember(
   });
   const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
   const idleGc =
-    host.ownsProcess === true ? new IdleGc({ ...processMemory, now, schedule }) : undefined;
+    host.ownsProcess === true
+      ? new IdleGc({ ...processMemory, now, schedule: scheduleTimeout })
+      : undefined;
   const serf = new Serf(buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state }), {
     random: { next: Math.random },
     logs: { serf: logs.forComponent("serf"), swim: swimLog },
@@ -267,7 +269,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     defaults: defaultTags,
     initial,
   });
-  const view = { now, schedule, serf, isJoined: () => joinState.hasJoined };
+  const view = { now, schedule: scheduleTimeout, serf, isJoined: () => joinState.hasJoined };
   const dns = new DnsComponent({ ...view, log: logs.forComponent("agent.dns"), plan: plan.dns });
   const lbComponent = new LbComponent({
     ...view,

@@ -3,7 +3,7 @@ import { classifyExit } from "../base/application-exit.js";
 import { pluralize } from "../base/phrases.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
-import { getPortState, listProcessTreeListeners } from "../system/listening-sockets.js";
+import { getPortListenStatus, listProcessTreeListeners } from "../system/listening-sockets.js";
 import type { Finding } from "./finding.js";
 import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";
 import { readTextHead } from "./paths.js";
@@ -89,7 +89,7 @@ async function checkListeningPorts(
   const openPorts = [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
   const [firstOpenPort] = openPorts;
   for (const [port, sources] of expectedPorts) {
-    const { listens } = getPortState(sockets, port);
+    const { listens } = getPortListenStatus(sockets, port);
     const expectation = `${sources.join(" and ")} ${sources.length === 1 ? "expects" : "expect"} port ${port}`;
     if (firstOpenPort === undefined) {
       const cause = "the application is still starting, is hung, or failed to bind its port";

@@ -2,7 +2,7 @@ import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
 import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { getPortState, readListeningSockets } from "../system/listening-sockets.js";
+import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath } from "./finding.js";
@@ -197,7 +197,7 @@ async function checkServicePort(
 ): Promise<boolean> {
   if (port === undefined) return false;
   const listeners = await readListeningSockets();
-  const { listens, others } = getPortState(listeners, port);
+  const { listens, others } = getPortListenStatus(listeners, port);
   if (listens === "yes") findings.ok(`listening on port ${port}`);
   if (listens === "loopback") {
     findings.warn(`listening on port ${port} on loopback only, so other hosts cannot reach it`, {

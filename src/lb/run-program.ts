@@ -4,7 +4,7 @@ import { OutputTail } from "../base/output-tail.js";
 import { pluralize } from "../base/phrases.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
-import { Child, type ChildExit } from "../system/child.js";
+import { Subprocess, type SubprocessExit } from "../system/child.js";
 import { defaultSearchPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { raceTimeout } from "../system/timers.js";
@@ -52,7 +52,7 @@ export async function runProgram(
   { cwd, env = process.env, timeout }: RunProgramOptions,
 ): Promise<ProgramResult> {
   const output = new CappedOutput();
-  const child = new Child(argv, {
+  const child = new Subprocess(argv, {
     cwd,
     env: { ...env, PATH: searchPath() },
     onOutput: (chunk) => output.write(chunk),
@@ -73,7 +73,7 @@ export async function runProgram(
 /**
  * Sends SIGKILL and waits only briefly, because a process in uninterruptible sleep does not exit.
  */
-async function kill(child: Child): Promise<ChildExit> {
+async function kill(child: Subprocess): Promise<SubprocessExit> {
   child.signal("SIGKILL");
   const exit = await raceTimeout(pipeGrace, child.closed);
   child.closeOutput();

@@ -3,7 +3,7 @@ import { formatDuration } from "../base/duration.js";
 import { OutputTail } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
-import { Child, type ChildExit } from "../system/child.js";
+import { Subprocess, type SubprocessExit } from "../system/child.js";
 import { tryConnect } from "../system/listening-sockets.js";
 import type { Environment } from "../system/process-group.js";
 import { raceTimeout } from "../system/timers.js";
@@ -89,7 +89,7 @@ async function checkCommand(
   environment: Environment,
 ): Promise<CheckFailure> {
   const tail = new OutputTail(maxOutputBytes);
-  const child = new Child(["/bin/sh", "-c", command], {
+  const child = new Subprocess(["/bin/sh", "-c", command], {
     env: environment,
     onOutput: (chunk) => tail.write(chunk),
     killOnExit: true,
@@ -107,7 +107,7 @@ async function checkCommand(
   return `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}`;
 }
 
-function describeExit({ spawnError: failure, signal, status }: ChildExit): CheckFailure {
+function describeExit({ spawnError: failure, signal, status }: SubprocessExit): CheckFailure {
   if (failure !== undefined) return formatSystemError(failure);
   if (signal !== null) return `terminated by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import type { Bytes } from "../base/units.js";
 import { type Environment, signalGroup } from "./process-group.js";
 
-export interface ChildOptions {
+export interface SubprocessOptions {
   readonly env: Environment;
   readonly cwd?: string | undefined;
   /**
@@ -22,7 +22,7 @@ export interface ChildOptions {
 }
 
 /** Outcome of a child process: an exit status, a signal or a spawn error. */
-export interface ChildExit {
+export interface SubprocessExit {
   readonly status: number | null;
   readonly signal: NodeJS.Signals | null;
   /** The error, if the process could not be spawned. */
@@ -30,7 +30,7 @@ export interface ChildExit {
 }
 
 /** Running children that were started with `killOnExit`. */
-const childrenToKillOnExit = new Set<Child>();
+const childrenToKillOnExit = new Set<Subprocess>();
 process.on("exit", () => {
   for (const child of childrenToKillOnExit) child.signal("SIGKILL");
 });
@@ -39,14 +39,14 @@ process.on("exit", () => {
  * A child process, spawned without a shell. The child leads its own process group and session, so a
  * signal reaches all its descendants, and a Ctrl-C aimed at gossipd reaches none of them.
  */
-export class Child {
+export class Subprocess {
   /** Resolves when the process exits or fails to spawn. Never rejects. */
-  readonly exited: Promise<ChildExit>;
+  readonly exited: Promise<SubprocessExit>;
   /** Like {@link exited}, but also waits until stdout and stderr are closed. */
-  readonly closed: Promise<ChildExit>;
+  readonly closed: Promise<SubprocessExit>;
   readonly #process: ChildProcess | undefined;
 
-  constructor([program = "", ...args]: readonly string[], options: ChildOptions) {
+  constructor([program = "", ...args]: readonly string[], options: SubprocessOptions) {
     const { cwd, env, onOutput, onStderr = onOutput, killOnExit = false, stdin } = options;
     const input = stdin === undefined ? "ignore" : typeof stdin === "number" ? stdin : "pipe";
     try {
@@ -99,7 +99,7 @@ export class Child {
   }
 }
 
-function waitForChild(child: ChildProcess, event: "close" | "exit"): Promise<ChildExit> {
+function waitForChild(child: ChildProcess, event: "close" | "exit"): Promise<SubprocessExit> {
   return new Promise((resolve) => {
     child.once("error", (error) => resolve({ status: null, signal: null, spawnError: error }));
     child.once(event, (status, signal) => resolve({ status, signal }));

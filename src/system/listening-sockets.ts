@@ -4,7 +4,7 @@ import { formatIp } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
 import { maxTimerDelay } from "../base/units.js";
 import { listProcessTree, readProcFile } from "./processes.js";
-import { schedule } from "./timers.js";
+import { scheduleTimeout } from "./timers.js";
 
 /** A TCP socket in the LISTEN state. */
 export interface ListeningSocket {
@@ -15,7 +15,7 @@ export interface ListeningSocket {
   readonly inode: string;
 }
 
-export type ListenState = "yes" | "loopback" | "no" | "unknown";
+export type PortListenStatus = "yes" | "loopback" | "no" | "unknown";
 
 /** Maximum number of other listening ports to report. A longer list would not help the operator. */
 const maxOtherPorts = 16;
@@ -50,18 +50,18 @@ export function parseListeningSockets(text: string): readonly ListeningSocket[] 
 }
 
 /** Returns whether `port` has a listener that other hosts can reach, and which other ports do. */
-export function getPortState(
+export function getPortListenStatus(
   listeners: readonly ListeningSocket[] | undefined,
   port: number,
-): { port: number; listens: ListenState; others: readonly number[] } {
+): { port: number; listens: PortListenStatus; others: readonly number[] } {
   if (listeners === undefined) return { port, listens: "unknown", others: [] };
   const onPort = listeners.filter((socket) => socket.port === port);
   const listens = onPort.length === 0 ? "no" : onPort.every(isOnLoopback) ? "loopback" : "yes";
-  const others = new Set(
+  const otherPorts = new Set(
     listeners.filter((socket) => !isOnLoopback(socket)).map((socket) => socket.port),
   );
-  others.delete(port);
-  const sorted = [...others].sort((a, b) => a - b);
+  otherPorts.delete(port);
+  const sorted = [...otherPorts].sort((a, b) => a - b);
   return { port, listens, others: sorted.slice(0, maxOtherPorts) };
 }
 
@@ -171,7 +171,7 @@ export async function tryConnect(
   timeout = maxTimerDelay,
 ): Promise<unknown> {
   const socket = connect(target);
-  const cancel = schedule(timeout, () =>
+  const cancel = scheduleTimeout(timeout, () =>
     socket.destroy(new Error(`timed out after ${formatDuration(timeout)}`)),
   );
   const error = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));

@@ -23,13 +23,13 @@ import { withFileDescriptor } from "./read-text.js";
  * The mode that a replaced file gets. `owner` is always 0600. `as before` keeps the mode of the
  * existing file, or uses 0600 for a new one.
  */
-export type Permissions = "owner" | "as before";
+export type FileModePolicy = "owner" | "as before";
 
 /**
  * Atomically replaces a file, following symlinks and preserving its owner. After a crash or a full
  * disk, the file has either the old or the new content. Throws system errors unchanged.
  */
-export function replaceFile(path: string, text: string, permissions: Permissions): void {
+export function replaceFile(path: string, text: string, permissions: FileModePolicy): void {
   const target = resolveTarget(path);
   const existing = statSync(target, { throwIfNoEntry: false });
   const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;

@@ -20,7 +20,7 @@ export function wrapSystemError<T>(prefix: string, fn: () => T): T {
 }
 
 /** Describes a system error or an `OperatorError`. Rethrows any other error. */
-export function describeOrRethrow(error: unknown): string {
+export function describeExpectedError(error: unknown): string {
   if (error instanceof OperatorError || getErrnoCode(error) !== undefined)
     return describeSystemError(error);
   throw error;

@@ -6,11 +6,11 @@ import { OperatorError } from "../base/errors.js";
  * which is not part of the text. `bytes` is the lossless fallback for invalid UTF-8 and maps each
  * byte to one character (Latin-1).
  */
-export type Encoding = "utf8" | "utf8 bom" | "utf16le bom" | "utf16be bom" | "bytes";
+export type FileEncoding = "utf8" | "utf8 bom" | "utf16le bom" | "utf16be bom" | "bytes";
 
-export interface FileText {
+export interface DecodedFile {
   readonly text: string;
-  readonly encoding: Encoding;
+  readonly encoding: FileEncoding;
 }
 
 const utf8Bom = Buffer.of(0xef, 0xbb, 0xbf);
@@ -21,7 +21,7 @@ const utf16beBom = Buffer.of(0xfe, 0xff);
  * Decodes a file in any encoding without loss, so that {@link encodeFileText} reproduces every
  * unedited byte.
  */
-export function decodeLossless(bytes: Buffer): FileText {
+export function decodeLossless(bytes: Buffer): DecodedFile {
   if (startsWith(bytes, utf8Bom) && isUtf8(bytes)) {
     return { text: bytes.toString("utf8", utf8Bom.length), encoding: "utf8 bom" };
   }
@@ -40,7 +40,7 @@ export function decodeLossless(bytes: Buffer): FileText {
  * Inverse of {@link decodeLossless}. `bytes` text that contains characters outside Latin-1 is
  * encoded as UTF-8.
  */
-export function encodeFileText({ text, encoding }: FileText): Buffer {
+export function encodeFileText({ text, encoding }: DecodedFile): Buffer {
   switch (encoding) {
     case "utf8":
       return Buffer.from(text);

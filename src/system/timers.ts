@@ -1,13 +1,13 @@
 import { type Millis, maxTimerDelay } from "../base/units.js";
 
 /** Calls `callback` after `delay`. Returns a function that cancels the timer. */
-export function schedule(delay: Millis, callback: () => void): () => void {
+export function scheduleTimeout(delay: Millis, callback: () => void): () => void {
   const timer = setTimeout(callback, Math.min(Math.max(0, Math.ceil(delay)), maxTimerDelay));
   return () => clearTimeout(timer);
 }
 
 /** The signature of {@link scheduleTimeout}, so that tests can inject a fake clock. */
-export type Schedule = typeof schedule;
+export type TimeoutScheduler = typeof scheduleTimeout;
 
 /**
  * Resolves with the result of `promise`, or with undefined if it does not settle within `timeout`.
@@ -15,7 +15,7 @@ export type Schedule = typeof schedule;
 export function raceTimeout<T>(
   timeout: Millis,
   promise: Promise<T>,
-  clock = schedule,
+  clock = scheduleTimeout,
 ): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const cancel = clock(timeout, () => resolve(undefined));

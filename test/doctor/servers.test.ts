@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { checkServers, type ServerDeps } from "../../src/doctor/servers.js";
-import { getPortState, parseListeningSockets } from "../../src/system/listening-sockets.js";
+import { getPortListenStatus, parseListeningSockets } from "../../src/system/listening-sockets.js";
 import { parseTestIp } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
@@ -128,14 +128,14 @@ test("parses listening sockets from /proc/net/tcp", () => {
     { ip: "127.0.0.1", port: 8080, inode: "111" },
     { ip: "0.0.0.0", port: 8081, inode: "112" },
   ]);
-  expect(getPortState(listeners, 8080)).toEqual({
+  expect(getPortListenStatus(listeners, 8080)).toEqual({
     port: 8080,
     listens: "loopback",
     others: [8081],
   });
-  expect(getPortState(listeners, 8081)).toMatchObject({ listens: "yes" });
-  expect(getPortState(listeners, 8082)).toMatchObject({ listens: "no" });
-  expect(getPortState(undefined, 8080)).toMatchObject({ listens: "unknown" });
+  expect(getPortListenStatus(listeners, 8081)).toMatchObject({ listens: "yes" });
+  expect(getPortListenStatus(listeners, 8082)).toMatchObject({ listens: "no" });
+  expect(getPortListenStatus(undefined, 8080)).toMatchObject({ listens: "unknown" });
 });
 
 test("parses IPv6 and IPv4-mapped listening sockets", () => {

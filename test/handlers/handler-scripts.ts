@@ -19,7 +19,7 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
 import { parseHandler } from "../../src/handlers/dispatch/handler-spec.js";
-import { schedule } from "../../src/system/timers.js";
+import { scheduleTimeout } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
 import { createRecordingLog, member } from "./handler-events.js";
 
@@ -48,7 +48,7 @@ export function createTestHub(handlers: readonly string[], options: Partial<Even
     environment: () => ({ PATH: process.env.PATH, DIR: dir }),
     schedule: (delay, run) => {
       // Short delays are debounce timers, which run in real time.
-      if (delay < 1_000) return schedule(delay, run);
+      if (delay < 1_000) return scheduleTimeout(delay, run);
       let isCancelled = false;
       timers.at(elapsed + delay, () => {
         if (!isCancelled) run();

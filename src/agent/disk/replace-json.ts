@@ -2,7 +2,7 @@ import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json-value.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextFile } from "../../system/read-text.js";
-import { type Permissions, replaceFile } from "../../system/replace-file.js";
+import { type FileModePolicy, replaceFile } from "../../system/replace-file.js";
 
 /**
  * Replaces the first JSON value in a file, with two-space indentation, and preserves any trailing
@@ -11,7 +11,7 @@ import { type Permissions, replaceFile } from "../../system/replace-file.js";
  * The agent ignores trailing data, but it may be an operator's only copy of a key. Preserving it
  * also lets the next start warn about it. Throws the underlying system error on failure.
  */
-export function replaceJsonValue(path: string, value: unknown, permissions: Permissions): void {
+export function replaceJsonValue(path: string, value: unknown, permissions: FileModePolicy): void {
   replaceFile(path, JSON.stringify(value, undefined, 2) + readTrailingData(path), permissions);
 }
 

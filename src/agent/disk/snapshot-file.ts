@@ -12,7 +12,7 @@ import {
 import { requiresInPlaceWrite } from "../../system/in-place.js";
 import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
-import type { Schedule } from "../../system/timers.js";
+import type { TimeoutScheduler } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
 import { type FileDescriptor, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
 
@@ -39,7 +39,7 @@ export interface SnapshotFileDeps {
   /** Records the duration of compactions. */
   readonly meter?: Meter;
   readonly now: () => Instant;
-  readonly schedule: Schedule;
+  readonly schedule: TimeoutScheduler;
 }
 
 /** The state of an open snapshot file. */

@@ -11,10 +11,10 @@ import {
   type SnapshotState,
 } from "../../serf/snapshot.js";
 import { requiresInPlaceWrite } from "../../system/in-place.js";
-import { quarantinePath } from "../../system/quarantine.js";
-import { describeOrRethrow } from "../../system/system-errors.js";
+import { findQuarantinePath } from "../../system/quarantine.js";
+import { describeExpectedError } from "../../system/system-errors.js";
 import { stripBom } from "../../system/text-encoding.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
@@ -62,7 +62,7 @@ export function recoverSnapshot(
 ): RecoveredSnapshot | undefined {
   const { rejoinAfterLeave, snapshotPath } = settings;
   if (snapshotPath === "") return undefined;
-  const deps = { disk: systemDisk, log, meter, now, schedule };
+  const deps = { disk: systemDisk, log, meter, now, schedule: scheduleTimeout };
   return openSnapshot(snapshotPath, rejoinAfterLeave, deps);
 }
 
@@ -108,7 +108,7 @@ export function openSnapshot(
     return { state, file: new SnapshotFile(open, deps) };
   } catch (error) {
     if (isNew) throw createSetupError(path, error);
-    const fields = { path, reason: describeOrRethrow(error) };
+    const fields = { path, reason: describeExpectedError(error) };
     log.error(
       fields,
       "failed to open snapshot for writing; snapshots are disabled until the agent restarts",
@@ -138,7 +138,7 @@ function readSnapshot({ disk, log, path }: RecoveryContext): Bytes | undefined {
   try {
     return disk.read(path, maxSnapshotBytes);
   } catch (error) {
-    log.error({ path, reason: describeOrRethrow(error) }, "failed to read snapshot");
+    log.error({ path, reason: describeExpectedError(error) }, "failed to read snapshot");
     return undefined;
   }
 }
@@ -154,7 +154,7 @@ function quarantineSnapshot({ disk, log, path }: RecoveryContext): boolean {
     );
     return true;
   } catch (error) {
-    const reason = describeOrRethrow(error);
+    const reason = describeExpectedError(error);
     log.error(
       { path, reason },
       "failed to back up unusable snapshot; snapshots are disabled until the agent restarts",
@@ -202,11 +202,11 @@ function writeAndSync(disk: SnapshotDisk, path: string, mode: number, bytes: Byt
 }
 
 function findBackupPath(disk: SnapshotDisk, path: string): string {
-  return quarantinePath(path, (name) => disk.kindOf(name) === "nothing");
+  return findQuarantinePath(path, (name) => disk.kindOf(name) === "nothing");
 }
 
 function createSetupError(path: string, error: unknown): OperatorError {
-  const reason = `open ${path}: ${describeOrRethrow(error)}`;
+  const reason = `open ${path}: ${describeExpectedError(error)}`;
   const message = `Error creating Serf: Failed to setup snapshot: failed to open snapshot: ${reason}`;
   return new OperatorError(message, { cause: error });
 }

@@ -2,7 +2,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { ProcessStalled } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { LoopDelays } from "../../observe/member-info.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
 
 /** Interval of the timer that samples event loop delay. */
@@ -41,7 +41,7 @@ const processClocks = {
     const { system, user } = process.cpuUsage();
     return { at: now(), wall: Date.now(), cpuTime: (system + user) / 1_000 };
   },
-  schedule,
+  schedule: scheduleTimeout,
 };
 
 /**

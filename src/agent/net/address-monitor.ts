@@ -5,7 +5,7 @@ import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
 import { findSourceAddress, type RouteFinder, systemRoutes } from "./route.js";
 
@@ -45,7 +45,7 @@ export interface AddressMonitorDeps {
   /** Rebinds the gossip sockets to `address`. Rejects with {@link OperatorError} on failure. */
   readonly listen: (address: Address) => Promise<void>;
   readonly routes?: RouteFinder;
-  readonly schedule?: typeof schedule;
+  readonly schedule?: typeof scheduleTimeout;
 }
 
 /**
@@ -64,7 +64,7 @@ export class AddressMonitor {
   #cancelPoll: (() => void) | undefined;
 
   constructor(deps: AddressMonitorDeps) {
-    this.#deps = { routes: systemRoutes, schedule, ...deps };
+    this.#deps = { routes: systemRoutes, schedule: scheduleTimeout, ...deps };
     this.#bound = deps.bound;
   }
 

@@ -14,7 +14,7 @@ import {
   type Zone,
 } from "../../dns/responder.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import type { Schedule } from "../../system/timers.js";
+import type { TimeoutScheduler } from "../../system/timers.js";
 import { isLoopback } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 import { bindUdp } from "./sockets.js";
@@ -44,7 +44,7 @@ const maxBufferedBytes = 262_144;
 export interface DnsHost {
   readonly log: StructuredLogger;
   readonly now: () => Instant;
-  readonly schedule: Schedule;
+  readonly schedule: TimeoutScheduler;
   /** Returns the current zone. */
   readonly zone: () => Zone;
   readonly allows: (ip: Bytes) => boolean;

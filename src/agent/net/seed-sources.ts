@@ -6,7 +6,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
-import { Child } from "../../system/child.js";
+import { Subprocess } from "../../system/child.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { AddressMonitor } from "./address-monitor.js";
@@ -105,7 +105,7 @@ export async function resolveRetryJoinEntry(text: string, defaultPort: number): 
  */
 async function runSeedCommand(command: string): Promise<string[]> {
   const [output, errors] = [new OutputTail(maxOutputBytes), new OutputTail(maxStderrBytes)];
-  const child = new Child(["/bin/sh", "-c", command], {
+  const child = new Subprocess(["/bin/sh", "-c", command], {
     env: inheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
     onStderr: (chunk) => errors.write(chunk),

@@ -107,10 +107,10 @@ export function registerDoctorQueries(
 }
 
 async function checkPort(port: number): Promise<PortState> {
-  const { getPortState, readListeningSockets } = await lazyImport(
+  const { getPortListenStatus, readListeningSockets } = await lazyImport(
     () => import("../../system/listening-sockets.js"),
   );
-  return getPortState(await readListeningSockets(), port);
+  return getPortListenStatus(await readListeningSockets(), port);
 }
 
 /**

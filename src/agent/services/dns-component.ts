@@ -8,7 +8,7 @@ import type { Zone } from "../../dns/responder.js";
 import type { LbMember } from "../../lb/model.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
-import type { Schedule } from "../../system/timers.js";
+import type { TimeoutScheduler } from "../../system/timers.js";
 import type { Component } from "../component.js";
 import { type DnsPlan, parseDnsNaming, parseDnsPlan } from "../config/dns-plan.js";
 import type { Settings } from "../config/settings.js";
@@ -20,7 +20,7 @@ export interface DnsComponentDeps {
   /** Logger for the `agent.dns` component. */
   readonly log: StructuredLogger;
   readonly now: () => Instant;
-  readonly schedule: Schedule;
+  readonly schedule: TimeoutScheduler;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;

@@ -8,7 +8,7 @@ import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
 import type { Serf } from "../../serf/serf.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import type { LocalTags } from "../member/local-tags.js";
@@ -118,7 +118,7 @@ export class Drain {
       now,
       sleep: (delay) =>
         new Promise((resolve) => {
-          this.#cancelWait = schedule(delay, resolve);
+          this.#cancelWait = scheduleTimeout(delay, resolve);
         }),
       balancers: () => this.#findBalancers(),
       query: (request, onResponse) => queryMembers({ query }, request, onResponse),

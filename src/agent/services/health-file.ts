@@ -3,7 +3,7 @@ import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import type { Component } from "../component.js";
 import { healthFileVariable } from "../config/environment-layer.js";
 
@@ -51,7 +51,7 @@ export function createHealthFile(
 
   const scheduleWrite = (delay: Millis): void => {
     cancel?.();
-    cancel = schedule(delay, write);
+    cancel = scheduleTimeout(delay, write);
   };
 
   const write = (): void => {

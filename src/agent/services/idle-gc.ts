@@ -1,7 +1,7 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
-import type { Schedule } from "../../system/timers.js";
+import type { TimeoutScheduler } from "../../system/timers.js";
 import type { Component } from "../component.js";
 
 /** Time without membership changes after which startup or a mass join is considered finished. */
@@ -24,7 +24,7 @@ const ackTimeout: Millis = seconds(3);
 
 export interface IdleGcDeps {
   readonly now: () => Instant;
-  readonly schedule: Schedule;
+  readonly schedule: TimeoutScheduler;
   /** Returns the amount of memory currently committed for the heap. */
   readonly heldBytes: () => number;
   /** Runs a garbage collection and returns free pages to the OS. */

@@ -8,7 +8,7 @@ import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Serf } from "../../serf/serf.js";
-import { resolvesWithin, type schedule } from "../../system/timers.js";
+import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
 import type { LocalTags } from "../member/local-tags.js";
 import { getLbMembers } from "../member/member-list.js";
 
@@ -30,7 +30,7 @@ const stopTimeout: Millis = seconds(5);
 type LbReloadResult = "unchanged" | "changed" | "rejected";
 
 export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
-  readonly schedule: typeof schedule;
+  readonly schedule: typeof scheduleTimeout;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;

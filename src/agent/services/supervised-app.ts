@@ -6,7 +6,7 @@ import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-pol
 import { runChecks } from "../../supervise/run-checks.js";
 import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { Watchdog } from "../../supervise/watchdog.js";
-import { resolvesWithin, schedule } from "../../system/timers.js";
+import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
@@ -67,7 +67,7 @@ function createSupervisedApp(
       supervisor = new Supervisor(config, {
         log,
         now,
-        after: schedule,
+        after: scheduleTimeout,
         start: () => new ProcessApplication({ program, args, environment }, watchdog),
         check: () => runChecks(checks, settings.checkTimeout, environment),
         onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),

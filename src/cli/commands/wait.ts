@@ -2,7 +2,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
 import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { type FeedState, followAgent } from "../live/agent-feed.js";
@@ -117,7 +117,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   let hint = "";
   const finished = createDeferred();
   const progressTimer = setInterval(showProgress, seconds(1));
-  const cancel = timeout > 0 ? schedule(timeout, finished.resolve) : undefined;
+  const cancel = timeout > 0 ? scheduleTimeout(timeout, finished.resolve) : undefined;
   try {
     const read = (agent: RpcClient) => evaluateConditions(conditions, agent);
     const exitCode = runUntilInterrupted(terminal, () => finished.promise.then(printResult));

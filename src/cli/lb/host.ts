@@ -8,7 +8,7 @@ import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type ClusterView, toLbMember } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { formatLocalTime, schedule } from "../../system/timers.js";
+import { formatLocalTime, scheduleTimeout } from "../../system/timers.js";
 
 // Host services for a balancer that runs in a CLI command: clocks, logging, and membership over the
 // agent's RPC.
@@ -17,7 +17,7 @@ import { formatLocalTime, schedule } from "../../system/timers.js";
 export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
-  after: schedule,
+  after: scheduleTimeout,
 };
 
 /**

@@ -2,7 +2,7 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type EventDispatched, maxListedNodes } from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
-import { type Schedule, schedule } from "../../system/timers.js";
+import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { eventForRerun, type RunRecord } from "../journal/run-record.js";
 import type { QueueCounts } from "./handler-queue.js";
@@ -26,7 +26,7 @@ export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule
   readonly record?: (event: EventDispatched) => void;
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
-  readonly schedule?: Schedule;
+  readonly schedule?: TimeoutScheduler;
 }
 
 type EventSink = (event: SerfEvent) => void;
@@ -60,7 +60,7 @@ export class EventHub {
   constructor(options: EventHubOptions) {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
-    const host = { schedule, ...options, journal: this.journal };
+    const host = { schedule: scheduleTimeout, ...options, journal: this.journal };
     this.#context = {
       ...host,
       semaphore: new Semaphore(maxConcurrentRuns),

@@ -5,7 +5,7 @@ import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
-import { raceTimeout, type Schedule } from "../../system/timers.js";
+import { raceTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import {
@@ -38,7 +38,7 @@ export interface HandlerHost {
   readonly environment: () => Environment;
   /** Records script run times. */
   readonly meter?: Meter;
-  readonly schedule: Schedule;
+  readonly schedule: TimeoutScheduler;
   readonly journal: HandlerJournal;
 }
 

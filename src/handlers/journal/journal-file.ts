@@ -11,11 +11,11 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { quarantinePath } from "../../system/quarantine.js";
+import { findQuarantinePath } from "../../system/quarantine.js";
 import { replaceFile } from "../../system/replace-file.js";
 import {
   DiskErrorTracker,
-  describeOrRethrow,
+  describeExpectedError,
   wrapSystemError,
 } from "../../system/system-errors.js";
 import { stripBom } from "../../system/text-encoding.js";
@@ -136,7 +136,7 @@ export function readJournal(
  */
 function backUpJournal(path: string, log: StructuredLogger): boolean {
   try {
-    const backupPath = quarantinePath(path, (name) => !existsSync(name));
+    const backupPath = findQuarantinePath(path, (name) => !existsSync(name));
     copyFileSync(path, backupPath, constants.COPYFILE_EXCL);
     log.warn(
       { path, backup: backupPath },
@@ -144,7 +144,7 @@ function backUpJournal(path: string, log: StructuredLogger): boolean {
     );
     return true;
   } catch (error) {
-    const reason = describeOrRethrow(error);
+    const reason = describeExpectedError(error);
     log.error(
       { path, reason },
       "handler journal was written by a newer gossipd version and could not be backed up; runs will not be persisted",

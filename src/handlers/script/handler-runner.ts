@@ -2,9 +2,9 @@ import { constants } from "node:os";
 import { getErrorMessage } from "../../base/errors.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import { Child } from "../../system/child.js";
+import { Subprocess } from "../../system/child.js";
 import type { Environment } from "../../system/process-group.js";
-import { type Schedule, schedule } from "../../system/timers.js";
+import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 
 /** Maximum amount of script output to retain. Only the tail is kept. */
 const maxOutputBytes = 8 * 1024;
@@ -29,7 +29,7 @@ export interface RunOptions {
   /** Maximum run time before the script is sent SIGTERM. 0 disables the timeout. */
   readonly timeout: Millis;
   /** Schedules the timeouts. Defaults to real timers. */
-  readonly schedule?: Schedule;
+  readonly schedule?: TimeoutScheduler;
   /** Called when the timeout expires, just before SIGTERM is sent. */
   readonly onTimeout?: () => void;
 }
@@ -65,9 +65,9 @@ export class ScriptRun {
   /** Never rejects. */
   readonly result: Promise<ScriptResult>;
   /** The script's process. Its descendants may keep the output pipe open after it exits. */
-  readonly child: Child;
+  readonly child: Subprocess;
   isTimedOut = false;
-  readonly #schedule: Schedule;
+  readonly #schedule: TimeoutScheduler;
   readonly #tail = new OutputTail(maxOutputBytes);
   readonly #timerCancels: (() => void)[] = [];
   #isFinished = false;
@@ -76,8 +76,8 @@ export class ScriptRun {
 
   constructor(options: RunOptions) {
     const { cwd, environment, onTimeout, script, stdin, timeout } = options;
-    this.#schedule = options.schedule ?? schedule;
-    this.child = new Child(["/bin/sh", "-c", mergeStderrWrapper, script], {
+    this.#schedule = options.schedule ?? scheduleTimeout;
+    this.child = new Subprocess(["/bin/sh", "-c", mergeStderrWrapper, script], {
       cwd,
       env: environment,
       stdin,

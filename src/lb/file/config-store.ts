@@ -3,7 +3,7 @@ import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/in-place.js";
-import { decodeLossless, type Encoding, encodeFileText } from "../../system/text-encoding.js";
+import { decodeLossless, encodeFileText, type FileEncoding } from "../../system/text-encoding.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   changeStamp,
@@ -68,7 +68,7 @@ export class ConfigStore {
    */
   #lastWritten: Buffer | undefined;
   /** Encoding detected at the last read, which writes preserve. */
-  #encoding: Encoding = "utf8";
+  #encoding: FileEncoding = "utf8";
 
   private constructor(options: ConfigStoreOptions, disk: Disk, ring: BackupRing) {
     this.#file = options.file;

@@ -5,7 +5,7 @@ import { assert, OperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
-import { schedule } from "../../system/timers.js";
+import { scheduleTimeout } from "../../system/timers.js";
 
 /** Hints for the errors caused by a missing socket or by insufficient permissions. */
 const hints = {
@@ -49,7 +49,9 @@ function connect(kind: SocketKind, path: string, timeout: Millis, describeMissin
   socket.once("error", (error) => fail(describeSocketError(error, kind), error));
   const onTimeout = (): void =>
     fail(`${describeMissing()} within ${formatDuration(timeout)}; HAProxy may be hung`);
-  const outcome = promise.finally(schedule(timeout, onTimeout)).finally(() => socket.destroy());
+  const outcome = promise
+    .finally(scheduleTimeout(timeout, onTimeout))
+    .finally(() => socket.destroy());
   return { socket, outcome, succeed: resolve, fail };
 }
 

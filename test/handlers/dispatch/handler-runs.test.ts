@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
-import { schedule } from "../../../src/system/timers.js";
+import { scheduleTimeout } from "../../../src/system/timers.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestHub, hasExited } from "../handler-scripts.js";
 
@@ -262,7 +262,7 @@ describe("handler timeout", () => {
   test("accepts a timeout above the maximum timer delay", async () => {
     const { hub, lines, waitForRuns } = createTestHub(["sleep 0.1"], {
       handlerTimeout: 2 ** 32,
-      schedule,
+      schedule: scheduleTimeout,
     });
     hub.dispatch(userEvent("x"));
     await waitForRuns(1);
