@@ -2,12 +2,12 @@ import { OperatorError } from "../base/errors.js";
 import { randomIntBelow } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { queryTimeout } from "../swim/scaling.js";
-import { encodeFilter, encodeSerfMessage } from "../wire/serf-codec.js";
+import { encodeQueryFilter, encodeSerfMessage } from "../wire/serf-codec.js";
 import {
-  flagAck,
   type LamportTime,
   type QueryMessage,
   type QueryResponse,
+  queryFlagAck,
 } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcasts.js";
@@ -175,7 +175,7 @@ export class QueryManager {
     }
     // Enforce the deadline even if its timer has not fired yet.
     if (now > collector.deadline) return;
-    const isAck = (reply.flags & flagAck) !== 0;
+    const isAck = (reply.flags & queryFlagAck) !== 0;
     if (isAck && !collector.wantsAcks) return;
     const senders = isAck ? collector.acks : collector.responses;
     if (senders.has(from)) {
@@ -204,7 +204,7 @@ export class QueryManager {
       port,
       sourceNode: config.name,
       filters: encodeFilters(params),
-      flags: params.requestAck ? flagAck : 0,
+      flags: params.requestAck ? queryFlagAck : 0,
       relayFactor: params.relayFactor,
       timeout:
         timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.activeCount),
@@ -222,7 +222,7 @@ export class QueryManager {
 
 function encodeFilters({ filterNodes: nodes, filterTags }: QueryParams): Bytes[] | undefined {
   const filters: Bytes[] = [];
-  if (nodes.length > 0) filters.push(encodeFilter({ kind: "nodes", nodes }));
-  for (const [tag, expr] of filterTags) filters.push(encodeFilter({ kind: "tag", tag, expr }));
+  if (nodes.length > 0) filters.push(encodeQueryFilter({ kind: "nodes", nodes }));
+  for (const [tag, expr] of filterTags) filters.push(encodeQueryFilter({ kind: "tag", tag, expr }));
   return filters.length === 0 ? undefined : filters;
 }

@@ -1,8 +1,8 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
-import { decodeFilter } from "../wire/serf-codec.js";
-import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
+import { decodeQueryFilter } from "../wire/serf-codec.js";
+import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { DedupBuffer, recordDropped } from "./dedup-buffer.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
@@ -66,7 +66,7 @@ export class QueryInbox {
     counters.queries += 1;
     meter.count(`serf.queries.${message.name}`);
     if (matchesFilters(this.#ctx, this.#patterns, message.filters)) this.#accept(now, message);
-    return (message.flags & flagNoBroadcast) === 0;
+    return (message.flags & queryFlagNoBroadcast) === 0;
   }
 
   /**
@@ -85,7 +85,7 @@ export class QueryInbox {
 
   #accept(now: Instant, message: QueryMessage): void {
     this.#ctx.recorder?.witness("query-clock", message.ltime);
-    if ((message.flags & flagAck) !== 0) sendAck(this.#ctx, message);
+    if ((message.flags & queryFlagAck) !== 0) sendAck(this.#ctx, message);
     if (isInternalQuery(message.name)) this.#internal.handle(now, message);
     else this.#deliver(now, message);
   }
@@ -120,7 +120,7 @@ export function matchesFilters(
 ): boolean {
   let cost = 0;
   return filters.every((bytes) => {
-    const filter = tryDecode(decodeFilter, bytes);
+    const filter = tryDecode(decodeQueryFilter, bytes);
     if (filter instanceof DecodeError) {
       log.warn({ reason: filter.message }, "failed to decode a query filter");
       return false;

@@ -4,7 +4,7 @@ import { randomIntBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import { hasIpLength } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
+import { type QueryMessage, queryFlagAck, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
@@ -53,7 +53,7 @@ export function sendResponse(
 }
 
 export function sendAck(ctx: ReplyDeps, query: QueryOrigin): void {
-  sendReply(ctx, query, encodeReply(ctx, query, undefined, flagAck));
+  sendReply(ctx, query, encodeReply(ctx, query, undefined, queryFlagAck));
   ctx.counters.acksSent += 1;
 }
 

@@ -10,7 +10,7 @@ import type { StreamId } from "../swim/host.js";
 import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
 import type { ActiveSuspicion, Swim } from "../swim/swim.js";
-import type { RemoteState } from "../wire/swim-messages.js";
+import type { NodeState } from "../wire/swim-messages.js";
 import type { LocalState, SerfHost, SerfState } from "./base-context.js";
 import type { SerfConfig } from "./config.js";
 import { createSerfContext, type SerfContext } from "./context.js";
@@ -317,7 +317,7 @@ export class Serf {
   }
 
   /** Returns the number of members in each SWIM state. */
-  countByState(): Readonly<Record<RemoteState, number>> {
+  countByState(): Readonly<Record<NodeState, number>> {
     return this.#swim.countByState();
   }
 

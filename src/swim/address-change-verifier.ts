@@ -1,7 +1,7 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { setLruEntry } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
-import type { Alive } from "../wire/swim-messages.js";
+import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
 import { type NameProbe, probeNameAtAll } from "./name-probe.js";
@@ -36,12 +36,12 @@ interface VerificationListener {
    * Called when `member` no longer responds at its old address, so the alive message should be
    * applied.
    */
-  handleMove(now: Instant, member: ReadonlyMemberRecord, alive: Alive): void;
+  handleMove(now: Instant, member: ReadonlyMemberRecord, alive: AliveMessage): void;
   /**
    * Called when the member moved, left or was reaped during the verification, so the message must
    * be evaluated again.
    */
-  reevaluate(now: Instant, alive: Alive): void;
+  reevaluate(now: Instant, alive: AliveMessage): void;
 }
 
 /** The cached result of probing a member's recorded address. */
@@ -75,7 +75,7 @@ export class AddressChangeVerifier {
    * The alive message with the highest incarnation for each name being verified. Bounded by {@link
    * maxVerifications}.
    */
-  readonly #pending = new Map<string, Alive>();
+  readonly #pending = new Map<string, AliveMessage>();
   /** Cached probe results by name, oldest first. Bounded by {@link maxCachedResults}. */
   readonly #results = new Map<string, VerificationResult>();
 
@@ -96,7 +96,7 @@ export class AddressChangeVerifier {
   verify(
     now: Instant,
     member: ReadonlyMemberRecord,
-    alive: Alive,
+    alive: AliveMessage,
     listener: VerificationListener,
   ): void {
     const { counters, host, members } = this.#ctx;
@@ -127,7 +127,7 @@ export class AddressChangeVerifier {
   #startVerification(
     now: Instant,
     member: ReadonlyMemberRecord,
-    first: Alive,
+    first: AliveMessage,
     listener: VerificationListener,
   ): void {
     const { host, members } = this.#ctx;
@@ -163,7 +163,7 @@ export class AddressChangeVerifier {
     });
   }
 
-  #reportConflict(now: Instant, member: ReadonlyMemberRecord, alive: Alive): void {
+  #reportConflict(now: Instant, member: ReadonlyMemberRecord, alive: AliveMessage): void {
     const { counters, delegate, host } = this.#ctx;
     counters.conflicts += 1;
     if (!this.#conflictLimiter.shouldReport(now, member, alive)) return;

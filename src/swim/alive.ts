@@ -1,7 +1,7 @@
 import { bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes, hasIpLength } from "../wire/plain-bytes.js";
-import type { Alive } from "../wire/swim-messages.js";
+import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import type { Host } from "./host.js";
 import {
@@ -44,7 +44,7 @@ interface AliveContext extends UpdateContext {
  */
 const maxNameAndMetaBytes = 1_280;
 
-export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): void {
+export function handleAlive(ctx: SwimContext, now: Instant, received: AliveMessage): void {
   const { config, members } = ctx;
   const existing = members.get(received.node);
   // Fast path: a duplicate of the last applied message cannot change an active member, whatever its
@@ -62,7 +62,7 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): vo
  * only the first three version bytes, but every node sends six and forwarding fewer would crash
  * memberlist 0.2.2. The address must also be IPv4 or IPv6 to be reachable.
  */
-export function isValidAlive({ node, ip, meta, versions }: Alive): boolean {
+export function isValidAlive({ node, ip, meta, versions }: AliveMessage): boolean {
   const [min = 0, max = 0] = versions;
   if (versions.length !== 6 || min < 1 || max < min || !hasIpLength(ip)) return false;
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxNameAndMetaBytes;
@@ -72,7 +72,7 @@ export function isValidAlive({ node, ip, meta, versions }: Alive): boolean {
  * Decides how to handle an alive message (memberlist state.go, aliveNode). Where memberlist reports
  * an address conflict, we verify the address change instead.
  */
-export function judgeAlive(alive: Alive, context: AliveContext): AliveVerdict {
+export function judgeAlive(alive: AliveMessage, context: AliveContext): AliveVerdict {
   const { member, local, leaving, expired } = context;
   if (local && leaving) return "ignore";
   // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
@@ -94,7 +94,7 @@ export function judgeAlive(alive: Alive, context: AliveContext): AliveVerdict {
  * after a crash, so a message with our incarnation may carry stale data. Only a refutation with a
  * higher incarnation can correct that.
  */
-function judgeLocalAlive(alive: Alive, member: SwimMember): AliveVerdict {
+function judgeLocalAlive(alive: AliveMessage, member: SwimMember): AliveVerdict {
   if (alive.incarnation !== member.incarnation) {
     return alive.incarnation < member.incarnation ? "ignore" : "refute";
   }
@@ -104,7 +104,7 @@ function judgeLocalAlive(alive: Alive, member: SwimMember): AliveVerdict {
   return same ? "ignore" : "refute";
 }
 
-function dispatchAlive(ctx: SwimContext, now: Instant, alive: Alive): void {
+function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): void {
   const { config, host, addressVerifier, members, self } = ctx;
   self.adoptIpEncoding(alive, "gossip");
   const member = members.get(alive.node);
@@ -143,12 +143,12 @@ function dispatchAlive(ctx: SwimContext, now: Instant, alive: Alive): void {
   }
 }
 
-function rejectAlive(ctx: SwimContext, alive: Alive, reason: string): void {
+function rejectAlive(ctx: SwimContext, alive: AliveMessage, reason: string): void {
   ctx.counters.claimsRefused += 1;
   ctx.host.log.debug({ member: alive.node }, reason);
 }
 
-function addNewMember(ctx: SwimContext, now: Instant, alive: Alive): void {
+function addNewMember(ctx: SwimContext, now: Instant, alive: AliveMessage): void {
   const { local, members, joinStormSync } = ctx;
   const { ip, meta = emptyBytes, node: name, port } = alive;
   joinStormSync?.recordJoin(now);
@@ -162,7 +162,7 @@ function applyAlive(
   ctx: SwimContext,
   now: Instant,
   existing: ReadonlyMemberRecord,
-  alive: Alive,
+  alive: AliveMessage,
   isNew = false,
 ): void {
   const { counters, delegate, host, members, neighbours, sender } = ctx;
@@ -204,7 +204,7 @@ function observeAlive(
   host: Host,
   now: Instant,
   member: SwimMember,
-  alive: Alive,
+  alive: AliveMessage,
   isNew: boolean,
 ): void {
   const { address, changedAt, name: node, state } = member;

@@ -9,7 +9,7 @@ import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
-import type { Alive, PushNodeState } from "../wire/swim-messages.js";
+import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { UpdateSource } from "./host.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
@@ -67,7 +67,7 @@ export class LocalMember {
    * restart. Serf agents would treat the other encoding as a different address.
    */
   adoptIpEncoding(
-    { incarnation, ip, node, port }: Omit<Alive, "kind">,
+    { incarnation, ip, node, port }: Omit<AliveMessage, "kind">,
     source: UpdateSource,
   ): void {
     const { local } = this.#ctx;
@@ -192,7 +192,7 @@ export class LocalMember {
   }
 
   /** Builds an alive message from the local node's current state. */
-  #aliveMessage(): Alive {
+  #aliveMessage(): AliveMessage {
     const { address, incarnation, meta, name, versions } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "alive", node: name, incarnation, ip, port, meta, versions };

@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { Alive, PushNodeState, RemoteState } from "../wire/swim-messages.js";
+import type { AliveMessage, NodeState, PushNodeState } from "../wire/swim-messages.js";
 import type { Suspicion } from "./suspicion.js";
 
 /**
@@ -20,7 +20,7 @@ export interface SwimMember {
   /** Protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
   readonly versions: Bytes;
   readonly incarnation: number;
-  readonly state: RemoteState;
+  readonly state: NodeState;
   /** When {@link state} last changed. */
   readonly changedAt: Instant;
 }
@@ -53,7 +53,7 @@ export interface MemberRecord extends Mutable<SwimMember> {
    * The last alive message applied to this member. Most incoming alive messages are duplicates of
    * it.
    */
-  lastAlive?: Alive | undefined;
+  lastAlive?: AliveMessage | undefined;
 }
 
 /** A member record that may be shared with other nodes in the same process. */

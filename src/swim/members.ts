@@ -1,7 +1,7 @@
 import { type RandomSource, randomIntBelow } from "../base/random.js";
 import type { RecordMap } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { RemoteState } from "../wire/swim-messages.js";
+import type { NodeState } from "../wire/swim-messages.js";
 import {
   isDeadOrLeft,
   type MemberRecord,
@@ -103,7 +103,7 @@ export class Members {
   }
 
   /** Sets a member's state and, if it changed, updates `changedAt`. */
-  setState(record: MemberRecord, state: RemoteState, now: Instant): void {
+  setState(record: MemberRecord, state: NodeState, now: Instant): void {
     if (record.state === state) return;
     if (!isDeadOrLeft(record)) this.#activeCount -= 1;
     record.state = state;

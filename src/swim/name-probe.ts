@@ -1,6 +1,6 @@
 import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
-import type { Ping } from "../wire/swim-messages.js";
+import type { PingMessage } from "../wire/swim-messages.js";
 import { randomAlivePeers, type SwimBaseContext } from "./base-context.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
@@ -70,7 +70,7 @@ export class NameProbe {
    * Called before the local node acks a ping. If the ping is our own, the probed address routes
    * back to us, for example because we advertise a different address, so the probe fails.
    */
-  handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
+  handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: PingMessage): void {
     const { address, name } = this.#ctx.local;
     if (sourceNode !== name || !isSameAddress(address, { ip: sourceIp, port: sourcePort })) return;
     this.#pending.get(seq)?.(now, false);

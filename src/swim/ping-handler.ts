@@ -1,7 +1,7 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { hasIpLength } from "../wire/plain-bytes.js";
-import type { IndirectPing, Ping } from "../wire/swim-messages.js";
+import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";
 import { ConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
@@ -32,7 +32,7 @@ export class PingHandler {
     this.#ctx = ctx;
   }
 
-  handleUdpPing(now: Instant, ping: Ping, from: Address): void {
+  handleUdpPing(now: Instant, ping: PingMessage, from: Address): void {
     if (!this.#acceptPing(now, ping, from)) return;
     const { delegate, sender } = this.#ctx;
     const replyTo = replyAddress(ping, from);
@@ -44,13 +44,13 @@ export class PingHandler {
     this.#reconcileSender(now, ping.sourceNode, replyTo);
   }
 
-  handleTcpPing(now: Instant, ping: Ping, from: Address, reply: SendReply): void {
+  handleTcpPing(now: Instant, ping: PingMessage, from: Address, reply: SendReply): void {
     if (!this.#acceptPing(now, ping, from)) return;
     reply({ kind: "ack", seq: ping.seq, payload: observedIpPayload(ping, from) });
   }
 
   /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
-  handleIndirectPing(now: Instant, request: IndirectPing, from: Address): void {
+  handleIndirectPing(now: Instant, request: IndirectPingMessage, from: Address): void {
     const { acks, config, counters, host, sender } = this.#ctx;
     if (this.#activeRelays >= maxRelays || !hasIpLength(request.targetIp)) {
       counters.relaysRefused += 1;
@@ -81,7 +81,7 @@ export class PingHandler {
     });
   }
 
-  #acceptPing(now: Instant, ping: Ping, from: Address): boolean {
+  #acceptPing(now: Instant, ping: PingMessage, from: Address): boolean {
     if (ping.node === "" || ping.node === this.#ctx.local.name) {
       this.#ctx.nameProbe.handlePing(now, ping);
       this.#checkSourceAddress(now, ping.sourceNode, from);
@@ -142,7 +142,10 @@ export class PingHandler {
  * Returns the address to reply to: the source in the ping if it has one, and otherwise the packet's
  * origin.
  */
-function replyAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
+function replyAddress(
+  { sourceIp, sourcePort }: PingMessage | IndirectPingMessage,
+  from: Address,
+): Address {
   return hasIpLength(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
@@ -152,7 +155,7 @@ function replyAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Addre
  * ignores the ack's payload.
  */
 function observedIpPayload(
-  { node, sourceNode, sourcePort }: Ping,
+  { node, sourceNode, sourcePort }: PingMessage,
   from: Address,
 ): Bytes | undefined {
   return node === "" && sourceNode === "" && sourcePort === 0 ? from.ip : undefined;

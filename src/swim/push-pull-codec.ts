@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import {
   type MemberListReader,
-  readPushedMembers,
+  readPushNodeStates,
   type StreamSealOptions,
   sealStream,
 } from "../wire/stream.js";
@@ -35,5 +35,5 @@ export const defaultPushPullCodec: PushPullCodec = {
     }
     return sealStream({ kind, join, members: pushed, userState }, sealing);
   },
-  readMembers: readPushedMembers,
+  readMembers: readPushNodeStates,
 };

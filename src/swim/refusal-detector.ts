@@ -1,6 +1,6 @@
 import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { Suspect } from "../wire/swim-messages.js";
+import type { SuspectMessage } from "../wire/swim-messages.js";
 import { randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
@@ -125,7 +125,7 @@ export class RefusalDetector {
   }
 
   /** Called for each suspect message received from `from`, after it has been applied or ignored. */
-  handleSuspicion(now: Instant, message: Suspect, from: Address): void {
+  handleSuspicion(now: Instant, message: SuspectMessage, from: Address): void {
     if (this.#ctx.config.refusals !== true) return;
     const { host, local, members } = this.#ctx;
     const suspect = members.get(message.node);

@@ -1,9 +1,14 @@
 import type { Address } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
 import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
-import { envelopeOverheadBytes, type SealOptions, sealPacket } from "../wire/envelope.js";
+import { getEnvelopeOverheadBytes, type PacketSealOptions, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
-import type { IndirectPing, MembershipUpdate, PacketMessage, Ping } from "../wire/swim-messages.js";
+import type {
+  IndirectPingMessage,
+  MembershipUpdate,
+  PacketMessage,
+  PingMessage,
+} from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { classifyPacket, type PacketKind, recordTraffic } from "./counters.js";
@@ -29,8 +34,8 @@ export const userMessageOverheadBytes = compoundPartBytes + 1;
  */
 export class Sender {
   readonly #ctx: SwimBaseContext;
-  readonly #sealOptions: SealOptions;
-  readonly #sealOptionsWithChecksum: SealOptions;
+  readonly #sealOptions: PacketSealOptions;
+  readonly #sealOptionsWithChecksum: PacketSealOptions;
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
@@ -45,14 +50,14 @@ export class Sender {
    * Builds a ping that includes our advertised address, so that the ack is sent there regardless of
    * the packet's source address.
    */
-  ping(seq: number, node: string): Ping {
+  ping(seq: number, node: string): PingMessage {
     const { address, name } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "ping", seq, node, sourceIp: ip, sourcePort: port, sourceNode: name };
   }
 
   /** Builds a ping-req that asks a relay to ping `node` at `address`. */
-  indirectPing(seq: number, node: string, address: Address, nack: boolean): IndirectPing {
+  indirectPing(seq: number, node: string, address: Address, nack: boolean): IndirectPingMessage {
     const { ip: targetIp, port: targetPort } = address;
     return { ...this.ping(seq, node), kind: "indirect-ping", targetIp, targetPort, nack };
   }
@@ -155,5 +160,5 @@ export class Sender {
  * overhead.
  */
 export function packetBudgetBytes(secrets: Pick<SwimConfig, "keyring" | "label">): number {
-  return udpBufferBytes - compoundOverheadBytes - envelopeOverheadBytes(secrets);
+  return udpBufferBytes - compoundOverheadBytes - getEnvelopeOverheadBytes(secrets);
 }

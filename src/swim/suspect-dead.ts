@@ -1,5 +1,5 @@
 import type { Instant } from "../base/units.js";
-import type { Dead, Suspect } from "../wire/swim-messages.js";
+import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import { silentProbeIntervals } from "./isolation.js";
 import {
@@ -35,7 +35,10 @@ type SuspectVerdict = DeadVerdict | "confirm";
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
 /** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
-export function judgeSuspect(message: Suspect, { member, local }: UpdateContext): SuspectVerdict {
+export function judgeSuspect(
+  message: SuspectMessage,
+  { member, local }: UpdateContext,
+): SuspectVerdict {
   if (member === undefined || message.incarnation < member.incarnation) return "ignore";
   if (member.state === "suspect") return "confirm";
   if (isDeadOrLeft(member)) return "ignore";
@@ -46,7 +49,10 @@ export function judgeSuspect(message: Suspect, { member, local }: UpdateContext)
  * Decides how to handle a dead message (memberlist state.go, deadNode). {@link classifyDeadMessage}
  * distinguishes a failure from a graceful leave.
  */
-export function judgeDead(message: Dead, { member, local, leaving }: UpdateContext): DeadVerdict {
+export function judgeDead(
+  message: DeadMessage,
+  { member, local, leaving }: UpdateContext,
+): DeadVerdict {
   if (member === undefined || message.incarnation < member.incarnation) return "ignore";
   if (isDeadOrLeft(member)) return "ignore";
   return local && !leaving ? "refute" : "accept";
@@ -56,7 +62,7 @@ export function judgeDead(message: Dead, { member, local, leaving }: UpdateConte
  * Returns the state that a dead message implies. A node that declares itself dead has left
  * gracefully.
  */
-export function deadMessageState(message: Dead): "dead" | "left" {
+export function deadMessageState(message: DeadMessage): "dead" | "left" {
   return message.from === message.node ? "left" : "dead";
 }
 
@@ -65,7 +71,7 @@ export function createSuspectMessage(
   { local }: SwimContext,
   node: string,
   incarnation: number,
-): Suspect {
+): SuspectMessage {
   return { kind: "suspect", node, incarnation, from: local.name };
 }
 
@@ -73,14 +79,17 @@ export function createSuspectMessage(
  * Creates a dead message from the local node. If it is about the local node, it announces a
  * graceful leave.
  */
-export function createDeadMessage({ local }: SwimContext, { incarnation, name }: SwimMember): Dead {
+export function createDeadMessage(
+  { local }: SwimContext,
+  { incarnation, name }: SwimMember,
+): DeadMessage {
   return { kind: "dead", node: name, incarnation, from: local.name };
 }
 
 export function handleSuspect(
   ctx: SwimContext,
   now: Instant,
-  message: Suspect,
+  message: SuspectMessage,
   source: SuspicionSource = "claim",
 ): void {
   const member = ctx.members.get(message.node);
@@ -99,7 +108,7 @@ export function handleSuspect(
 export function handleDead(
   ctx: SwimContext,
   now: Instant,
-  message: Dead,
+  message: DeadMessage,
   reason: MemberGone["why"] = "told",
   onFinished?: () => void,
 ): void {
@@ -189,7 +198,11 @@ function createUpdateContext(
   return { member, local: member.name === local.name, leaving: self.leaving };
 }
 
-function refute({ host, self }: SwimContext, message: Suspect | Dead, viaPushPull: boolean): void {
+function refute(
+  { host, self }: SwimContext,
+  message: SuspectMessage | DeadMessage,
+  viaPushPull: boolean,
+): void {
   const { from, incarnation, kind, node } = message;
   host.log.warn({ from, incarnation }, `Refuting a ${kind} message (from: ${from})`);
   const accusation = { node, by: from, of: kind, incarnation };
@@ -205,7 +218,7 @@ function startSuspicion(
   ctx: SwimContext,
   now: Instant,
   member: MemberRecord,
-  message: Suspect,
+  message: SuspectMessage,
   source: SuspicionSource,
 ): void {
   const { counters, host, isolation, members, sender } = ctx;
@@ -234,7 +247,7 @@ function confirmSuspicion(
   ctx: SwimContext,
   now: Instant,
   member: ReadonlyMemberRecord,
-  message: Suspect,
+  message: SuspectMessage,
 ): void {
   const { suspicion } = member;
   if (suspicion === undefined) return;

@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { openPacket } from "../wire/envelope.js";
 import { decodePacket } from "../wire/packet.js";
-import type { PacketMessage, RemoteState, StreamMessage } from "../wire/swim-messages.js";
+import type { NodeState, PacketMessage, StreamMessage } from "../wire/swim-messages.js";
 import { handleAlive } from "./alive.js";
 import { countDecodeError } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
@@ -99,7 +99,7 @@ export class Swim {
   }
 
   /** Returns the number of members in each state. */
-  countByState(): Readonly<Record<RemoteState, number>> {
+  countByState(): Readonly<Record<NodeState, number>> {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const { state } of this.members.all()) counts[state] += 1;
     return counts;

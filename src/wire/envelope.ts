@@ -6,19 +6,19 @@ import { DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
 import { compressFrame } from "./lzw.js";
-import { concatBytes, emptyBytes, readUnsigned, toUint8Array, writeU32 } from "./plain-bytes.js";
+import { concatBytes, emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./plain-bytes.js";
 import { messageTypes } from "./swim-messages.js";
 import { decodeText, encodeText } from "./text.js";
 
 /** The keyring and label that identify a packet as belonging to this cluster. */
-export interface PacketSecrets {
+export interface PacketSecurityConfig {
   /** Undefined if encryption is disabled. */
   readonly keyring: Keyring | undefined;
   /** The cluster label, at most 255 bytes. Empty if no label is configured. */
   readonly label: string;
 }
 
-export interface SealOptions extends PacketSecrets {
+export interface PacketSealOptions extends PacketSecurityConfig {
   /** Whether to compress frames when that makes them smaller. */
   readonly compression: boolean;
   /** Whether the receiver is known to support checksums (its PMax is at least 5). */
@@ -35,7 +35,7 @@ const checksumBytes = 5;
 const labelPrefixBytes = 2;
 
 /** Returns the number of bytes that the label and encryption add to each packet. */
-export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number {
+export function getEnvelopeOverheadBytes({ keyring, label }: PacketSecurityConfig): number {
   return addLabel(label, emptyBytes).length + (keyring === undefined ? 0 : encryptionOverheadBytes);
 }
 
@@ -44,9 +44,9 @@ export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number
  * view into the datagram. Throws {@link DecodeError}, or {@link AuthenticationError} if the
  * datagram cannot be decrypted.
  */
-export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
+export function openPacket(datagram: Bytes, secrets: PacketSecurityConfig): Bytes {
   if (datagram.length > maxPacketBytes) throw new DecodeError("limit", "packet is too large");
-  const start = labelHeaderBytes(datagram, secrets.label);
+  const start = parseLabelHeader(datagram, secrets.label);
   if (start === undefined) throw new DecodeError("truncated", "packet label is truncated");
   let frame = toUint8Array(datagram).subarray(start);
   if (secrets.keyring !== undefined) {
@@ -54,7 +54,7 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   }
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
-  if (crc32(inner) !== readUnsigned(frame, 1, 4)) {
+  if (crc32(inner) !== readUintBE(frame, 1, 4)) {
     throw new DecodeError("checksum", "packet checksum mismatch");
   }
   return inner;
@@ -64,7 +64,7 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
  * Builds a datagram from a frame. Compresses it if that saves space, then adds the checksum,
  * encryption and label.
  */
-export function sealPacket(frame: Bytes, options: SealOptions): Bytes {
+export function sealPacket(frame: Bytes, options: PacketSealOptions): Bytes {
   let packet = frame;
   if (options.compression) {
     const compressed = compressFrame(frame);
@@ -80,7 +80,7 @@ export function sealPacket(frame: Bytes, options: SealOptions): Bytes {
 function addChecksum(frame: Bytes): Bytes {
   const packet = new Uint8Array(checksumBytes + frame.length);
   packet[0] = messageTypes.checksum;
-  writeU32(packet, 1, crc32(frame));
+  writeUint32BE(packet, 1, crc32(frame));
   packet.set(frame, checksumBytes);
   return packet;
 }
@@ -100,7 +100,7 @@ export function addLabel(label: string, payload: Bytes): Bytes {
  * more bytes are needed. Throws {@link DecodeError} if the label differs from `expected`, which is
  * empty for no label.
  */
-export function labelHeaderBytes(bytes: Bytes, expected: string): number | undefined {
+export function parseLabelHeader(bytes: Bytes, expected: string): number | undefined {
   if (bytes[0] === undefined) return undefined;
   let label = "";
   let length = 0;

@@ -1,11 +1,11 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
-import { Reader } from "./msgpack-reader.js";
+import { MsgpackReader } from "./msgpack-reader.js";
 import { emptyBytes } from "./plain-bytes.js";
-import { encode, Struct } from "./struct.js";
+import { encodeWithLayout, StructLayout } from "./struct.js";
 import { messageTypes } from "./swim-messages.js";
-import { payload, u8 } from "./values.js";
+import { payloadLayout, uint8Layout } from "./values.js";
 
 /*
  * memberlist's compressed frames.
@@ -35,7 +35,10 @@ const dictionary = new Uint32Array(hashSlots);
 const starts = new Uint32Array(maxCode + 1);
 const sizes = new Uint16Array(maxCode + 1);
 
-const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
+const compressed = new StructLayout({
+  algorithm: ["Algo", uint8Layout],
+  lzw: ["Buf", payloadLayout],
+});
 
 /**
  * Wraps `frame` in a compressed frame, even if the result is larger. `frame` must not be empty,
@@ -43,22 +46,26 @@ const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] }
  */
 export function compressFrame(frame: Bytes): Bytes {
   assert(frame.length > 0, "a frame to compress must not be empty");
-  return encode(compressed, { algorithm: 0, lzw: compress(frame) }, messageTypes.compressed);
+  return encodeWithLayout(
+    compressed,
+    { algorithm: 0, lzw: lzwCompress(frame) },
+    messageTypes.compressed,
+  );
 }
 
 /** Decompresses a compressed frame, including its type byte. The result has 1 to `limit` bytes. */
 export function decompressFrame(frame: Bytes, limit: number): Bytes {
-  const { algorithm, lzw } = compressed.read(new Reader(frame, 1));
+  const { algorithm, lzw } = compressed.read(new MsgpackReader(frame, 1));
   if (algorithm !== 0) {
     throw new DecodeError("compression", `Cannot decompress unknown algorithm ${algorithm}`);
   }
-  const decompressed = decompress(lzw ?? emptyBytes, limit);
+  const decompressed = lzwDecompress(lzw ?? emptyBytes, limit);
   if (decompressed.length === 0) throw new DecodeError("compression", "Compressed frame is empty");
   return decompressed;
 }
 
 /** Compresses `input` to the same bytes as Go would. Empty input yields `00 03 02`. */
-export function compress(input: Bytes): Bytes {
+export function lzwCompress(input: Bytes): Bytes {
   const output = new CodeWriter(input.length);
   if (input.length === 0) return output.finish();
   let code = input[0] as number;
@@ -148,7 +155,7 @@ class CodeWriter {
  * adjacent in the output, so each code is stored as an output range. The range is copied byte by
  * byte, so that a code used in its own definition reads the bytes it has just written.
  */
-export function decompress(lzw: Bytes, limit: number): Bytes {
+export function lzwDecompress(lzw: Bytes, limit: number): Bytes {
   let output: Bytes = new Uint8Array(Math.min(limit, 4 * lzw.length + 16));
   let length = 0;
   let width = minWidth;

@@ -3,14 +3,14 @@ import { getLengthFieldBytes, isStringTag } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { bytesEqualAt, internBytes, internString } from "./intern.js";
-import { Scanner } from "./msgpack-scanner.js";
-import { readUnsigned } from "./plain-bytes.js";
+import { MsgpackScanner } from "./msgpack-scanner.js";
+import { readUintBE } from "./plain-bytes.js";
 import { decodeText } from "./text.js";
 
 export const maxU8 = 0xff;
 export const maxU16 = 0xffff;
 export const maxU32 = 0xffff_ffff;
-export const maxLtime = Number.MAX_SAFE_INTEGER;
+export const maxLamportTime = Number.MAX_SAFE_INTEGER;
 
 const two32 = 2 ** 32;
 const maxInternedStringBytes = 32;
@@ -62,7 +62,7 @@ export class StructFields<Field extends NamedField> {
 }
 
 /** Creates {@link StructFields} from a list of field names. */
-export function defineFields<Name extends string>(
+export function defineStructFields<Name extends string>(
   ...names: Name[]
 ): StructFields<{ readonly name: Name }> {
   return new StructFields(names.map((name) => ({ name })));
@@ -72,7 +72,7 @@ export function defineFields<Name extends string>(
  * Returns the number of fields in a struct, given the header returned by {@link
  * MsgpackReader.struct}.
  */
-export function fieldCount(struct: number): number {
+export function getStructFieldCount(struct: number): number {
   return struct < 0 ? ~struct : struct;
 }
 
@@ -84,7 +84,7 @@ export function fieldCount(struct: number): number {
  * Throws only {@link DecodeError}. Every length and count is checked against the remaining bytes
  * before it is used.
  */
-export class Reader {
+export class MsgpackReader {
   /** Offset of the next value. */
   position: number;
   readonly #bytes: Bytes;
@@ -223,7 +223,7 @@ export class Reader {
 
   /** Skips one value of any type. */
   skip(): void {
-    const scanner = new Scanner(this.position);
+    const scanner = new MsgpackScanner(this.position);
     if (!scanner.scan(this.#bytes)) throw truncated();
     this.position = scanner.position;
   }
@@ -291,7 +291,7 @@ export class Reader {
   }
 
   #unsigned(size: number): number {
-    return readUnsigned(this.#bytes, this.#advance(size), size);
+    return readUintBE(this.#bytes, this.#advance(size), size);
   }
 
   #byte(): number {

@@ -6,13 +6,13 @@ import {
 } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
-import { readUnsigned } from "./plain-bytes.js";
+import { readUintBE } from "./plain-bytes.js";
 
 /**
  * Incrementally finds the end of one MessagePack value that may arrive in chunks. It handles any
  * nesting depth without recursion and never rescans a byte.
  */
-export class Scanner {
+export class MsgpackScanner {
   /** End offset of the part scanned so far. It may point past the bytes that have arrived. */
   position: number;
   /**
@@ -39,7 +39,7 @@ export class Scanner {
       const width = getLengthFieldBytes(tag);
       const body = this.position + 1 + width;
       if (body > end) return false;
-      const length = readUnsigned(bytes, body - width, width);
+      const length = readUintBE(bytes, body - width, width);
       this.position = body + getValueBodyBytes(tag, length);
       this.pending += countNestedValues(tag, length) - 1;
     }

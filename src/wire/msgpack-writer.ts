@@ -1,6 +1,6 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { writeU32 } from "./plain-bytes.js";
+import { writeUint32BE } from "./plain-bytes.js";
 import { encodeText } from "./text.js";
 
 /**
@@ -18,7 +18,7 @@ const two32 = 2 ** 32;
  * and bytes, the smallest possible headers, unsigned formats for positive integers, and always
  * float64.
  */
-export class Writer {
+export class MsgpackWriter {
   #slab = new Uint8Array(slabBytes);
   /** A view of the slab, used to write floats. */
   #view = new DataView(this.#slab.buffer);
@@ -174,7 +174,7 @@ export class Writer {
     const high = Math.floor(value / two32);
     this.#writeSized(header, high, 4);
     const offset = this.#reserve(4);
-    writeU32(this.#slab, offset, value - high * two32);
+    writeUint32BE(this.#slab, offset, value - high * two32);
   }
 
   /** Reserves `size` bytes and returns their start offset. */
@@ -198,4 +198,4 @@ export class Writer {
 }
 
 /** The shared encoder. Each message must be finished before the next one begins. */
-export const writer = new Writer();
+export const sharedWriter = new MsgpackWriter();

@@ -9,9 +9,14 @@ import {
   maxPacketMessages,
 } from "./limits.js";
 import { decompressFrame } from "./lzw.js";
-import { Reader } from "./msgpack-reader.js";
-import { writer } from "./msgpack-writer.js";
-import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
+import { MsgpackReader } from "./msgpack-reader.js";
+import { sharedWriter } from "./msgpack-writer.js";
+import {
+  type AliveMessage,
+  messageTypes,
+  type PacketMessage,
+  packetMessageTable,
+} from "./swim-messages.js";
 
 /** State for decoding one packet. All nested frames share the same limits. */
 interface PacketDecodeState {
@@ -25,7 +30,7 @@ interface PacketDecodeState {
 /** An alive message together with its encoding. Both are shared and must not be mutated. */
 interface CachedAlive {
   readonly frame: Bytes;
-  readonly alive: Alive;
+  readonly alive: AliveMessage;
 }
 
 /**
@@ -47,10 +52,10 @@ const maxCachedFrameBytes = 1_500;
  */
 export function encodePacketMessage(message: PacketMessage): Bytes {
   if (message.kind === "user") {
-    writer.begin(messageTypes.user).raw(message.payload);
-    return writer.finish();
+    sharedWriter.begin(messageTypes.user).raw(message.payload);
+    return sharedWriter.finish();
   }
-  const frame = packetMessages.encode(message);
+  const frame = packetMessageTable.encode(message);
   // Reuse the cached frame, so that all nodes that rebroadcast an alive message share one copy.
   return findCachedAlive(frame, 0, frame.length)?.frame ?? frame;
 }
@@ -115,7 +120,7 @@ function readPacketMessage(frame: Bytes): PacketMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
   if (type === messageTypes.user) return { kind: "user", payload: frame.subarray(1) };
-  const message = packetMessages.read(type, new Reader(frame, 1));
+  const message = packetMessageTable.read(type, new MsgpackReader(frame, 1));
   if (message === undefined) throw new DecodeError("type", `UDP msg type (${type}) not supported`);
   if (message.kind === "alive") cacheAlive(frame, message);
   return message;
@@ -128,7 +133,7 @@ function findCachedAlive(bytes: Bytes, start: number, end: number): CachedAlive 
   return cached !== undefined && bytesEqualAt(cached.frame, bytes, start, end) ? cached : undefined;
 }
 
-function cacheAlive(frame: Bytes, alive: Alive): void {
+function cacheAlive(frame: Bytes, alive: AliveMessage): void {
   if (frame.length > maxCachedFrameBytes) return;
   if (aliveCache.size >= maxCacheEntries) aliveCache.clear();
   aliveCache.set(hashBytes(frame, 0, frame.length), { frame: Uint8Array.from(frame), alive });

@@ -24,18 +24,18 @@ export function concatBytes(chunks: readonly Bytes[]): Bytes {
  * Reads a big-endian unsigned integer of `size` bytes at `offset`. The caller must check the
  * bounds.
  */
-export function readUnsigned(bytes: Bytes, offset: number, size: number): number {
+export function readUintBE(bytes: Bytes, offset: number, size: number): number {
   let value = 0;
   for (let index = 0; index < size; index += 1)
     value = value * 256 + (bytes[offset + index] as number);
   return value;
 }
 
-export function writeU32(bytes: Bytes, offset: number, value: number): void {
+export function writeUint32BE(bytes: Bytes, offset: number, value: number): void {
   for (let index = 0; index < 4; index += 1) bytes[offset + index] = value >>> (24 - 8 * index);
 }
 
 /** Compares two byte arrays natively, which is much faster than a loop when they are long. */
-export function sameContents(a: Bytes, b: Bytes): boolean {
+export function bytesEqualNative(a: Bytes, b: Bytes): boolean {
   return Buffer.compare(a, b) === 0;
 }

@@ -1,31 +1,36 @@
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "./errors.js";
-import { defineFields, fieldCount, Reader } from "./msgpack-reader.js";
-import { type QueryFilter, queryFilters, type SerfMessage, serfMessages } from "./serf-messages.js";
-import { encode, type Layout, type MessageTable } from "./struct.js";
+import { defineStructFields, getStructFieldCount, MsgpackReader } from "./msgpack-reader.js";
+import {
+  type QueryFilter,
+  queryFilterTable,
+  type SerfMessage,
+  serfMessageTable,
+} from "./serf-messages.js";
+import { encodeWithLayout, type MessageTable, type MsgpackLayout } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
-import { tagMap } from "./values.js";
+import { tagMapLayout } from "./values.js";
 
 /** Encodes a Serf message, including its type byte. The caller owns the result. */
 export function encodeSerfMessage(message: SerfMessage): Bytes {
-  return serfMessages.encode(message);
+  return serfMessageTable.encode(message);
 }
 
 /** Decodes the payload of a user message or the user state of a push/pull. Throws {@link DecodeError}. */
 export function decodeSerfMessage(payload: Bytes): SerfMessage {
-  return decodeFrom(serfMessages, payload, "Serf message");
+  return decodeFrom(serfMessageTable, payload, "Serf message");
 }
 
 /** Encodes one query filter. The result is never empty. */
-export function encodeFilter(filter: QueryFilter): Bytes {
-  return queryFilters.encode(filter);
+export function encodeQueryFilter(filter: QueryFilter): Bytes {
+  return queryFilterTable.encode(filter);
 }
 
 /**
  * Decodes one query filter. Throws {@link DecodeError} if it is malformed or of an unknown type.
  */
-export function decodeFilter(bytes: Bytes): QueryFilter {
-  return decodeFrom(queryFilters, bytes, "filter");
+export function decodeQueryFilter(bytes: Bytes): QueryFilter {
+  return decodeFrom(queryFilterTable, bytes, "filter");
 }
 
 function decodeFrom<Message extends { readonly kind: string }>(
@@ -35,7 +40,7 @@ function decodeFrom<Message extends { readonly kind: string }>(
 ): Message {
   const type = bytes[0];
   if (type === undefined) throw new DecodeError("truncated", `${description} is empty`);
-  const message = table.read(type, new Reader(bytes, 1));
+  const message = table.read(type, new MsgpackReader(bytes, 1));
   if (message === undefined) throw new DecodeError("type", `unknown ${description} type (${type})`);
   return message;
 }
@@ -51,7 +56,7 @@ const firstDelegateVersionWithTags = 3;
  */
 export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
   if (delegateVersion < firstDelegateVersionWithTags) return encodeText(tags.get("role") ?? "");
-  return encode(tagMap, tags, tagsMarker);
+  return encodeWithLayout(tagMapLayout, tags, tagsMarker);
 }
 
 /**
@@ -67,7 +72,7 @@ const noTags: ReadonlyMap<string, string> = new Map();
 export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
   if (meta[0] !== tagsMarker) return new Map([["role", decodeText(meta)]]);
   const tags = new Map<string, string>();
-  tryDecode((bytes) => tagMap.read(new Reader(bytes, 1), tags), meta);
+  tryDecode((bytes) => tagMapLayout.read(new MsgpackReader(bytes, 1), tags), meta);
   return tags.size === 0 ? noTags : tags;
 }
 
@@ -79,13 +84,13 @@ export interface CoordinateMessage {
   readonly height: number;
 }
 
-const coordinateFields = defineFields("Vec", "Error", "Adjustment", "Height");
+const coordinateFields = defineStructFields("Vec", "Error", "Adjustment", "Height");
 
 /**
  * The layout of a coordinate, hand-written for speed because every ack carries one. It accepts any
  * dimensionality and any float, so the receiver must validate the result.
  */
-const coordinateLayout: Layout<CoordinateMessage> = {
+const coordinateLayout: MsgpackLayout<CoordinateMessage> = {
   write(writer, { adjustment, error, height, vec }) {
     writer.map(4);
     writer.key("Adjustment").float(adjustment);
@@ -100,7 +105,7 @@ const coordinateLayout: Layout<CoordinateMessage> = {
     let adjustment = 0;
     let height = 0;
     const struct = reader.struct();
-    for (let index = 0; index < fieldCount(struct); index += 1) {
+    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
       const name = reader.field(coordinateFields, struct, index)?.name;
       if (name === "Vec") {
         vec.length = 0;
@@ -119,7 +124,7 @@ const pingVersion = 1;
 
 /** Encodes the payload of an ack to a UDP ping. */
 export function encodeAckPayload(coordinate: CoordinateMessage): Bytes {
-  return encode(coordinateLayout, coordinate, pingVersion);
+  return encodeWithLayout(coordinateLayout, coordinate, pingVersion);
 }
 
 /**
@@ -128,5 +133,5 @@ export function encodeAckPayload(coordinate: CoordinateMessage): Bytes {
  */
 export function decodeAckPayload(payload: Bytes): CoordinateMessage | undefined {
   if (payload[0] !== pingVersion) return undefined;
-  return coordinateLayout.read(new Reader(payload, 1));
+  return coordinateLayout.read(new MsgpackReader(payload, 1));
 }

@@ -2,23 +2,29 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
-import { maxLtime } from "./msgpack-reader.js";
+import { maxLamportTime } from "./msgpack-reader.js";
 import { emptyBytes } from "./plain-bytes.js";
-import { type FieldLayout, type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
 import {
-  arrayOf,
-  bool,
-  checkCount,
-  ip,
-  ltime,
-  nanoseconds,
-  nullable,
-  payload,
-  tagMap,
-  text,
-  u8,
-  u16,
-  u32,
+  type DecodedValue,
+  type FieldLayout,
+  MessageTable,
+  type MsgpackLayout,
+  StructLayout,
+} from "./struct.js";
+import {
+  boolLayout,
+  createArrayLayout,
+  createNullableLayout,
+  durationLayout,
+  enforceCountLimit,
+  ipLayout,
+  lamportTimeLayout,
+  payloadLayout,
+  stringLayout,
+  tagMapLayout,
+  uint8Layout,
+  uint16Layout,
+  uint32Layout,
 } from "./values.js";
 
 /*
@@ -30,10 +36,10 @@ import {
  * On a query, requests an immediate ack from each matching member. On a response, marks it as that
  * ack.
  */
-export const flagAck = 1;
+export const queryFlagAck = 1;
 
 /** Marks a query that must not be rebroadcast. */
-export const flagNoBroadcast = 2;
+export const queryFlagNoBroadcast = 2;
 
 /**
  * A Lamport time, at most 2^53 - 1. Messages with a larger value are rejected: no real cluster
@@ -41,31 +47,35 @@ export const flagNoBroadcast = 2;
  */
 export type LamportTime = number;
 
-export type LeaveIntent = ValueOf<typeof leave>;
-const leave = new Struct({
+export type LeaveIntent = DecodedValue<typeof leave>;
+const leave = new StructLayout({
   kind: "leave",
-  ltime: ["LTime", ltime],
-  node: ["Node", text],
-  prune: ["Prune", bool],
+  ltime: ["LTime", lamportTimeLayout],
+  node: ["Node", stringLayout],
+  prune: ["Prune", boolLayout],
 });
 
-export type JoinIntent = ValueOf<typeof join>;
-const join = new Struct({ kind: "join", ltime: ["LTime", ltime], node: ["Node", text] });
+export type JoinIntent = DecodedValue<typeof join>;
+const join = new StructLayout({
+  kind: "join",
+  ltime: ["LTime", lamportTimeLayout],
+  node: ["Node", stringLayout],
+});
 
-export type UserEventMessage = ValueOf<typeof userEvent>;
-const userEvent = new Struct({
+export type UserEventMessage = DecodedValue<typeof userEvent>;
+const userEvent = new StructLayout({
   kind: "user-event",
-  ltime: ["LTime", ltime],
-  name: ["Name", text],
-  payload: ["Payload", payload],
+  ltime: ["LTime", lamportTimeLayout],
+  name: ["Name", stringLayout],
+  payload: ["Payload", payloadLayout],
   /** Whether receivers may coalesce this event with others of the same name. */
-  coalesce: ["CC", bool],
+  coalesce: ["CC", boolLayout],
 });
 
 /**
  * Serf panics on an empty filter, so we never send one and we reject any query that contains one.
  */
-const filter: Layout<Bytes> = {
+const filter: MsgpackLayout<Bytes> = {
   write(writer, bytes) {
     assert(bytes.length > 0, "a filter must have a type byte");
     writer.bytes(bytes);
@@ -77,7 +87,7 @@ const filter: Layout<Bytes> = {
   },
 };
 
-const filterArray = arrayOf(filter);
+const filterArray = createArrayLayout(filter);
 
 /** A query without filters is encoded as nil. An empty list is treated the same way. */
 const filters: FieldLayout<readonly Bytes[] | undefined> = {
@@ -92,50 +102,50 @@ const filters: FieldLayout<readonly Bytes[] | undefined> = {
   },
 };
 
-export type QueryMessage = ValueOf<typeof query>;
-const query = new Struct({
+export type QueryMessage = DecodedValue<typeof query>;
+const query = new StructLayout({
   kind: "query",
-  ltime: ["LTime", ltime],
+  ltime: ["LTime", lamportTimeLayout],
   /** Distinguishes queries with the same Lamport time. */
-  id: ["ID", u32],
+  id: ["ID", uint32Layout],
   /** Address to which responses are sent. */
-  ip: ["Addr", ip],
-  port: ["Port", u16],
-  sourceNode: ["SourceNode", text],
+  ip: ["Addr", ipLayout],
+  port: ["Port", uint16Layout],
+  sourceNode: ["SourceNode", stringLayout],
   /** Encoded {@link QueryFilter} values. */
   filters: ["Filters", filters],
-  flags: ["Flags", u32],
-  relayFactor: ["RelayFactor", u8],
-  timeout: ["Timeout", nanoseconds],
-  name: ["Name", text],
-  payload: ["Payload", payload],
+  flags: ["Flags", uint32Layout],
+  relayFactor: ["RelayFactor", uint8Layout],
+  timeout: ["Timeout", durationLayout],
+  name: ["Name", stringLayout],
+  payload: ["Payload", payloadLayout],
 });
 
-export type QueryResponse = ValueOf<typeof queryResponse>;
-const queryResponse = new Struct({
+export type QueryResponse = DecodedValue<typeof queryResponse>;
+const queryResponse = new StructLayout({
   kind: "query-response",
-  ltime: ["LTime", ltime],
-  id: ["ID", u32],
-  from: ["From", text],
-  flags: ["Flags", u32],
-  payload: ["Payload", payload],
+  ltime: ["LTime", lamportTimeLayout],
+  id: ["ID", uint32Layout],
+  from: ["From", stringLayout],
+  flags: ["Flags", uint32Layout],
+  payload: ["Payload", payloadLayout],
 });
 
 /** The member record in a response to the `_serf_conflict` query. */
-export type ConflictMember = ValueOf<typeof conflictMember>;
-const conflictMember = new Struct({
-  name: ["Name", text],
-  ip: ["Addr", ip],
-  port: ["Port", u16],
-  tags: ["Tags", tagMap],
+export type ConflictMember = DecodedValue<typeof conflictMember>;
+const conflictMember = new StructLayout({
+  name: ["Name", stringLayout],
+  ip: ["Addr", ipLayout],
+  port: ["Port", uint16Layout],
+  tags: ["Tags", tagMapLayout],
   /** 0 none, 1 alive, 2 leaving, 3 left, 4 failed. */
-  status: ["Status", u32],
-  protocolMin: ["ProtocolMin", u8],
-  protocolMax: ["ProtocolMax", u8],
-  protocolCur: ["ProtocolCur", u8],
-  delegateMin: ["DelegateMin", u8],
-  delegateMax: ["DelegateMax", u8],
-  delegateCur: ["DelegateCur", u8],
+  status: ["Status", uint32Layout],
+  protocolMin: ["ProtocolMin", uint8Layout],
+  protocolMax: ["ProtocolMax", uint8Layout],
+  protocolCur: ["ProtocolCur", uint8Layout],
+  delegateMin: ["DelegateMin", uint8Layout],
+  delegateMax: ["DelegateMax", uint8Layout],
+  delegateCur: ["DelegateCur", uint8Layout],
 });
 
 interface ConflictResponse {
@@ -144,40 +154,43 @@ interface ConflictResponse {
   readonly member: ConflictMember | undefined;
 }
 
-const optionalMember = nullable(conflictMember);
+const optionalMember = createNullableLayout(conflictMember);
 
-const conflictResponse: Layout<ConflictResponse> = {
+const conflictResponse: MsgpackLayout<ConflictResponse> = {
   write: (writer, { member }) => optionalMember.write(writer, member),
   read: (reader) => ({ kind: "conflict-response", member: optionalMember.read(reader) }),
 };
 
-type KeyRequest = ValueOf<typeof keyRequest>;
-const keyRequest = new Struct({ kind: "key-request", key: ["Key", payload] });
+type KeyRequest = DecodedValue<typeof keyRequest>;
+const keyRequest = new StructLayout({ kind: "key-request", key: ["Key", payloadLayout] });
 
-const stringArray = arrayOf(text);
+const stringArray = createArrayLayout(stringLayout);
 
-export type KeyResponse = ValueOf<typeof keyResponse>;
-const keyResponse = new Struct({
+export type KeyResponse = DecodedValue<typeof keyResponse>;
+const keyResponse = new StructLayout({
   kind: "key-response",
-  result: ["Result", bool],
-  message: ["Message", text],
-  keys: ["Keys", nullable(stringArray)],
-  primaryKey: ["PrimaryKey", text],
+  result: ["Result", boolLayout],
+  message: ["Message", stringLayout],
+  keys: ["Keys", createNullableLayout(stringArray)],
+  primaryKey: ["PrimaryKey", stringLayout],
 });
 
-const udpAddress = new Struct({
-  destIp: ["IP", ip],
-  destPort: ["Port", u16],
-  destZone: ["Zone", text],
+const udpAddress = new StructLayout({
+  destIp: ["IP", ipLayout],
+  destPort: ["Port", uint16Layout],
+  destZone: ["Zone", stringLayout],
 });
 
-const relayHeader = new Struct({ address: ["DestAddr", udpAddress], destNode: ["DestName", text] });
+const relayHeader = new StructLayout({
+  address: ["DestAddr", udpAddress],
+  destNode: ["DestName", stringLayout],
+});
 
 /**
  * Asks the receiver to forward `message` to `destNode`, in case the sender cannot reach it
  * directly.
  */
-export interface RelayMessage extends ValueOf<typeof udpAddress> {
+export interface RelayMessage extends DecodedValue<typeof udpAddress> {
   readonly kind: "relay";
   readonly destNode: string;
   /** The wrapped Serf message, type byte included. */
@@ -185,7 +198,7 @@ export interface RelayMessage extends ValueOf<typeof udpAddress> {
 }
 
 /** The wrapped message follows the relay header verbatim. */
-const relay: Layout<RelayMessage> = {
+const relay: MsgpackLayout<RelayMessage> = {
   write(writer, relayed) {
     assert(relayed.message.length > 0, "a relayed message must have a type byte");
     relayHeader.write(writer, { address: relayed, destNode: relayed.destNode });
@@ -207,38 +220,41 @@ const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
     for (const [name, time] of times) writer.key(name).int(time);
   },
   read(reader) {
-    const count = checkCount(reader.map(), maxPushPullMembers);
+    const count = enforceCountLimit(reader.map(), maxPushPullMembers);
     const times = new Map<string, LamportTime>();
     for (let index = 0; index < count; index += 1) {
       const name = reader.text();
-      times.set(name, reader.uint(maxLtime));
+      times.set(name, reader.uint(maxLamportTime));
     }
     return times;
   },
 };
 
-const bufferedEvent = new Struct({ name: ["Name", text], payload: ["Payload", payload] });
-
-/** All user events with the same Lamport time, as sent in a push/pull. */
-export type EventSlot = ValueOf<typeof eventSlot>;
-const eventSlot = new Struct({
-  ltime: ["LTime", ltime],
-  events: ["Events", arrayOf(bufferedEvent, maxBufferedEvents)],
+const bufferedEvent = new StructLayout({
+  name: ["Name", stringLayout],
+  payload: ["Payload", payloadLayout],
 });
 
-const slot = nullable(eventSlot);
+/** All user events with the same Lamport time, as sent in a push/pull. */
+export type EventSlot = DecodedValue<typeof eventSlot>;
+const eventSlot = new StructLayout({
+  ltime: ["LTime", lamportTimeLayout],
+  events: ["Events", createArrayLayout(bufferedEvent, maxBufferedEvents)],
+});
+
+const slot = createNullableLayout(eventSlot);
 
 /** The event buffer. A stock agent sends 512 slots. */
 const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
-  ...arrayOf(slot),
+  ...createArrayLayout(slot),
   /** Also limits the total number of events across all slots. */
   read(reader) {
-    const count = checkCount(reader.array() ?? 0, maxEventSlots);
+    const count = enforceCountLimit(reader.array() ?? 0, maxEventSlots);
     const result: (EventSlot | undefined)[] = [];
     let events = 0;
     for (let index = 0; index < count; index += 1) {
       const entry = slot.read(reader);
-      events = checkCount(events + (entry?.events.length ?? 0), maxBufferedEvents);
+      events = enforceCountLimit(events + (entry?.events.length ?? 0), maxBufferedEvents);
       result.push(entry);
     }
     return result;
@@ -247,18 +263,18 @@ const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
 
 export const serfPushPullType = 2;
 
-export const serfPushPullRows = {
+export const serfPushPullSchema = {
   kind: "push-pull",
-  ltime: ["LTime", ltime],
+  ltime: ["LTime", lamportTimeLayout],
   statusLtimes: ["StatusLTimes", statusLtimes],
-  leftMembers: ["LeftMembers", arrayOf(text, maxPushPullMembers)],
-  eventLtime: ["EventLTime", ltime],
+  leftMembers: ["LeftMembers", createArrayLayout(stringLayout, maxPushPullMembers)],
+  eventLtime: ["EventLTime", lamportTimeLayout],
   events: ["Events", slots],
-  queryLtime: ["QueryLTime", ltime],
+  queryLtime: ["QueryLTime", lamportTimeLayout],
 } as const;
 
-export type SerfPushPull = ValueOf<typeof pushPull>;
-const pushPull = new Struct(serfPushPullRows);
+export type SerfPushPull = DecodedValue<typeof pushPull>;
+const pushPull = new StructLayout(serfPushPullSchema);
 
 /**
  * A Serf message. In a decoded message, byte fields are views into the receive buffer and must be
@@ -276,7 +292,7 @@ export type SerfMessage =
   | KeyResponse
   | RelayMessage;
 
-export const serfMessages = new MessageTable<SerfMessage>({
+export const serfMessageTable = new MessageTable<SerfMessage>({
   leave: [0, leave],
   join: [1, join],
   "push-pull": [serfPushPullType, pushPull],
@@ -293,12 +309,15 @@ export type QueryFilter =
   | { readonly kind: "nodes"; readonly nodes: readonly string[] }
   | { readonly kind: "tag"; readonly tag: string; readonly expr: string };
 
-const nodesFilter: Layout<Extract<QueryFilter, { kind: "nodes" }>> = {
+const nodesFilter: MsgpackLayout<Extract<QueryFilter, { kind: "nodes" }>> = {
   write: (writer, { nodes }) => stringArray.write(writer, nodes),
   read: (reader) => ({ kind: "nodes", nodes: stringArray.read(reader) }),
 };
 
-export const queryFilters = new MessageTable<QueryFilter>({
+export const queryFilterTable = new MessageTable<QueryFilter>({
   nodes: [0, nodesFilter],
-  tag: [1, new Struct({ kind: "tag", tag: ["Tag", text], expr: ["Expr", text] })],
+  tag: [
+    1,
+    new StructLayout({ kind: "tag", tag: ["Tag", stringLayout], expr: ["Expr", stringLayout] }),
+  ],
 });

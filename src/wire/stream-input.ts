@@ -1,8 +1,8 @@
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxStreamBytes, maxStreamValueBytes } from "./limits.js";
-import { Reader } from "./msgpack-reader.js";
-import { Scanner } from "./msgpack-scanner.js";
+import { MsgpackReader } from "./msgpack-reader.js";
+import { MsgpackScanner } from "./msgpack-scanner.js";
 import { toUint8Array } from "./plain-bytes.js";
 
 /**
@@ -24,7 +24,7 @@ export class StreamInput {
   position = 0;
   #buffer: Bytes;
   /** Finds the end of the value at {@link position}. */
-  #scanner = new Scanner(0);
+  #scanner = new MsgpackScanner(0);
 
   constructor(bytes: Bytes) {
     this.bytes = bytes;
@@ -36,7 +36,7 @@ export class StreamInput {
     const chunk = yield;
     const { length } = this.bytes;
     const needed = length + chunk.length;
-    if (needed > maxStreamBytes) throw tooManyError("bytes on a stream");
+    if (needed > maxStreamBytes) throw createLimitError("bytes on a stream");
     if (length === 0) this.#buffer = toUint8Array(chunk);
     else {
       if (needed > this.#buffer.length) {
@@ -57,7 +57,7 @@ export class StreamInput {
   }
 
   /** Waits for the next complete MessagePack value and returns a reader positioned at it. */
-  *readValue(): StreamParser<Reader> {
+  *readValue(): StreamParser<MsgpackReader> {
     while (!this.hasValue()) yield* this.readChunk();
     return this.takeValue();
   }
@@ -66,7 +66,7 @@ export class StreamInput {
   hasValue(): boolean {
     const complete = this.#scanner.scan(this.bytes);
     const minBytes = this.#scanner.position + this.#scanner.pending - this.position;
-    if (minBytes > maxStreamValueBytes) throw tooManyError("bytes in a value");
+    if (minBytes > maxStreamValueBytes) throw createLimitError("bytes in a value");
     return complete;
   }
 
@@ -74,18 +74,18 @@ export class StreamInput {
    * Synchronous version of {@link readValue}. Call it only after {@link hasValue} has returned
    * true.
    */
-  takeValue(): Reader {
-    const reader = new Reader(this.bytes, this.position);
+  takeValue(): MsgpackReader {
+    const reader = new MsgpackReader(this.bytes, this.position);
     this.skip(this.#scanner.position - this.position);
     return reader;
   }
 
   skip(size: number): void {
     this.position += size;
-    this.#scanner = new Scanner(this.position);
+    this.#scanner = new MsgpackScanner(this.position);
   }
 }
 
-export function tooManyError(description: string): DecodeError {
+export function createLimitError(description: string): DecodeError {
   return new DecodeError("limit", `too many ${description}`);
 }

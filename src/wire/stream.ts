@@ -1,6 +1,11 @@
 import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
-import { addLabel, labelHeaderBytes, type PacketSecrets, type SealOptions } from "./envelope.js";
+import {
+  addLabel,
+  type PacketSealOptions,
+  type PacketSecurityConfig,
+  parseLabelHeader,
+} from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import {
@@ -11,24 +16,32 @@ import {
   maxUserStateBytes,
 } from "./limits.js";
 import { compressFrame, decompressFrame } from "./lzw.js";
-import { Scanner } from "./msgpack-scanner.js";
-import { writer } from "./msgpack-writer.js";
-import { concatBytes, emptyBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
-import { StreamInput, type StreamParser, tooManyError } from "./stream-input.js";
-import { encode, type FieldLayout, Struct } from "./struct.js";
+import { MsgpackScanner } from "./msgpack-scanner.js";
+import { sharedWriter } from "./msgpack-writer.js";
+import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./plain-bytes.js";
+import { createLimitError, StreamInput, type StreamParser } from "./stream-input.js";
+import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
 import {
-  ack,
+  ackLayout,
   messageTypes,
+  type NodeState,
   type PushNodeState,
-  ping,
-  type RemoteState,
+  pingLayout,
   type StreamMessage,
 } from "./swim-messages.js";
 import { encodeText } from "./text.js";
-import { bool, ip, retainedBytes, text, u16, u32, versions } from "./values.js";
+import {
+  boolLayout,
+  internedBytesLayout,
+  ipLayout,
+  stringLayout,
+  uint16Layout,
+  uint32Layout,
+  versionVectorLayout,
+} from "./values.js";
 
 /** The keyring and label that identify a stream as belonging to this cluster. */
-export interface StreamSecrets extends PacketSecrets {
+export interface StreamSecurityConfig extends PacketSecurityConfig {
   /** True on the side that opened the connection. Only that side sends the label header. */
   readonly isInitiator: boolean;
 }
@@ -37,50 +50,50 @@ export interface StreamSecrets extends PacketSecrets {
  * Options for encoding a stream message. Unlike a packet, it is compressed even if that makes it
  * larger.
  */
-export type StreamSealOptions = StreamSecrets & Omit<SealOptions, "checksum">;
+export type StreamSealOptions = StreamSecurityConfig & Omit<PacketSealOptions, "checksum">;
 
 /** Reads the member list of a push/pull, which has `count` entries. */
 export type MemberListReader = (input: StreamInput, count: number) => StreamParser<PushNodeState[]>;
 
-const error = new Struct({ kind: "error", error: ["Error", text] });
+const error = new StructLayout({ kind: "error", error: ["Error", stringLayout] });
 
 /**
  * The header that precedes the members in a push/pull. The reader checks the counts against its
  * limits.
  */
-export const pushPullHeader = new Struct({
-  members: ["Nodes", u32],
-  userStateBytes: ["UserStateLen", u32],
-  join: ["Join", bool],
+export const pushPullHeaderLayout = new StructLayout({
+  members: ["Nodes", uint32Layout],
+  userStateBytes: ["UserStateLen", uint32Layout],
+  join: ["Join", boolLayout],
 });
 
 /** The header that precedes a user message on a stream. */
-const userHeader = new Struct({ payloadBytes: ["UserMsgLen", u32] });
+const userHeader = new StructLayout({ payloadBytes: ["UserMsgLen", uint32Layout] });
 
-const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
+const states: readonly NodeState[] = ["alive", "suspect", "dead", "left"];
 
 /** An unknown state decodes to undefined, because memberlist skips members in such a state. */
-const state: FieldLayout<RemoteState | undefined> = {
+const state: FieldLayout<NodeState | undefined> = {
   zeroValue: "alive",
-  write: (writer, value) => writer.int(states.indexOf(value as RemoteState)),
+  write: (writer, value) => writer.int(states.indexOf(value as NodeState)),
   read: (reader) => states[reader.int()],
 };
 
-export const memberState = new Struct({
-  node: ["Name", text],
-  ip: ["Addr", ip],
-  port: ["Port", u16],
-  meta: ["Meta", retainedBytes],
-  incarnation: ["Incarnation", u32],
+export const pushNodeStateLayout = new StructLayout({
+  node: ["Name", stringLayout],
+  ip: ["Addr", ipLayout],
+  port: ["Port", uint16Layout],
+  meta: ["Meta", internedBytesLayout],
+  incarnation: ["Incarnation", uint32Layout],
   state: ["State", state],
-  versions: ["Vsn", versions],
+  versions: ["Vsn", versionVectorLayout],
 });
 
 /** Incrementally decodes the single message that a peer sends on a stream. */
 export class StreamReader {
   readonly #parser: StreamParser<StreamMessage>;
 
-  constructor(secrets: StreamSecrets, readMembers: MemberListReader = readPushedMembers) {
+  constructor(secrets: StreamSecurityConfig, readMembers: MemberListReader = readPushNodeStates) {
     this.#parser = readStream(secrets, readMembers);
     // Run the parser until it waits for the first chunk.
     this.#parser.next();
@@ -104,7 +117,7 @@ export class StreamReader {
  * openPacket} for datagrams.
  */
 function* readStream(
-  secrets: StreamSecrets,
+  secrets: StreamSecurityConfig,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
   const { isInitiator, keyring, label } = secrets;
@@ -112,7 +125,7 @@ function* readStream(
   let start: number | undefined;
   while (start === undefined) {
     yield* input.readChunk();
-    start = labelHeaderBytes(input.bytes, isInitiator ? "" : label);
+    start = parseLabelHeader(input.bytes, isInitiator ? "" : label);
   }
   input.skip(start);
   const type = (yield* input.readBytes(1))[0] as number;
@@ -133,7 +146,7 @@ function* readEncrypted(
   label: string,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
-  const size = readUnsigned(yield* input.readBytes(4), 0, 4);
+  const size = readUintBE(yield* input.readBytes(4), 0, 4);
   if (size > maxEncryptedStreamBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
@@ -150,7 +163,7 @@ function* readCompressed(
   start: number,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
-  const scanner = new Scanner(start + 1);
+  const scanner = new MsgpackScanner(start + 1);
   for (;;) {
     const complete = scanner.scan(input.bytes);
     if (scanner.position + scanner.pending > maxStreamBytes) {
@@ -190,22 +203,22 @@ function* readStreamBody(
 ): StreamParser<StreamMessage> {
   switch (type) {
     case messageTypes.pushPull: {
-      const header = pushPullHeader.read(yield* input.readValue());
-      if (header.members > maxPushPullMembers) throw tooManyError("members in a push/pull");
-      if (header.userStateBytes > maxUserStateBytes) throw tooManyError("bytes of user state");
+      const header = pushPullHeaderLayout.read(yield* input.readValue());
+      if (header.members > maxPushPullMembers) throw createLimitError("members in a push/pull");
+      if (header.userStateBytes > maxUserStateBytes) throw createLimitError("bytes of user state");
       const members = yield* readMembers(input, header.members);
       const userState = yield* input.readBytes(header.userStateBytes);
       return { kind: "push-pull", join: header.join, members, userState };
     }
     case messageTypes.user: {
       const { payloadBytes } = userHeader.read(yield* input.readValue());
-      if (payloadBytes > maxUserMessageBytes) throw tooManyError("bytes in a user message");
+      if (payloadBytes > maxUserMessageBytes) throw createLimitError("bytes in a user message");
       return { kind: "user", payload: yield* input.readBytes(payloadBytes) };
     }
     case messageTypes.ping:
-      return ping.read(yield* input.readValue());
+      return pingLayout.read(yield* input.readValue());
     case messageTypes.ack:
-      return ack.read(yield* input.readValue());
+      return ackLayout.read(yield* input.readValue());
     case messageTypes.error:
       return error.read(yield* input.readValue());
     default:
@@ -214,7 +227,7 @@ function* readStreamBody(
 }
 
 /** Reads `count` entries and drops those whose state is unknown, as memberlist does. */
-export function* readPushedMembers(
+export function* readPushNodeStates(
   input: StreamInput,
   count: number,
 ): StreamParser<PushNodeState[]> {
@@ -222,7 +235,7 @@ export function* readPushedMembers(
   for (let index = 0; index < count; index += 1) {
     // `input.readValue()` is inlined here to avoid creating a generator for each member.
     while (!input.hasValue()) yield* input.readChunk();
-    const member = memberState.read(input.takeValue());
+    const member = pushNodeStateLayout.read(input.takeValue());
     if (member.state !== undefined) members.push(member as PushNodeState);
   }
   return members;
@@ -231,7 +244,7 @@ export function* readPushedMembers(
 /** Returns the type byte and length that precede an encrypted payload. */
 function encryptionHeader(size: number): Bytes {
   const header = Uint8Array.of(messageTypes.encrypted, 0, 0, 0, 0);
-  writeU32(header, 1, size);
+  writeUint32BE(header, 1, size);
   return header;
 }
 
@@ -254,8 +267,8 @@ export function sealStream(message: StreamMessage, options: StreamSealOptions): 
 /**
  * Applies compression, encryption and the label to an encoded message, as configured in `options`.
  */
-export function sealStreamFrame(body: Bytes, sealing: StreamSealOptions): Bytes {
-  const { compression, keyring, label, isInitiator, nonce } = sealing;
+export function sealStreamFrame(body: Bytes, options: StreamSealOptions): Bytes {
+  const { compression, keyring, label, isInitiator, nonce } = options;
   let frame = compression ? compressFrame(body) : body;
   if (keyring !== undefined) {
     const size = encryptionOverheadBytes + frame.length;
@@ -273,20 +286,22 @@ function encodeStreamBody(message: StreamMessage): Bytes {
     case "push-pull": {
       const { join, members, userState } = message;
       const header = { join, members: members.length, userStateBytes: userState.length };
-      pushPullHeader.write(writer.begin(messageTypes.pushPull), header);
-      for (const member of members) memberState.write(writer, member);
-      writer.raw(userState);
-      return writer.finish();
+      pushPullHeaderLayout.write(sharedWriter.begin(messageTypes.pushPull), header);
+      for (const member of members) pushNodeStateLayout.write(sharedWriter, member);
+      sharedWriter.raw(userState);
+      return sharedWriter.finish();
     }
     case "user":
-      userHeader.write(writer.begin(messageTypes.user), { payloadBytes: message.payload.length });
-      writer.raw(message.payload);
-      return writer.finish();
+      userHeader.write(sharedWriter.begin(messageTypes.user), {
+        payloadBytes: message.payload.length,
+      });
+      sharedWriter.raw(message.payload);
+      return sharedWriter.finish();
     case "ping":
-      return encode(ping, message, messageTypes.ping);
+      return encodeWithLayout(pingLayout, message, messageTypes.ping);
     case "ack":
-      return encode(ack, message, messageTypes.ack);
+      return encodeWithLayout(ackLayout, message, messageTypes.ack);
     case "error":
-      return encode(error, message, messageTypes.error);
+      return encodeWithLayout(error, message, messageTypes.error);
   }
 }

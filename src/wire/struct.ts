@@ -1,16 +1,16 @@
 import type { Bytes } from "../base/units.js";
-import { fieldCount, type Reader, StructFields } from "./msgpack-reader.js";
-import { type Writer, writer } from "./msgpack-writer.js";
+import { getStructFieldCount, type MsgpackReader, StructFields } from "./msgpack-reader.js";
+import { type MsgpackWriter, sharedWriter } from "./msgpack-writer.js";
 
 /** Describes how a value is encoded in MessagePack. */
-export interface Layout<Value> {
-  write(writer: Writer, value: Value): void;
+export interface MsgpackLayout<Value> {
+  write(writer: MsgpackWriter, value: Value): void;
   /** Throws {@link DecodeError}. */
-  read(reader: Reader): Value;
+  read(reader: MsgpackReader): Value;
 }
 
 /** A {@link MsgpackLayout} for a struct field. */
-export interface FieldLayout<Value> extends Layout<Value> {
+export interface FieldLayout<Value> extends MsgpackLayout<Value> {
   /** The value used when a peer omits the field. */
   readonly zeroValue: Value;
   /**
@@ -21,12 +21,18 @@ export interface FieldLayout<Value> extends Layout<Value> {
 }
 
 /** Encodes `value`, prefixed with the type byte if one is given. The caller owns the result. */
-export function encode<Value>(layout: Layout<Value>, value: Value, type?: number): Bytes {
-  layout.write(writer.begin(type), value);
-  return writer.finish();
+export function encodeWithLayout<Value>(
+  layout: MsgpackLayout<Value>,
+  value: Value,
+  type?: number,
+): Bytes {
+  layout.write(sharedWriter.begin(type), value);
+  return sharedWriter.finish();
 }
 
-export type ValueOf<Codec> = Codec extends { read(reader: Reader): infer Value } ? Value : never;
+export type DecodedValue<Codec> = Codec extends { read(reader: MsgpackReader): infer Value }
+  ? Value
+  : never;
 
 /**
  * A struct definition, in the order of the Go declaration. Each property maps to its wire name and
@@ -37,7 +43,7 @@ type StructSchema = Record<string, string | readonly [name: string, layout: Fiel
 type StructValue<Schema extends StructSchema> = {
   readonly [Key in keyof Schema]: Schema[Key] extends string
     ? Schema[Key]
-    : ValueOf<Schema[Key][1]>;
+    : DecodedValue<Schema[Key][1]>;
 };
 
 interface StructField {
@@ -50,7 +56,9 @@ interface StructField {
  * A Go struct as encoded by go-msgpack. It is written as a map with its keys sorted bytewise. It
  * can be read from a map in any order, or from an array in declaration order.
  */
-export class Struct<const Schema extends StructSchema> implements FieldLayout<StructValue<Schema>> {
+export class StructLayout<const Schema extends StructSchema>
+  implements FieldLayout<StructValue<Schema>>
+{
   readonly zeroValue: StructValue<Schema>;
   readonly #fields: StructFields<StructField>;
   readonly #hasOmitEmpty: boolean;
@@ -71,7 +79,7 @@ export class Struct<const Schema extends StructSchema> implements FieldLayout<St
     this.#hasOmitEmpty = fields.some(({ layout }) => layout.shouldOmit !== undefined);
   }
 
-  write(writer: Writer, value: StructValue<Schema>): void {
+  write(writer: MsgpackWriter, value: StructValue<Schema>): void {
     const properties = value as Record<string, unknown>;
     const { sorted } = this.#fields;
     const included = this.#hasOmitEmpty
@@ -84,10 +92,10 @@ export class Struct<const Schema extends StructSchema> implements FieldLayout<St
     }
   }
 
-  read(reader: Reader): StructValue<Schema> {
+  read(reader: MsgpackReader): StructValue<Schema> {
     const value = { ...this.zeroValue } as Record<string, unknown>;
     const struct = reader.struct();
-    for (let index = 0; index < fieldCount(struct); index += 1) {
+    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
       const field = reader.field(this.#fields, struct, index);
       if (field === undefined) reader.skip();
       else value[field.key] = field.layout.read(reader);
@@ -96,12 +104,12 @@ export class Struct<const Schema extends StructSchema> implements FieldLayout<St
   }
 }
 
-type MessageEntry<Message> = readonly [type: number, layout: Layout<Message>];
+type MessageEntry<Message> = readonly [type: number, layout: MsgpackLayout<Message>];
 
 /** Encodes and decodes a family of messages that are distinguished by their type byte. */
 export class MessageTable<Message extends { readonly kind: string }> {
   readonly #byKind: ReadonlyMap<string, MessageEntry<Message>>;
-  readonly #byType: (Layout<Message> | undefined)[] = [];
+  readonly #byType: (MsgpackLayout<Message> | undefined)[] = [];
 
   constructor(
     entries: { readonly [Kind in Message["kind"]]: MessageEntry<Extract<Message, { kind: Kind }>> },
@@ -113,11 +121,11 @@ export class MessageTable<Message extends { readonly kind: string }> {
   /** Encodes `message`, including its type byte. The caller owns the result. */
   encode(message: Message): Bytes {
     const [type, layout] = this.#byKind.get(message.kind) as MessageEntry<Message>;
-    return encode(layout, message, type);
+    return encodeWithLayout(layout, message, type);
   }
 
   /** Decodes the message that follows the type byte. Returns undefined for an unknown type. */
-  read(type: number, reader: Reader): Message | undefined {
+  read(type: number, reader: MsgpackReader): Message | undefined {
     return this.#byType[type]?.read(reader);
   }
 }

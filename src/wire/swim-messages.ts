@@ -1,8 +1,16 @@
 import type { Bytes } from "../base/units.js";
-import { defineFields, fieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
+import { defineStructFields, getStructFieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
 import { emptyBytes } from "./plain-bytes.js";
-import { type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
-import { bool, ip, omitEmpty, text, u16, u32, versions } from "./values.js";
+import { type DecodedValue, MessageTable, type MsgpackLayout, StructLayout } from "./struct.js";
+import {
+  boolLayout,
+  ipLayout,
+  omitEmpty,
+  stringLayout,
+  uint16Layout,
+  uint32Layout,
+  versionVectorLayout,
+} from "./values.js";
 
 /*
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in
@@ -32,7 +40,7 @@ export const messageTypes = {
   label: 0xf4,
 } as const;
 
-export interface Ping {
+export interface PingMessage {
   readonly kind: "ping";
   /** Sequence number (uint32), echoed in the ack. */
   readonly seq: number;
@@ -47,9 +55,9 @@ export interface Ping {
   readonly sourceNode: string;
 }
 
-const pingFields = defineFields("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
+const pingFields = defineStructFields("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
 
-export const ping: Layout<Ping> = {
+export const pingLayout: MsgpackLayout<PingMessage> = {
   /** Empty source fields are omitted. */
   write(writer, { node, seq, sourceIp, sourceNode, sourcePort }) {
     const sources =
@@ -68,7 +76,7 @@ export const ping: Layout<Ping> = {
     let sourcePort = 0;
     let sourceNode = "";
     const struct = reader.struct();
-    for (let index = 0; index < fieldCount(struct); index += 1) {
+    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
       const name = reader.field(pingFields, struct, index)?.name;
       if (name === "SeqNo") seq = reader.uint(maxU32);
       else if (name === "Node") node = reader.text();
@@ -81,31 +89,31 @@ export const ping: Layout<Ping> = {
   },
 };
 
-export type IndirectPing = ValueOf<typeof indirectPing>;
-const indirectPing = new Struct({
+export type IndirectPingMessage = DecodedValue<typeof indirectPing>;
+const indirectPing = new StructLayout({
   kind: "indirect-ping",
-  seq: ["SeqNo", u32],
-  targetIp: ["Target", ip],
+  seq: ["SeqNo", uint32Layout],
+  targetIp: ["Target", ipLayout],
   /** 0 means the relay's own bind port. */
-  targetPort: ["Port", u16],
-  node: ["Node", text],
+  targetPort: ["Port", uint16Layout],
+  node: ["Node", stringLayout],
   /** Whether the sender wants a nack if the target does not respond. */
-  nack: ["Nack", bool],
-  sourceIp: ["SourceAddr", omitEmpty(ip)],
-  sourcePort: ["SourcePort", omitEmpty(u16)],
-  sourceNode: ["SourceNode", omitEmpty(text)],
+  nack: ["Nack", boolLayout],
+  sourceIp: ["SourceAddr", omitEmpty(ipLayout)],
+  sourcePort: ["SourcePort", omitEmpty(uint16Layout)],
+  sourceNode: ["SourceNode", omitEmpty(stringLayout)],
 });
 
-export interface Ack {
+export interface AckMessage {
   readonly kind: "ack";
   readonly seq: number;
   /** A view into the receive buffer. Copy it to retain it. */
   readonly payload: Bytes | undefined;
 }
 
-const ackFields = defineFields("SeqNo", "Payload");
+const ackFields = defineStructFields("SeqNo", "Payload");
 
-export const ack: Layout<Ack> = {
+export const ackLayout: MsgpackLayout<AckMessage> = {
   write(writer, { payload, seq }) {
     writer.map(2);
     writer.key("Payload").bytes(payload);
@@ -115,7 +123,7 @@ export const ack: Layout<Ack> = {
     let seq = 0;
     let payload: Bytes | undefined;
     const struct = reader.struct();
-    for (let index = 0; index < fieldCount(struct); index += 1) {
+    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
       const name = reader.field(ackFields, struct, index)?.name;
       if (name === "SeqNo") seq = reader.uint(maxU32);
       else if (name === "Payload") payload = reader.bytes();
@@ -125,14 +133,14 @@ export const ack: Layout<Ack> = {
   },
 };
 
-type Nack = ValueOf<typeof nack>;
-const nack = new Struct({ kind: "nack", seq: ["SeqNo", u32] });
+type NackMessage = DecodedValue<typeof nack>;
+const nack = new StructLayout({ kind: "nack", seq: ["SeqNo", uint32Layout] });
 
 /**
  * Announces that `node` is alive. It originates from the node itself and is the only membership
  * update that carries its address and metadata.
  */
-export interface Alive {
+export interface AliveMessage {
   readonly kind: "alive";
   readonly node: string;
   /** Incarnation number (uint32). */
@@ -144,9 +152,9 @@ export interface Alive {
   readonly versions: Bytes;
 }
 
-const aliveFields = defineFields("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
+const aliveFields = defineStructFields("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
 
-const alive: Layout<Alive> = {
+const alive: MsgpackLayout<AliveMessage> = {
   write(writer, message) {
     writer.map(6);
     writer.key("Addr").bytes(message.ip);
@@ -155,7 +163,7 @@ const alive: Layout<Alive> = {
     writer.key("Node").text(message.node);
     writer.key("Port").int(message.port);
     writer.text("Vsn");
-    versions.write(writer, message.versions);
+    versionVectorLayout.write(writer, message.versions);
   },
   read(reader) {
     let node = "";
@@ -165,14 +173,14 @@ const alive: Layout<Alive> = {
     let meta: Bytes | undefined;
     let vsn = emptyBytes;
     const struct = reader.struct();
-    for (let index = 0; index < fieldCount(struct); index += 1) {
+    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
       const name = reader.field(aliveFields, struct, index)?.name;
       if (name === "Incarnation") incarnation = reader.uint(maxU32);
       else if (name === "Node") node = reader.text();
       else if (name === "Addr") ip = reader.internedBytes() ?? emptyBytes;
       else if (name === "Port") port = reader.uint(maxU16);
       else if (name === "Meta") meta = reader.internedBytes();
-      else if (name === "Vsn") vsn = versions.read(reader);
+      else if (name === "Vsn") vsn = versionVectorLayout.read(reader);
       else reader.skip();
     }
     return { kind: "alive", node, incarnation, ip, port, meta, versions: vsn };
@@ -186,14 +194,14 @@ interface SuspectOrDead<Kind> {
   readonly from: string;
 }
 
-export type Suspect = SuspectOrDead<"suspect">;
+export type SuspectMessage = SuspectOrDead<"suspect">;
 
 /** A dead message. If `from` equals `node`, the node left gracefully. */
-export type Dead = SuspectOrDead<"dead">;
+export type DeadMessage = SuspectOrDead<"dead">;
 
-const suspectOrDeadFields = defineFields("Incarnation", "Node", "From");
+const suspectOrDeadFields = defineStructFields("Incarnation", "Node", "From");
 
-function suspectOrDeadLayout<const Kind>(kind: Kind): Layout<SuspectOrDead<Kind>> {
+function suspectOrDeadLayout<const Kind>(kind: Kind): MsgpackLayout<SuspectOrDead<Kind>> {
   return {
     write(writer, { from, incarnation, node }) {
       writer.map(3);
@@ -206,7 +214,7 @@ function suspectOrDeadLayout<const Kind>(kind: Kind): Layout<SuspectOrDead<Kind>
       let incarnation = 0;
       let from = "";
       const struct = reader.struct();
-      for (let index = 0; index < fieldCount(struct); index += 1) {
+      for (let index = 0; index < getStructFieldCount(struct); index += 1) {
         const name = reader.field(suspectOrDeadFields, struct, index)?.name;
         if (name === "Incarnation") incarnation = reader.uint(maxU32);
         else if (name === "Node") node = reader.text();
@@ -218,7 +226,7 @@ function suspectOrDeadLayout<const Kind>(kind: Kind): Layout<SuspectOrDead<Kind>
   };
 }
 
-export type MembershipUpdate = Alive | Suspect | Dead;
+export type MembershipUpdate = AliveMessage | SuspectMessage | DeadMessage;
 
 /** An opaque message for the delegate (Serf). In a packet, the payload has no length prefix. */
 interface UserMessage {
@@ -228,13 +236,19 @@ interface UserMessage {
 }
 
 /** Any message that can be sent in a UDP packet. */
-export type PacketMessage = Ping | IndirectPing | Ack | Nack | MembershipUpdate | UserMessage;
+export type PacketMessage =
+  | PingMessage
+  | IndirectPingMessage
+  | AckMessage
+  | NackMessage
+  | MembershipUpdate
+  | UserMessage;
 
 /** Codecs for all packet messages except user messages, which are opaque. */
-export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
-  ping: [messageTypes.ping, ping],
+export const packetMessageTable = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
+  ping: [messageTypes.ping, pingLayout],
   "indirect-ping": [messageTypes.indirectPing, indirectPing],
-  ack: [messageTypes.ack, ack],
+  ack: [messageTypes.ack, ackLayout],
   nack: [messageTypes.nack, nack],
   alive: [messageTypes.alive, alive],
   suspect: [messageTypes.suspect, suspectOrDeadLayout("suspect")],
@@ -246,10 +260,10 @@ export interface ErrorMessage {
   readonly error: string;
 }
 
-export type RemoteState = "alive" | "suspect" | "dead" | "left";
+export type NodeState = "alive" | "suspect" | "dead" | "left";
 
 /** One member's entry in a push/pull. */
-export type PushNodeState = Omit<Alive, "kind"> & { readonly state: RemoteState };
+export type PushNodeState = Omit<AliveMessage, "kind"> & { readonly state: NodeState };
 
 /** A node's full state, exchanged over TCP. */
 export interface PushPullMessage {
@@ -261,4 +275,4 @@ export interface PushPullMessage {
 }
 
 /** Any message that can be sent on a TCP stream. */
-export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;
+export type StreamMessage = PushPullMessage | PingMessage | AckMessage | UserMessage | ErrorMessage;

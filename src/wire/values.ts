@@ -1,15 +1,15 @@
 import { type Bytes, type Millis, nanosPerMilli } from "../base/units.js";
 import { DecodeError } from "./errors.js";
-import { maxLtime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
+import { maxLamportTime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
 import { emptyBytes } from "./plain-bytes.js";
-import type { FieldLayout, Layout } from "./struct.js";
+import type { FieldLayout, MsgpackLayout } from "./struct.js";
 
 /* Field layouts for {@link StructLayout} definitions. nil decodes to the zero value. */
 
-export const u8 = unsigned(maxU8);
-export const u16 = unsigned(maxU16);
-export const u32 = unsigned(maxU32);
-export const ltime = unsigned(maxLtime);
+export const uint8Layout = unsigned(maxU8);
+export const uint16Layout = unsigned(maxU16);
+export const uint32Layout = unsigned(maxU32);
+export const lamportTimeLayout = unsigned(maxLamportTime);
 
 function unsigned(max: number): FieldLayout<number> {
   return {
@@ -19,20 +19,20 @@ function unsigned(max: number): FieldLayout<number> {
   };
 }
 
-export const bool: FieldLayout<boolean> = {
+export const boolLayout: FieldLayout<boolean> = {
   zeroValue: false,
   write: (writer, value) => writer.bool(value),
   read: (reader) => reader.bool(),
 };
 
-export const text: FieldLayout<string> = {
+export const stringLayout: FieldLayout<string> = {
   zeroValue: "",
   write: (writer, value) => writer.text(value),
   read: (reader) => reader.text(),
 };
 
 /** A byte string that decodes to a view into the receive buffer. Copy it to retain it. */
-export const payload: FieldLayout<Bytes | undefined> = {
+export const payloadLayout: FieldLayout<Bytes | undefined> = {
   zeroValue: undefined,
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.bytes(),
@@ -42,8 +42,8 @@ export const payload: FieldLayout<Bytes | undefined> = {
  * A short byte string that outlives its packet. The decoded value may be shared and must not be
  * mutated.
  */
-export const retainedBytes: FieldLayout<Bytes | undefined> = {
-  ...payload,
+export const internedBytesLayout: FieldLayout<Bytes | undefined> = {
+  ...payloadLayout,
   read: (reader) => reader.internedBytes(),
 };
 
@@ -51,20 +51,20 @@ export const retainedBytes: FieldLayout<Bytes | undefined> = {
  * An IP address. As with {@link internedBytesLayout}, the decoded value may be shared and must not
  * be mutated.
  */
-export const ip: FieldLayout<Bytes> = {
+export const ipLayout: FieldLayout<Bytes> = {
   zeroValue: emptyBytes,
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.internedBytes() ?? emptyBytes,
 };
 
-export const nanoseconds: FieldLayout<Millis> = {
+export const durationLayout: FieldLayout<Millis> = {
   zeroValue: 0,
   write: (writer, time) => writer.int(Math.round(time * nanosPerMilli)),
   read: (reader) => reader.int() / nanosPerMilli,
 };
 
 /** Tags are written sorted by key so that the encoding is deterministic. Go's order is random. */
-export const tagMap = {
+export const tagMapLayout = {
   zeroValue: new Map<string, string>(),
   write(writer, tags) {
     writer.map(tags.size);
@@ -84,7 +84,7 @@ export const tagMap = {
 const versionsBytes = 6;
 
 /** A member's protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
-export const versions: FieldLayout<Bytes> = {
+export const versionVectorLayout: FieldLayout<Bytes> = {
   zeroValue: emptyBytes,
   /** Always writes six bytes, padding with zeros, because memberlist 0.2.2 panics on fewer. */
   write(writer, value) {
@@ -97,7 +97,7 @@ export const versions: FieldLayout<Bytes> = {
   },
   /** Returns six bytes, or none if the peer sent no versions. */
   read(reader) {
-    const value = ip.read(reader);
+    const value = ipLayout.read(reader);
     if (value.length === versionsBytes || value.length === 0) return value;
     if (value.length > versionsBytes) return value.slice(0, versionsBytes);
     throw new DecodeError("malformed", "member version field must be six bytes long");
@@ -115,7 +115,9 @@ export function omitEmpty<Value extends Bytes | string | number>(
 }
 
 /** Makes a value optional. undefined is encoded as nil. */
-export function nullable<Value>(layout: Layout<Value>): FieldLayout<Value | undefined> {
+export function createNullableLayout<Value>(
+  layout: MsgpackLayout<Value>,
+): FieldLayout<Value | undefined> {
   return {
     zeroValue: undefined,
     write: (writer, value) => (value === undefined ? writer.nil() : layout.write(writer, value)),
@@ -124,8 +126,8 @@ export function nullable<Value>(layout: Layout<Value>): FieldLayout<Value | unde
 }
 
 /** An array of at most `maxCount` items. By default only the input size limits the count. */
-export function arrayOf<Item>(
-  item: Layout<Item>,
+export function createArrayLayout<Item>(
+  item: MsgpackLayout<Item>,
   maxCount = Number.POSITIVE_INFINITY,
 ): FieldLayout<readonly Item[]> {
   return {
@@ -135,7 +137,7 @@ export function arrayOf<Item>(
       for (const element of items) item.write(writer, element);
     },
     read(reader) {
-      const count = checkCount(reader.array() ?? 0, maxCount);
+      const count = enforceCountLimit(reader.array() ?? 0, maxCount);
       const items: Item[] = [];
       for (let index = 0; index < count; index += 1) items.push(item.read(reader));
       return items;
@@ -143,7 +145,7 @@ export function arrayOf<Item>(
   };
 }
 
-export function checkCount(count: number, maxCount: number): number {
+export function enforceCountLimit(count: number, maxCount: number): number {
   if (count > maxCount)
     throw new DecodeError("limit", `message contains more than ${maxCount} items`);
   return count;

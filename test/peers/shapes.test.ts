@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import { compress } from "../../src/wire/lzw.js";
+import { lzwCompress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent } from "../support/agents.js";
 import { type CapturedFrame, Observer } from "../support/observer.js";
@@ -157,7 +157,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("wire format compatibility",
 
     test("compresses a packet only if that makes it shorter", () => {
       for (const { layers, inner } of packets()) {
-        const body = compress(inner);
+        const body = lzwCompress(inner);
         const header = body.length < 32 ? 1 : body.length < 65_536 ? 3 : 5;
         const compressedLength = 1 + 1 + 5 + 1 + 4 + header + body.length;
         expect(layers.includes("compress")).toBe(compressedLength < inner.length);

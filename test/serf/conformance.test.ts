@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { LamportClock } from "../../src/serf/lamport.js";
 import { replaySnapshot } from "../../src/serf/snapshot.js";
-import { encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import { encodeQueryFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfMessage } from "../../src/wire/serf-messages.js";
 import { startRecordedQuery } from "../support/query-recorder.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
@@ -126,7 +126,7 @@ describe("Serf conformance", () => {
 
   test("rebroadcasts a query whose filters do not match, and matches filters unanchored", () => {
     const local = new SerfHarness({ tags: new Map([["role", "web-frontend"]]) });
-    const filter = (expr: string) => [encodeFilter({ kind: "tag", tag: "role", expr })];
+    const filter = (expr: string) => [encodeQueryFilter({ kind: "tag", tag: "role", expr })];
     local.receiveSerf(query({ id: 1, filters: filter("^web$") }));
     expect(local.serf.stats().queryQueue).toBe(1);
     expect(local.node.events).toEqual([]);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { PatternCache } from "../../src/serf/pattern.js";
 import { matchesFilters } from "../../src/serf/query-inbox.js";
-import { encodeFilter } from "../../src/wire/serf-codec.js";
+import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createTestSerfContext } from "../support/serf-context.js";
@@ -35,11 +35,11 @@ test.for<{ filters: QueryFilter[]; matched: boolean }>([
     matched: false,
   },
 ])("filters $filters match a member with role web-frontend: $matched", ({ filters, matched }) => {
-  expect(match(filters.map(encodeFilter))).toEqual({ matched, warned: [] });
+  expect(match(filters.map(encodeQueryFilter))).toEqual({ matched, warned: [] });
 });
 
 test("does not match an invalid expression and logs a warning", () => {
-  expect(match([encodeFilter({ kind: "tag", tag: "role", expr: "(" })])).toEqual({
+  expect(match([encodeQueryFilter({ kind: "tag", tag: "role", expr: "(" })])).toEqual({
     matched: false,
     warned: ["failed to compile filter regex (()"],
   });
@@ -54,7 +54,7 @@ test.for([
 });
 
 test("does not match if the total cost of the expressions exceeds the limit", () => {
-  const heavy = encodeFilter({ kind: "tag", tag: "role", expr: "(web|.){300}|web" });
+  const heavy = encodeQueryFilter({ kind: "tag", tag: "role", expr: "(web|.){300}|web" });
   expect(match([heavy, heavy])).toEqual({ matched: true, warned: [] });
   expect(match([heavy, heavy, heavy])).toEqual({
     matched: false,

@@ -2,7 +2,11 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { minutes } from "../../src/base/units.js";
 import type { QueryEvent } from "../../src/serf/events.js";
-import { decodeSerfMessage, encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import {
+  decodeSerfMessage,
+  encodeQueryFilter,
+  encodeSerfMessage,
+} from "../../src/wire/serf-codec.js";
 import type { QueryFilter, QueryMessage } from "../../src/wire/serf-messages.js";
 import { peerAddress, SerfHarness } from "../support/serf-harness.js";
 
@@ -16,7 +20,7 @@ function query(overrides: Partial<QueryMessage> = {}, filters?: QueryFilter[]): 
     id: 77,
     ...originator,
     sourceNode: "asker",
-    filters: filters?.map(encodeFilter),
+    filters: filters?.map(encodeQueryFilter),
     flags: 0,
     relayFactor: 0,
     timeout: 10_000,

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
 import { profiles } from "../../src/swim/config.js";
-import { encodeFilter } from "../../src/wire/serf-codec.js";
+import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
 import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
 
@@ -115,7 +115,7 @@ test("records the query clock for matching queries, including internal ones", ()
   } as const;
   local.receiveSerf({ ...query, ltime: 4 });
   local.receiveSerf({ ...query, ltime: 6, name: "_serf_ping" });
-  const nonMatchingFilters = [encodeFilter({ kind: "nodes", nodes: ["other"] })];
+  const nonMatchingFilters = [encodeQueryFilter({ kind: "nodes", nodes: ["other"] })];
   local.receiveSerf({ ...query, ltime: 8, filters: nonMatchingFilters });
   expect(takeLines(local)).toEqual(["query-clock: 4", "query-clock: 6"]);
 });

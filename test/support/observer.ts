@@ -1,11 +1,11 @@
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
-import { decompress } from "../../src/wire/lzw.js";
+import { lzwDecompress } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import type { Alive, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { AliveMessage, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { readMsgpackShape } from "./msgpack-shape.js";
 
 /** A decoded frame received from an agent. */
@@ -53,7 +53,7 @@ function decodeFrame(transport: "udp" | "tcp", bytes: Buffer): CapturedFrame {
   }
   if (inner[0] === 9) {
     layers.push("compress");
-    inner = Buffer.from(decompress(compressedPayload(inner), 1 << 22));
+    inner = Buffer.from(lzwDecompress(compressedPayload(inner), 1 << 22));
   }
   const kinds: string[] = [];
   const shapes: string[] = [];
@@ -147,7 +147,7 @@ export class Observer {
     this.#tcp?.close();
   }
 
-  get alive(): Alive {
+  get alive(): AliveMessage {
     return {
       kind: "alive",
       node: this.name,

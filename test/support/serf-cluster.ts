@@ -15,7 +15,7 @@ import {
 import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
 import { World, type WorldNode } from "../../src/sim/engine/world.js";
-import type { RemoteState } from "../../src/wire/swim-messages.js";
+import type { NodeState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
 
 export interface ClusterOptions {
@@ -111,7 +111,7 @@ export class ClusterNode {
   }
 
   /** Returns this node's SWIM state for `name`, or undefined if the member is unknown. */
-  swimState(name: string): RemoteState | undefined {
+  swimState(name: string): NodeState | undefined {
     for (const member of this.serf.swimMembers()) if (member.name === name) return member.state;
     return undefined;
   }

@@ -19,7 +19,7 @@ import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type {
-  Alive,
+  AliveMessage,
   PacketMessage,
   PushNodeState,
   StreamMessage,
@@ -312,7 +312,10 @@ export class SwimHarness {
 }
 
 /** Builds an alive message for a member at 10.0.0.N:7946, where N is the number in its name. */
-export function makeAliveMessage(name: string, overrides: Partial<Alive> = {}): Alive {
+export function makeAliveMessage(
+  name: string,
+  overrides: Partial<AliveMessage> = {},
+): AliveMessage {
   const number = Number(/\d+/.exec(name)?.[0] ?? 99);
   return {
     kind: "alive",

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { StreamId } from "../../src/swim/host.js";
-import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
+import type { AliveMessage, NodeState } from "../../src/wire/swim-messages.js";
 import {
   makeAliveMessage,
   memberState,
@@ -18,14 +18,14 @@ const movedFields = { ip: Uint8Array.of(10, 0, 0, 9) };
 const verifyTimeout = 200;
 
 /** Creates an alive message that places m2 at {@link newAddress}. */
-const movedAlive = (incarnation: number, changes: Partial<Alive> = {}): Alive =>
+const movedAlive = (incarnation: number, changes: Partial<AliveMessage> = {}): AliveMessage =>
   makeAliveMessage("m2", { ...movedFields, incarnation, ...changes });
 
 /**
  * Starts a node that knows m3, and m2 at {@link oldAddress} with incarnation 5. By default, no
  * probes run during the test.
  */
-function setup(state: RemoteState = "alive", probeInterval = 1_000_000): SwimHarness {
+function setup(state: NodeState = "alive", probeInterval = 1_000_000): SwimHarness {
   const { timing } = new SwimHarness().config;
   const bench = SwimHarness.started({ timing: { ...timing, probeInterval } });
   bench.receive(from, makeAliveMessage("m3"), makeAliveMessage("m2", { incarnation: 5 }));
@@ -64,7 +64,7 @@ const lastOctet = (bench: SwimHarness): number | undefined =>
   bench.swim.members.get("m2")?.address.ip.at(-1);
 
 describe("an alive message with a new address", () => {
-  test.for<RemoteState>(["alive", "suspect", "dead"])(
+  test.for<NodeState>(["alive", "suspect", "dead"])(
     "does not move a member that is %s before verification, at any incarnation",
     (state) => {
       for (const incarnation of [1, 5, 9]) {
@@ -78,7 +78,7 @@ describe("an alive message with a new address", () => {
     },
   );
 
-  test.for<RemoteState>(["left"])(
+  test.for<NodeState>(["left"])(
     "moves a member that has %s immediately, without verification",
     (state) => {
       const bench = setup(state);

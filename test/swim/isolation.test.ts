@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { Suspect } from "../../src/wire/swim-messages.js";
+import type { SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members. */
@@ -16,7 +16,7 @@ function suspectNames({ swim }: SwimHarness): string[] {
   return found.map(({ name }) => name).toSorted();
 }
 
-const suspect = (node: string, from: string, incarnation = 1): Suspect => ({
+const suspect = (node: string, from: string, incarnation = 1): SuspectMessage => ({
   kind: "suspect",
   node,
   incarnation,

@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import type { MemberRecord } from "../../src/swim/member.js";
 import { Members } from "../../src/swim/members.js";
-import type { RemoteState } from "../../src/wire/swim-messages.js";
+import type { NodeState } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
-function createRecord(name: string, state: RemoteState = "alive", changedAt = 0): MemberRecord {
+function createRecord(name: string, state: NodeState = "alive", changedAt = 0): MemberRecord {
   return {
     name,
     address: address("10.0.0.1:1"),

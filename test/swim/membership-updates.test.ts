@@ -5,7 +5,7 @@ import { createSwimContext } from "../../src/swim/context.js";
 import { Members } from "../../src/swim/members.js";
 import { handleDead, handleSuspect } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
-import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
+import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import {
   makeAliveMessage,
   noBytes,
@@ -18,14 +18,14 @@ import {
 
 const from = "10.0.0.2:7946";
 
-const suspect = (node: string, accuser: string, incarnation = 1): Suspect => ({
+const suspect = (node: string, accuser: string, incarnation = 1): SuspectMessage => ({
   kind: "suspect",
   node,
   incarnation,
   from: accuser,
 });
 
-const dead = (node: string, accuser: string, incarnation = 1): Dead => ({
+const dead = (node: string, accuser: string, incarnation = 1): DeadMessage => ({
   kind: "dead",
   node,
   incarnation,

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { parseIp } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
 import type { Observation, ProbeReport } from "../../src/swim/observation.js";
-import type { Alive, Dead, Suspect } from "../../src/wire/swim-messages.js";
+import type { AliveMessage, DeadMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
 /** A timing profile in which no probe starts during the test. */
@@ -10,7 +10,7 @@ const noProbes = { ...profiles.lan, probeInterval: 1e9 };
 
 /** Adds members m2, m3, ... and clears the observations recorded so far. */
 function addPeers(peerCount: number, bench: SwimHarness): SwimHarness {
-  const aliveMessages: Alive[] = [];
+  const aliveMessages: AliveMessage[] = [];
   for (let number = 2; number < 2 + peerCount; number += 1)
     aliveMessages.push(makeAliveMessage(`m${number}`));
   if (aliveMessages.length > 0) bench.receive("10.0.0.2:7946", ...aliveMessages);
@@ -30,14 +30,14 @@ const addressOf = (name: string): string => `10.0.0.${name.slice(1)}:7946`;
 
 const ack = { kind: "ack", seq: 1, payload: undefined } as const;
 
-const suspect = (node: string, from: string, incarnation = 1): Suspect => ({
+const suspect = (node: string, from: string, incarnation = 1): SuspectMessage => ({
   kind: "suspect",
   node,
   incarnation,
   from,
 });
 
-const dead = (node: string, from: string, incarnation = 1): Dead => ({
+const dead = (node: string, from: string, incarnation = 1): DeadMessage => ({
   kind: "dead",
   node,
   incarnation,

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { noGossipExtensions } from "../../src/swim/config.js";
-import type { PacketMessage, Ping } from "../../src/wire/swim-messages.js";
+import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 const senderAddress = "10.0.0.2:7946";
 
-const ping: Ping = {
+const ping: PingMessage = {
   kind: "ping",
   seq: 7,
   node: "me",

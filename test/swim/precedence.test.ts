@@ -4,13 +4,13 @@ import { isValidAlive, judgeAlive } from "../../src/swim/alive.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import { deadMessageState, judgeDead, judgeSuspect } from "../../src/swim/suspect-dead.js";
-import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
+import type { AliveMessage, NodeState } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, stockVersions, text } from "../support/swim-host.js";
 
 const alive = makeAliveMessage("m5");
 
 /** Returns the local record of m5, at incarnation 5 and address 10.0.0.5:7946. */
-function existingMember(state: RemoteState): SwimMember {
+function existingMember(state: NodeState): SwimMember {
   const { meta = noBytes, versions } = alive;
   const at = address("10.0.0.5:7946");
   return { name: "m5", address: at, meta, versions, incarnation: 5, state, changedAt: 0 };
@@ -20,7 +20,7 @@ const aboutPeer = { local: false, leaving: false, expired: false };
 const aboutSelf = { local: true, leaving: false, expired: false };
 
 describe("judgeAlive for a remote member", () => {
-  test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
+  test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "ignore" },
     { state: "alive", incarnation: 6, verdict: "accept" },
@@ -59,8 +59,8 @@ describe("judgeAlive for a remote member", () => {
     expect(verdicts).toEqual(["ignore", "accept"]);
   });
 
-  const moved: Partial<Alive>[] = [{ ip: Uint8Array.of(10, 0, 0, 6) }, { port: 7_947 }];
-  test.for<{ state: RemoteState; verdict: string }>([
+  const moved: Partial<AliveMessage>[] = [{ ip: Uint8Array.of(10, 0, 0, 6) }, { port: 7_947 }];
+  test.for<{ state: NodeState; verdict: string }>([
     { state: "alive", verdict: "inquire" },
     { state: "suspect", verdict: "inquire" },
     { state: "dead", verdict: "inquire" },
@@ -81,7 +81,7 @@ describe("judgeAlive for a remote member", () => {
 describe("judgeAlive for an expired member", () => {
   const context = { ...aboutPeer, expired: true };
 
-  test.for<RemoteState>(["dead", "left"])(
+  test.for<NodeState>(["dead", "left"])(
     "accepts any non-zero incarnation for an expired %s member",
     (state) => {
       for (const change of [{}, { ip: Uint8Array.of(10, 0, 0, 6) }]) {
@@ -97,7 +97,7 @@ describe("judgeAlive for an expired member", () => {
 });
 
 describe("judgeAlive for the local node", () => {
-  test.for<{ change: Partial<Alive>; verdict: string; why: string }>([
+  test.for<{ change: Partial<AliveMessage>; verdict: string; why: string }>([
     { why: "an old one", change: { incarnation: 4, meta: text("x") }, verdict: "ignore" },
     { why: "our own", change: { incarnation: 5 }, verdict: "ignore" },
     { why: "other meta", change: { incarnation: 5, meta: text("x") }, verdict: "refute" },
@@ -125,7 +125,7 @@ describe("judgeAlive for the local node", () => {
   });
 });
 
-test.for<{ change: Partial<Alive>; sound: boolean; why: string }>([
+test.for<{ change: Partial<AliveMessage>; sound: boolean; why: string }>([
   { why: "a stock agent's", change: {}, sound: true },
   { why: "one of a 16-byte address", change: { ip: new Uint8Array(16) }, sound: true },
   { why: "one without versions", change: { versions: noBytes }, sound: false },
@@ -148,7 +148,7 @@ test.for<{ change: Partial<Alive>; sound: boolean; why: string }>([
 });
 
 describe("judgeSuspect", () => {
-  test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
+  test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
     { state: "alive", incarnation: 6, verdict: "accept" },
@@ -182,7 +182,7 @@ describe("judgeSuspect", () => {
 });
 
 describe("judgeDead", () => {
-  test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
+  test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
     { state: "suspect", incarnation: 5, verdict: "accept" },

@@ -1,23 +1,27 @@
 import { describe, expect, test } from "vitest";
 import { bytesEqual } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
-import type { Ack, IndirectPing, Ping } from "../../src/wire/swim-messages.js";
+import type { AckMessage, IndirectPingMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node with peers m2, m3, ... and runs until it has sent its first ping. */
-function startProbing(peerCount: number): { bench: SwimHarness; ping: Ping; packet: SentPacket } {
+function startProbing(peerCount: number): {
+  bench: SwimHarness;
+  ping: PingMessage;
+  packet: SentPacket;
+} {
   const bench = SwimHarness.started();
   for (let number = 2; number < 2 + peerCount; number += 1) {
     bench.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   const packet = bench.runUntilSent("ping");
   bench.delegate.events.length = 0;
-  return { bench, packet, ping: packet.messages[0] as Ping };
+  return { bench, packet, ping: packet.messages[0] as PingMessage };
 }
 
-const ack = (seq: number, payload?: Uint8Array): Ack => ({ kind: "ack", seq, payload });
+const ack = (seq: number, payload?: Uint8Array): AckMessage => ({ kind: "ack", seq, payload });
 
-function indirectPings(packets: readonly SentPacket[]): IndirectPing[] {
+function indirectPings(packets: readonly SentPacket[]): IndirectPingMessage[] {
   return packets.flatMap(({ messages }) => messages.filter((m) => m.kind === "indirect-ping"));
 }
 
@@ -172,7 +176,7 @@ describe("local health", () => {
     const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.healthScore).toBe(3);
-    const { seq, node } = bench.runUntilSent("ping").messages[0] as Ping;
+    const { seq, node } = bench.runUntilSent("ping").messages[0] as PingMessage;
     bench.run(500);
     expect(indirectPings(bench.takePackets())).toHaveLength(3);
     bench.run(3_499);

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import { noGossipExtensions } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
-import type { Ping, Suspect } from "../../src/wire/swim-messages.js";
+import type { PingMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
 /** How the simulated peers behave. */
@@ -46,7 +46,7 @@ class RecordingNode {
     while (!this.pings(name).length) this.run(1, { refusing: new Set(), answering });
   }
 
-  pings(name: string): { readonly at: number; readonly ping: Ping }[] {
+  pings(name: string): { readonly at: number; readonly ping: PingMessage }[] {
     return this.packets.flatMap(({ at, messages, to }) => {
       const [ping] = messages;
       return ping?.kind === "ping" && to === addressOf(name) ? [{ at, ping }] : [];
@@ -60,8 +60,8 @@ class RecordingNode {
   accusations(name: string): string[] {
     return this.packets
       .filter(({ messages: [first, second] }) => first?.kind === "suspect" && !second)
-      .filter(({ messages }) => (messages[0] as Suspect).node === name)
-      .filter(({ messages }) => (messages[0] as Suspect).from === "me")
+      .filter(({ messages }) => (messages[0] as SuspectMessage).node === name)
+      .filter(({ messages }) => (messages[0] as SuspectMessage).from === "me")
       .map(({ to }) => to);
   }
 

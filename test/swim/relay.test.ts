@@ -1,8 +1,12 @@
 import { describe, expect, test } from "vitest";
-import type { IndirectPing, PacketMessage, Ping } from "../../src/wire/swim-messages.js";
+import type {
+  IndirectPingMessage,
+  PacketMessage,
+  PingMessage,
+} from "../../src/wire/swim-messages.js";
 import { noBytes, type SentPacket, SwimHarness, text } from "../support/swim-host.js";
 
-const request: IndirectPing = {
+const request: IndirectPingMessage = {
   kind: "indirect-ping",
   seq: 77,
   node: "m5",
@@ -14,7 +18,7 @@ const request: IndirectPing = {
   sourceNode: "m3",
 };
 
-const ping: Ping = {
+const ping: PingMessage = {
   kind: "ping",
   seq: 9,
   node: "me",

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { profiles } from "../../src/swim/config.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import type { PacketMessage, Ping } from "../../src/wire/swim-messages.js";
+import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const key = text("0123456789abcdef");
 
 /** A ping whose ack has room for piggybacked broadcasts. */
-const ping: Ping = {
+const ping: PingMessage = {
   kind: "ping",
   seq: 1,
   node: "",

@@ -4,13 +4,13 @@ import { describe, expect, test } from "vitest";
 import type { StreamId, SwimOutput } from "../../src/swim/host.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import type { Ping, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { PingMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = address("10.9.9.9:40000");
 const key = text("0123456789abcdef");
 const anonymous = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
-const ping: Ping = { kind: "ping", seq: 5, node: "", ...anonymous };
+const ping: PingMessage = { kind: "ping", seq: 5, node: "", ...anonymous };
 
 function encodePlaintext(message: StreamMessage, compression = false): Uint8Array {
   const nonce = (): Uint8Array => noBytes;

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { findVersionMismatch, type NodeVersions } from "../../src/swim/push-pull.js";
-import type { RemoteState } from "../../src/wire/swim-messages.js";
+import type { NodeState } from "../../src/wire/swim-messages.js";
 
-function member(name: string, versions: number[], state: RemoteState = "alive"): NodeVersions {
+function member(name: string, versions: number[], state: NodeState = "alive"): NodeVersions {
   return { name, state, versions: Uint8Array.from(versions) };
 }
 

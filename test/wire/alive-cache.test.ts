@@ -2,9 +2,9 @@ import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import type { Alive } from "../../src/wire/swim-messages.js";
+import type { AliveMessage } from "../../src/wire/swim-messages.js";
 
-function createAlive(index: number): Alive {
+function createAlive(index: number): AliveMessage {
   return {
     kind: "alive",
     node: `member-${index}`,

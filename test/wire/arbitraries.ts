@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import type { Bytes } from "../../src/base/units.js";
-import { encodeFilter } from "../../src/wire/serf-codec.js";
+import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter, SerfMessage } from "../../src/wire/serf-messages.js";
 import type { PacketMessage, PushNodeState, StreamMessage } from "../../src/wire/swim-messages.js";
 import { decodeText } from "../../src/wire/text.js";
@@ -116,7 +116,7 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
     ip,
     port: u16,
     sourceNode: name,
-    filters: fc.option(fc.array(filter.map(encodeFilter), { minLength: 1, maxLength: 4 }), {
+    filters: fc.option(fc.array(filter.map(encodeQueryFilter), { minLength: 1, maxLength: 4 }), {
       nil: undefined,
     }),
     flags: u32,

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { packCompound } from "../../src/wire/compound.js";
-import { openPacket, type SealOptions, sealPacket } from "../../src/wire/envelope.js";
+import { openPacket, type PacketSealOptions, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { compress, decompress } from "../../src/wire/lzw.js";
-import { Reader } from "../../src/wire/msgpack-reader.js";
-import { Writer } from "../../src/wire/msgpack-writer.js";
+import { lzwCompress, lzwDecompress } from "../../src/wire/lzw.js";
+import { MsgpackReader } from "../../src/wire/msgpack-reader.js";
+import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeSerfMessage,
@@ -16,7 +16,12 @@ import {
 } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, type StreamSealOptions, sealStream } from "../../src/wire/stream.js";
-import type { Alive, PacketMessage, Ping, PushPullMessage } from "../../src/wire/swim-messages.js";
+import type {
+  AliveMessage,
+  PacketMessage,
+  PingMessage,
+  PushPullMessage,
+} from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
 
 /*
@@ -31,7 +36,7 @@ const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 const ascii = (text: string): string => Buffer.from(text).toString("hex");
 const keyring = new Keyring([capturedKey]);
 
-const alive = (fields: Partial<Alive> = {}): Alive => ({
+const alive = (fields: Partial<AliveMessage> = {}): AliveMessage => ({
   kind: "alive",
   node: "beta",
   incarnation: 1,
@@ -41,7 +46,7 @@ const alive = (fields: Partial<Alive> = {}): Alive => ({
   versions: stockVersions,
   ...fields,
 });
-const ping: Ping = {
+const ping: PingMessage = {
   kind: "ping",
   seq: 1,
   node: "beta",
@@ -49,7 +54,12 @@ const ping: Ping = {
   sourcePort: 0,
   sourceNode: "",
 };
-const fromAlpha: Ping = { ...ping, sourceIp: loopback, sourcePort: 7_946, sourceNode: "alpha" };
+const fromAlpha: PingMessage = {
+  ...ping,
+  sourceIp: loopback,
+  sourcePort: 7_946,
+  sourceNode: "alpha",
+};
 const query: QueryMessage = {
   kind: "query",
   ltime: 1,
@@ -73,7 +83,7 @@ const state: SerfPushPull = {
   leftMembers: [],
   events: new Array<undefined>(512).fill(undefined),
 };
-const plain: SealOptions = {
+const plain: PacketSealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
@@ -117,7 +127,7 @@ describe("wire conformance", () => {
   );
 
   test("writes byte fields as raw and reads them in any string or bin format", () => {
-    const writer = new Writer();
+    const writer = new MsgpackWriter();
     writer.bytes(loopback);
     expect(hex(writer.finish())).toBe("a47f000001");
     for (const form of ["a4", "d904", "da0004", "db00000004", "c404", "c50004", "c600000004"]) {
@@ -174,8 +184,8 @@ describe("wire conformance", () => {
 
   test("reads positive integers as written by both go-msgpack generations", () => {
     for (const form of ["ccc8", "d100c8", "cd00c8", "d2000000c8"]) {
-      expect(new Reader(unhex(form)).int()).toBe(200);
-      expect(new Reader(unhex(form)).uint(0xff)).toBe(200);
+      expect(new MsgpackReader(unhex(form)).int()).toBe(200);
+      expect(new MsgpackReader(unhex(form)).uint(0xff)).toBe(200);
     }
     const encoded = hex(encodeSerfMessage(query));
     expect(encoded).toContain("cf000000037e11d600");
@@ -218,8 +228,8 @@ describe("wire conformance", () => {
   });
 
   test("compresses empty input to 00 03 02 and requires the LZW end code", () => {
-    expect(hex(compress(empty))).toBe("000302");
-    expect(() => decompress(unhex("0003"), 10)).toThrow(DecodeError);
+    expect(hex(lzwCompress(empty))).toBe("000302");
+    expect(() => lzwDecompress(unhex("0003"), 10)).toThrow(DecodeError);
   });
 
   test("applies the checksum after compression and before encryption", () => {

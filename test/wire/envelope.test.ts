@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import {
-  envelopeOverheadBytes,
+  getEnvelopeOverheadBytes,
   openPacket,
-  type SealOptions,
+  type PacketSealOptions,
   sealPacket,
 } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
@@ -14,7 +14,7 @@ import { capturedKey, hex, unhex } from "./vectors.js";
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 const frame = Uint8Array.from(Buffer.from(`\x08${"the same words again and ".repeat(8)}`));
-const plain: SealOptions = {
+const plain: PacketSealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
@@ -45,7 +45,7 @@ describe("packet envelope", () => {
       const datagram = sealPacket(frame, options);
       const expected = options.compression ? compressFrame(frame) : frame;
       expect(hex(openPacket(datagram, options))).toBe(hex(expected));
-      const overhead = envelopeOverheadBytes(options) + (options.checksum ? 5 : 0);
+      const overhead = getEnvelopeOverheadBytes(options) + (options.checksum ? 5 : 0);
       expect(datagram.length).toBe(expected.length + overhead);
     },
   );

@@ -8,11 +8,11 @@ import {
   maxPacketErrors,
   maxPacketMessages,
 } from "../../src/wire/limits.js";
-import { compress, compressFrame, decompress } from "../../src/wire/lzw.js";
+import { compressFrame, lzwCompress, lzwDecompress } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
-  decodeFilter,
+  decodeQueryFilter,
   decodeSerfMessage,
   decodeTags,
   encodeSerfMessage,
@@ -162,7 +162,7 @@ describe("decoder fuzzing", () => {
       fc.property(fuzzInput, (bytes) => {
         for (const payload of [bytes, bytes.subarray(1)]) {
           tryDecodeOrIgnore(() => decodeSerfMessage(payload));
-          tryDecodeOrIgnore(() => decodeFilter(payload));
+          tryDecodeOrIgnore(() => decodeQueryFilter(payload));
           tryDecodeOrIgnore(() => decodeAckPayload(payload));
           // decodeTags must never throw.
           check(decodeTags(payload) instanceof Map, "a map of tags");
@@ -175,11 +175,11 @@ describe("decoder fuzzing", () => {
 
   test("never decompresses arbitrary LZW data beyond the limit", () => {
     const packed = fc
-      .tuple(random.map(compress), fc.array(mutation, { maxLength: 4 }))
+      .tuple(random.map(lzwCompress), fc.array(mutation, { maxLength: 4 }))
       .map(([bytes, mutations]) => mutations.reduce(mutate, bytes));
     fc.assert(
       fc.property(fc.oneof(random, packed), fc.nat(2_000), (bytes, limit) => {
-        const plain = tryDecodeOrIgnore(() => decompress(bytes, limit));
+        const plain = tryDecodeOrIgnore(() => lzwDecompress(bytes, limit));
         expect(plain?.length ?? 0).toBeLessThanOrEqual(limit);
       }),
       { numRuns: 2_000 },

@@ -11,8 +11,8 @@ import {
   maxStreamBytes,
   maxStreamValueBytes,
 } from "../../src/wire/limits.js";
-import { compress, compressFrame } from "../../src/wire/lzw.js";
-import { Writer } from "../../src/wire/msgpack-writer.js";
+import { compressFrame, lzwCompress } from "../../src/wire/lzw.js";
+import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { SerfPushPull } from "../../src/wire/serf-messages.js";
@@ -130,11 +130,11 @@ describe("stream limits", () => {
     expect(bytes.length).toBeLessThan(200_000);
     const read = new StreamReader(secrets).feed(bytes);
     expect(read?.kind === "user" && read.payload.length).toBe(userBytes);
-    const writer = new Writer();
+    const writer = new MsgpackWriter();
     writer.begin(9);
     writer.map(1);
     writer.text("Buf");
-    writer.bytes(compress(new Uint8Array(maxStreamBytes + 1)));
+    writer.bytes(lzwCompress(new Uint8Array(maxStreamBytes + 1)));
     const bomb = writer.finish();
     expect(() => new StreamReader(secrets).feed(bomb)).toThrow(
       expect.objectContaining({ reason: "limit", notifyPeer: true }),
@@ -149,7 +149,7 @@ describe("stream limits", () => {
 
   test("accepts values up to maxStreamValueBytes and rejects larger ones", () => {
     const ping = (size: number): Uint8Array => {
-      const writer = new Writer();
+      const writer = new MsgpackWriter();
       writer.begin(0);
       writer.map(1);
       writer.text("Node");
@@ -183,7 +183,7 @@ describe("stream limits", () => {
 
   test("accepts up to maxPushPullMembers members and rejects more", () => {
     const header = (members: number): Uint8Array => {
-      const writer = new Writer();
+      const writer = new MsgpackWriter();
       writer.begin(6);
       writer.map(1);
       writer.text("Nodes");
@@ -235,6 +235,6 @@ describe("Serf push/pull state limits", () => {
 
 /** Returns the length prefix and LZW data of a frame that expands to `kibibytes` KiB. */
 function bombBody(kibibytes: number): Uint8Array {
-  const lzw = compress(new Uint8Array(1_024 * kibibytes));
+  const lzw = lzwCompress(new Uint8Array(1_024 * kibibytes));
   return concat(Uint8Array.of(lzw.length >> 8, lzw.length & 0xff), lzw);
 }

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { compress, decompress } from "../../src/wire/lzw.js";
+import { lzwCompress, lzwDecompress } from "../../src/wire/lzw.js";
 import { expectBytes, hex, loadVectors, unhex } from "./vectors.js";
 import "../support/seed.js";
 
@@ -40,29 +40,29 @@ describe("LZW", () => {
   test.for(named)("compresses and decompresses $name exactly like Go", ({ vector }) => {
     const plain =
       vector.plain === undefined ? generate(vector.gen, vector.n as number) : unhex(vector.plain);
-    const packed = compress(plain);
+    const packed = lzwCompress(plain);
     if (vector.lzw !== undefined) expect(hex(packed)).toBe(vector.lzw);
     if (vector.plain_sha256 !== undefined) {
       expect(sha256(plain)).toBe(vector.plain_sha256);
       expect(packed.length).toBe(vector.lzw_len);
       expect(sha256(packed)).toBe(vector.lzw_sha256);
     }
-    expectBytes(decompress(packed, plain.length), plain);
+    expectBytes(lzwDecompress(packed, plain.length), plain);
   });
 
   test("decompresses input without a leading clear code", () => {
     // The codes 97 and 257, nine bits each.
-    expect(hex(decompress(unhex("610202"), noLimit))).toBe("61");
+    expect(hex(lzwDecompress(unhex("610202"), noLimit))).toBe("61");
   });
 
   test("ignores bytes after the end code", () => {
-    expect(hex(decompress(unhex("00c30404ffff"), noLimit))).toBe("61");
+    expect(hex(lzwDecompress(unhex("00c30404ffff"), noLimit))).toBe("61");
   });
 
   test.for(["", "00", "0003", "00c304", "00c3081c48b0a0c181"])(
     "rejects input %s, which has no end code",
     (packed) => {
-      expect(() => decompress(unhex(packed), noLimit)).toThrow(
+      expect(() => lzwDecompress(unhex(packed), noLimit)).toThrow(
         expect.objectContaining({ reason: "compression" }),
       );
     },
@@ -70,24 +70,26 @@ describe("LZW", () => {
 
   test("rejects a code that has not been assigned yet", () => {
     // A clear code followed directly by code 258.
-    expect(() => decompress(unhex("00050604"), noLimit)).toThrow(
+    expect(() => lzwDecompress(unhex("00050604"), noLimit)).toThrow(
       expect.objectContaining({ reason: "compression" }),
     );
   });
 
   test("keeps decoding after the code table is full", () => {
     const plain = generate("lcg", 60_000);
-    expectBytes(decompress(compress(plain), noLimit), plain);
+    expectBytes(lzwDecompress(lzwCompress(plain), noLimit), plain);
     // Simulate an encoder that never clears: only literals, 12 bits each once the table is full.
     const { packed, literals } = encodeWithoutClear(9_000);
-    expectBytes(decompress(packed, noLimit), literals);
+    expectBytes(lzwDecompress(packed, noLimit), literals);
   });
 
   test("accepts output exactly at the limit and rejects anything larger", () => {
-    const packed = compress(generate("zero", 100_000));
-    expect(decompress(packed, 100_000).length).toBe(100_000);
+    const packed = lzwCompress(generate("zero", 100_000));
+    expect(lzwDecompress(packed, 100_000).length).toBe(100_000);
     for (const limit of [0, 1, 99_999]) {
-      expect(() => decompress(packed, limit)).toThrow(expect.objectContaining({ reason: "limit" }));
+      expect(() => lzwDecompress(packed, limit)).toThrow(
+        expect.objectContaining({ reason: "limit" }),
+      );
     }
   });
 
@@ -98,7 +100,7 @@ describe("LZW", () => {
     );
     fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 3_000 }), repetitive), (plain) => {
-        expectBytes(decompress(compress(plain), plain.length), plain);
+        expectBytes(lzwDecompress(lzwCompress(plain), plain.length), plain);
       }),
     );
   });

@@ -2,14 +2,14 @@ import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import {
-  fieldCount,
-  maxLtime,
+  getStructFieldCount,
+  MsgpackReader,
+  maxLamportTime,
   maxU8,
   maxU32,
-  Reader,
   StructFields,
 } from "../../src/wire/msgpack-reader.js";
-import { Writer } from "../../src/wire/msgpack-writer.js";
+import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 
 interface EncodeVector {
@@ -30,7 +30,7 @@ interface DecodeVector {
 
 const vectors = loadVectors<{ encode: EncodeVector[]; decode: DecodeVector[] }>("msgpack.json");
 
-type Write = (writer: Writer) => void;
+type Write = (writer: MsgpackWriter) => void;
 
 const int =
   (value: number): Write =>
@@ -166,7 +166,7 @@ const bareValues: Record<string, Write> = {
 const unused = ["f32 1.5", "u64max"];
 
 function encodeToHex(write: Write): string {
-  const writer = new Writer();
+  const writer = new MsgpackWriter();
   write(writer);
   const encoded = hex(writer.finish());
   return encoded.length > 160 ? `${encoded.slice(0, 60)}...${encoded.length / 2}` : encoded;
@@ -186,12 +186,12 @@ describe("MessagePack Writer", () => {
   test.for([1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 64, -(2 ** 63) - 2 ** 11])(
     "throws when writing %d as an integer",
     (value) => {
-      expect(() => new Writer().int(value)).toThrow(InvariantError);
+      expect(() => new MsgpackWriter().int(value)).toThrow(InvariantError);
     },
   );
 
   test("discards an unfinished message on begin", () => {
-    const writer = new Writer();
+    const writer = new MsgpackWriter();
     writer.begin(1);
     writer.text("left behind");
     writer.begin(2);
@@ -200,7 +200,7 @@ describe("MessagePack Writer", () => {
   });
 
   test("does not overwrite finished messages when later ones are written", () => {
-    const writer = new Writer();
+    const writer = new MsgpackWriter();
     const messages = Array.from({ length: 400 }, (_, index) => {
       writer.begin(index % 0x80);
       writer.raw(new Uint8Array((index * 97) % 9_000).fill(index));
@@ -215,7 +215,7 @@ describe("MessagePack Writer", () => {
 });
 
 /** Readers keyed by the Go type that starts each case's name. */
-const readers: Record<string, (reader: Reader) => unknown> = {
+const readers: Record<string, (reader: MsgpackReader) => unknown> = {
   str: (reader) => reader.text(),
   key: (reader) => reader.text(),
   unknown: (reader) => reader.text(),
@@ -226,7 +226,7 @@ const readers: Record<string, (reader: Reader) => unknown> = {
   u8s: (reader) => reader.bytes(),
   u32: (reader) => reader.uint(maxU32),
   u8: (reader) => reader.uint(maxU8),
-  u64: (reader) => reader.uint(maxLtime),
+  u64: (reader) => reader.uint(maxLamportTime),
   int: (reader) => reader.int(),
   dur: (reader) => reader.int(),
   f64: (reader) => reader.float(),
@@ -238,14 +238,14 @@ const readers: Record<string, (reader: Reader) => unknown> = {
   iface: (reader) => reader.skip(),
 };
 
-function readMap(reader: Reader): Record<string, string> {
+function readMap(reader: MsgpackReader): Record<string, string> {
   const count = reader.map();
   const pairs: [string, string][] = [];
   for (let index = 0; index < count; index += 1) pairs.push([reader.text(), reader.text()]);
   return Object.fromEntries(pairs);
 }
 
-function readStrings(reader: Reader): string[] | undefined {
+function readStrings(reader: MsgpackReader): string[] | undefined {
   const count = reader.array();
   return count === undefined ? undefined : Array.from({ length: count }, () => reader.text());
 }
@@ -253,11 +253,11 @@ function readStrings(reader: Reader): string[] | undefined {
 const vFields = new StructFields([{ name: "V" }]);
 
 /** Decodes a struct with a single field V and returns the last value read for it. */
-function readV(input: Uint8Array, read: (reader: Reader) => unknown): unknown {
-  const reader = new Reader(input);
+function readV(input: Uint8Array, read: (reader: MsgpackReader) => unknown): unknown {
+  const reader = new MsgpackReader(input);
   let value: unknown = "absent";
   const struct = reader.struct();
-  for (let index = 0; index < fieldCount(struct); index += 1) {
+  for (let index = 0; index < getStructFieldCount(struct); index += 1) {
     if (reader.field(vFields, struct, index)?.name === "V") value = read(reader);
     else reader.skip();
   }
@@ -296,7 +296,7 @@ describe("MessagePack Reader", () => {
   const absentCases = ["key lower", "struct from nil", "struct empty map"];
 
   test.for(vectors.decode)('matches go-msgpack for case "$case"', (vector) => {
-    const read = readers[vector.case.split(" ")[0] as string] as (reader: Reader) => unknown;
+    const read = readers[vector.case.split(" ")[0] as string] as (reader: MsgpackReader) => unknown;
     const accepted = vector.v055 === "accept" || vector.v215 === "accept";
     if (!accepted) {
       expect(() => readV(unhex(vector.hex), read)).toThrow(DecodeError);
@@ -312,9 +312,9 @@ describe("MessagePack Reader", () => {
   test.for(integers)(
     "decodes $value as written by both go-msgpack generations",
     ({ value, raw, head_raw }) => {
-      const writer = new Writer();
+      const writer = new MsgpackWriter();
       (values[value] as Write)(writer);
-      const expected = new Reader(writer.finish()).int();
+      const expected = new MsgpackReader(writer.finish()).int();
       expect(readV(unhex(raw), (reader) => reader.int())).toBe(expected);
       expect(readV(unhex(head_raw ?? raw), (reader) => reader.int())).toBe(expected);
     },
@@ -327,7 +327,7 @@ describe("MessagePack Reader", () => {
     ["d080", "d1ff80", "d2ffffff80", "d3ffffffffffffff80"],
     ["d3ffe0000000000001"],
   ])("decodes all widths of an integer to the same value: %s", (forms) => {
-    const [first, ...rest] = forms.map((form) => new Reader(unhex(form)).int());
+    const [first, ...rest] = forms.map((form) => new MsgpackReader(unhex(form)).int());
     for (const value of rest) expect(value).toBe(first);
   });
 
@@ -338,7 +338,7 @@ describe("MessagePack Reader", () => {
     { form: "d3ffffffffffffffff", value: "malformed" },
     { form: "cb3ff0000000000000", value: "malformed" },
   ])("decodes Lamport time $form with result $value", ({ form, value }) => {
-    const read = (): number => new Reader(unhex(form)).uint(maxLtime);
+    const read = (): number => new MsgpackReader(unhex(form)).uint(maxLamportTime);
     if (typeof value === "number") expect(read()).toBe(value);
     else expect(read).toThrow(expect.objectContaining({ reason: value }));
   });
@@ -346,9 +346,9 @@ describe("MessagePack Reader", () => {
   test("reads array-encoded struct fields by position and skips unknown ones", () => {
     const fields = new StructFields([{ name: "First" }, { name: "Second" }]);
     const read = (input: string): (string | undefined)[] => {
-      const reader = new Reader(unhex(input));
+      const reader = new MsgpackReader(unhex(input));
       const struct = reader.struct();
-      return Array.from({ length: fieldCount(struct) }, (_, index) => {
+      return Array.from({ length: getStructFieldCount(struct) }, (_, index) => {
         const field = reader.field(fields, struct, index);
         reader.skip();
         return field?.name;
@@ -363,22 +363,22 @@ describe("MessagePack Reader", () => {
     "reports %s as truncated, both standalone and in an unknown field",
     (form) => {
       const truncated = expect.objectContaining({ reason: "truncated" });
-      expect(() => new Reader(unhex(form)).skip()).toThrow(truncated);
+      expect(() => new MsgpackReader(unhex(form)).skip()).toThrow(truncated);
       expect(() => readV(unhex(`81a158${form}`), () => "")).toThrow(truncated);
     },
   );
 
   test.for([
-    { form: "ddffffffff", read: (reader: Reader) => reader.array() },
-    { form: "dfffffffff", read: (reader: Reader) => reader.map() },
-    { form: "dbffffffff", read: (reader: Reader) => reader.text() },
-    { form: "c6ffffffff", read: (reader: Reader) => reader.bytes() },
-    { form: "ddffffffff", read: (reader: Reader) => reader.bytes() },
-    { form: "ddffffffff", read: (reader: Reader) => reader.internedBytes() },
-    { form: "dfffffffff", read: (reader: Reader) => reader.struct() },
-    { form: "dbffffffff", read: (reader: Reader) => reader.skip() },
+    { form: "ddffffffff", read: (reader: MsgpackReader) => reader.array() },
+    { form: "dfffffffff", read: (reader: MsgpackReader) => reader.map() },
+    { form: "dbffffffff", read: (reader: MsgpackReader) => reader.text() },
+    { form: "c6ffffffff", read: (reader: MsgpackReader) => reader.bytes() },
+    { form: "ddffffffff", read: (reader: MsgpackReader) => reader.bytes() },
+    { form: "ddffffffff", read: (reader: MsgpackReader) => reader.internedBytes() },
+    { form: "dfffffffff", read: (reader: MsgpackReader) => reader.struct() },
+    { form: "dbffffffff", read: (reader: MsgpackReader) => reader.skip() },
   ])("rejects header $form, whose length exceeds the input", ({ form, read }) => {
-    expect(() => read(new Reader(unhex(`${form}0102`)))).toThrow(
+    expect(() => read(new MsgpackReader(unhex(`${form}0102`)))).toThrow(
       expect.objectContaining({ reason: "truncated" }),
     );
   });
@@ -386,15 +386,15 @@ describe("MessagePack Reader", () => {
   test("skips a value nested a million levels deep", () => {
     const deep = new Uint8Array(1_000_001).fill(0x91);
     deep[1_000_000] = 0xc0;
-    const reader = new Reader(deep);
+    const reader = new MsgpackReader(deep);
     reader.skip();
     expect(reader.position).toBe(deep.length);
-    expect(() => new Reader(deep.subarray(0, 1_000_000)).skip()).toThrow(DecodeError);
+    expect(() => new MsgpackReader(deep.subarray(0, 1_000_000)).skip()).toThrow(DecodeError);
   });
 
   test("returns a copy from internedBytes and a view from bytes", () => {
     const input = Buffer.from("a20102a20304", "hex");
-    const reader = new Reader(input);
+    const reader = new MsgpackReader(input);
     const kept = reader.internedBytes();
     const view = reader.bytes();
     input.fill(0xee);

@@ -7,11 +7,11 @@ import { compressFrame } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
-  decodeFilter,
+  decodeQueryFilter,
   decodeSerfMessage,
   decodeTags,
   encodeAckPayload,
-  encodeFilter,
+  encodeQueryFilter,
   encodeSerfMessage,
   encodeTags,
 } from "../../src/wire/serf-codec.js";
@@ -91,7 +91,7 @@ describe("codec round trips", () => {
   test("round-trips query filters", () => {
     fc.assert(
       fc.property(filter, (input) => {
-        expect(decodeFilter(encodeFilter(input))).toStrictEqual(input);
+        expect(decodeQueryFilter(encodeQueryFilter(input))).toStrictEqual(input);
       }),
     );
   });

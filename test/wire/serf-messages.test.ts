@@ -4,11 +4,11 @@ import { DecodeError } from "../../src/wire/errors.js";
 import {
   type CoordinateMessage,
   decodeAckPayload,
-  decodeFilter,
+  decodeQueryFilter,
   decodeSerfMessage,
   decodeTags,
   encodeAckPayload,
-  encodeFilter,
+  encodeQueryFilter,
   encodeSerfMessage,
   encodeTags,
 } from "../../src/wire/serf-codec.js";
@@ -195,8 +195,8 @@ describe("Serf messages", () => {
   );
 
   test.for(Object.entries(filters))("encodes and decodes filter %s like Serf", ([name, filter]) => {
-    expect(hex(encodeFilter(filter))).toBe(findVector(name).hex);
-    expect(decodeFilter(unhex(findVector(name).hex))).toEqual(filter);
+    expect(hex(encodeQueryFilter(filter))).toBe(findVector(name).hex);
+    expect(decodeQueryFilter(unhex(findVector(name).hex))).toEqual(filter);
   });
 
   test.for(Object.entries(tags))("encodes and decodes tags %s like Serf", ([name, testCase]) => {
@@ -326,13 +326,13 @@ describe("query filters", () => {
   test.for(["", "0291a161", "00a161", "0193", "01c1"])(
     "rejects the malformed filter %s",
     (bytes) => {
-      expect(() => decodeFilter(unhex(bytes))).toThrow(DecodeError);
+      expect(() => decodeQueryFilter(unhex(bytes))).toThrow(DecodeError);
     },
   );
 
   test("encodes an empty node filter and decodes nil as empty", () => {
-    expect(hex(encodeFilter({ kind: "nodes", nodes: [] }))).toBe("0090");
-    expect(decodeFilter(unhex("00c0"))).toEqual({ kind: "nodes", nodes: [] });
+    expect(hex(encodeQueryFilter({ kind: "nodes", nodes: [] }))).toBe("0090");
+    expect(decodeQueryFilter(unhex("00c0"))).toEqual({ kind: "nodes", nodes: [] });
   });
 });
 

@@ -5,7 +5,7 @@ import { addLabel } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { compressFrame } from "../../src/wire/lzw.js";
-import { StreamReader, type StreamSecrets, sealStream } from "../../src/wire/stream.js";
+import { StreamReader, type StreamSecurityConfig, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
 import "../support/seed.js";
@@ -71,10 +71,14 @@ const cases = options.flatMap((sealing) =>
 );
 
 /** Creates the reader for the opposite end of a stream written with `sealing`. */
-const createPeerReader = (sealing: StreamSecrets): StreamReader =>
+const createPeerReader = (sealing: StreamSecurityConfig): StreamReader =>
   new StreamReader({ ...sealing, isInitiator: !sealing.isInitiator });
 
-const plaintextSecrets: StreamSecrets = { keyring: undefined, label: "", isInitiator: false };
+const plaintextSecrets: StreamSecurityConfig = {
+  keyring: undefined,
+  label: "",
+  isInitiator: false,
+};
 
 /** Feeds one byte at a time. Returns the decoded message and the number of bytes consumed. */
 function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | undefined, number] {
@@ -137,7 +141,7 @@ describe("StreamReader", () => {
 interface RejectionCase {
   readonly what: string;
   readonly bytes: string;
-  readonly secrets?: Partial<StreamSecrets>;
+  readonly secrets?: Partial<StreamSecurityConfig>;
   readonly reason: string;
   /** The error message that is sent to the peer, if any. */
   readonly peerError?: string;

@@ -3,10 +3,10 @@ import { packCompound } from "../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { compressFrame, decompressFrame } from "../../src/wire/lzw.js";
-import { Reader } from "../../src/wire/msgpack-reader.js";
-import { Writer } from "../../src/wire/msgpack-writer.js";
+import { MsgpackReader } from "../../src/wire/msgpack-reader.js";
+import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { pushPullHeader, StreamReader, sealStream } from "../../src/wire/stream.js";
+import { pushPullHeaderLayout, StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 
@@ -139,11 +139,13 @@ describe("memberlist messages", () => {
   test("encodes push_pull_header_large like Serf 0.9.4 and decodes both generations", () => {
     const vector = findVector("push_pull_header_large");
     const header = { join: false, members: 200, userStateBytes: 70_000 };
-    const writer = new Writer();
-    pushPullHeader.write(writer, header);
+    const writer = new MsgpackWriter();
+    pushPullHeaderLayout.write(writer, header);
     expect(hex(writer.finish())).toBe(vector.hex);
-    expect(pushPullHeader.read(new Reader(unhex(vector.hex)))).toEqual(header);
-    expect(pushPullHeader.read(new Reader(unhex(vector.hex_head as string)))).toEqual(header);
+    expect(pushPullHeaderLayout.read(new MsgpackReader(unhex(vector.hex)))).toEqual(header);
+    expect(pushPullHeaderLayout.read(new MsgpackReader(unhex(vector.hex_head as string)))).toEqual(
+      header,
+    );
   });
 
   test("packs and unpacks compound_ping_suspect", () => {
@@ -246,7 +248,7 @@ describe("packet frame decoding", () => {
    */
   function encodeWithVersions(versions: Uint8Array): Uint8Array {
     const frame = encodePacketMessage(alive);
-    const writer = new Writer();
+    const writer = new MsgpackWriter();
     writer.raw(frame.subarray(0, frame.length - 7));
     writer.bytes(versions);
     return writer.finish();

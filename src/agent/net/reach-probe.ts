@@ -12,7 +12,7 @@ import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { StreamReader, sealStream } from "../../wire/stream.js";
-import type { Ping } from "../../wire/swim-messages.js";
+import type { PingMessage } from "../../wire/swim-messages.js";
 import { generateNonce } from "./entropy.js";
 
 export interface ReachProbe {
@@ -156,7 +156,7 @@ function isMatchingAck(packet: Bytes, seq: number, keyring: Keyring | undefined)
  * Creates a ping that any node accepts. It has no target name and no source address, so the ack
  * goes to the sending socket.
  */
-function createPing(): Ping {
+function createPing(): PingMessage {
   const noSource = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
   return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...noSource };
 }

@@ -1,6 +1,6 @@
 import { binarySearch } from "../../base/collections.js";
 import type { Bytes } from "../../base/units.js";
-import { concatBytes, sameContents } from "../../wire/plain-bytes.js";
+import { bytesEqualNative, concatBytes } from "../../wire/plain-bytes.js";
 
 /**
  * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are
@@ -46,7 +46,7 @@ export class EncodedList {
   matchesAt(bytes: Bytes, position: number, first: number, endIndex: number): boolean {
     const [start, end] = [this.offsetAt(first), this.offsetAt(endIndex)];
     const candidate = bytes.subarray(position, position + end - start);
-    return sameContents(this.#bytes.subarray(start, end), candidate);
+    return bytesEqualNative(this.#bytes.subarray(start, end), candidate);
   }
 }
 

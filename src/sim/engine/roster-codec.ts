@@ -4,20 +4,24 @@ import type { MembershipRecord } from "../../serf/membership-record.js";
 import type { SerfStateCodec } from "../../serf/state-codec.js";
 import { defaultPushPullCodec, type PushPullCodec } from "../../swim/push-pull-codec.js";
 import { maxPushPullMembers } from "../../wire/limits.js";
-import { maxLtime, Reader } from "../../wire/msgpack-reader.js";
-import { writer } from "../../wire/msgpack-writer.js";
+import { MsgpackReader, maxLamportTime } from "../../wire/msgpack-reader.js";
+import { sharedWriter } from "../../wire/msgpack-writer.js";
 import { concatBytes, emptyBytes } from "../../wire/plain-bytes.js";
 import { decodeSerfMessage } from "../../wire/serf-codec.js";
-import { type LamportTime, serfPushPullRows, serfPushPullType } from "../../wire/serf-messages.js";
 import {
-  memberState,
-  pushPullHeader,
-  readPushedMembers,
+  type LamportTime,
+  serfPushPullSchema,
+  serfPushPullType,
+} from "../../wire/serf-messages.js";
+import {
+  pushNodeStateLayout,
+  pushPullHeaderLayout,
+  readPushNodeStates,
   sealStreamFrame,
 } from "../../wire/stream.js";
-import { encode, type FieldLayout, Struct } from "../../wire/struct.js";
+import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.js";
 import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
-import { checkCount } from "../../wire/values.js";
+import { enforceCountLimit } from "../../wire/values.js";
 import type { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
 
@@ -76,13 +80,13 @@ export function createRosterPushPullCodec(
       if (message.include !== undefined) return defaultPushPullCodec.seal(message, sealing);
       const { join, userState } = message;
       const counts = { join, members: states.length, userStateBytes: userState.length };
-      const header = encode(pushPullHeader, counts, messageTypes.pushPull);
+      const header = encodeWithLayout(pushPullHeaderLayout, counts, messageTypes.pushPull);
       return sealStreamFrame(concatBytes([header, ...states.encoded(), userState]), sealing);
     },
     *readMembers(input, count) {
       if (count <= minEntriesRead || hasAddedMembers())
-        return yield* readPushedMembers(input, count);
-      const members = yield* readPushedMembers(input, minEntriesRead);
+        return yield* readPushNodeStates(input, count);
+      const members = yield* readPushNodeStates(input, minEntriesRead);
       const known = states.createMatcher();
       for (const { node } of members) known.advancePast(node);
       let remaining = count - minEntriesRead;
@@ -91,7 +95,7 @@ export function createRosterPushPullCodec(
         input.skip(skipped.size);
         remaining -= skipped.count;
         if (remaining === 0) break;
-        for (const member of yield* readPushedMembers(input, 1)) {
+        for (const member of yield* readPushNodeStates(input, 1)) {
           members.push(member);
           known.advancePast(member.node);
         }
@@ -111,7 +115,7 @@ export function createRosterStateCodec(
     encode(state) {
       // Encoding an entry resets the shared writer, so the entries must be encoded before the message.
       const statusLtimes = { length: ltimes.length, pieces: ltimes.encoded() };
-      return encode(preparedState, { ...state, statusLtimes }, serfPushPullType);
+      return encodeWithLayout(preparedState, { ...state, statusLtimes }, serfPushPullType);
     },
     decode(bytes) {
       if (bytes[0] !== serfPushPullType) return decodeSerfMessage(bytes);
@@ -120,7 +124,7 @@ export function createRosterStateCodec(
         write: unsupported,
         read: (reader) => readChangedLtimes(reader, bytes, ltimes.createMatcher()),
       });
-      const state = layout.read(new Reader(bytes, 1));
+      const state = layout.read(new MsgpackReader(bytes, 1));
       // Restore the skipped status times of members that have left, because the merge looks them
       // up. A time was skipped only if it equals our own.
       for (const name of state.leftMembers) {
@@ -145,8 +149,8 @@ const preparedState = stateLayout<{ length: number; pieces: readonly Bytes[] }>(
 
 /** Returns the layout of Serf's push/pull with a different layout for the status times. */
 function stateLayout<Times>(times: FieldLayout<Times>) {
-  const [name] = serfPushPullRows.statusLtimes;
-  return new Struct({ ...serfPushPullRows, statusLtimes: [name, times] });
+  const [name] = serfPushPullSchema.statusLtimes;
+  return new StructLayout({ ...serfPushPullSchema, statusLtimes: [name, times] });
 }
 
 function unsupported(): never {
@@ -155,19 +159,19 @@ function unsupported(): never {
 
 /** Reads the status times that differ from the receiver's own. `reader` must be reading `bytes`. */
 function readChangedLtimes(
-  reader: Reader,
+  reader: MsgpackReader,
   bytes: Bytes,
   known: EncodedListMatcher,
 ): Map<string, LamportTime> {
   const times = new Map<string, LamportTime>();
-  let remaining = checkCount(reader.map(), maxPushPullMembers);
+  let remaining = enforceCountLimit(reader.map(), maxPushPullMembers);
   while (remaining > 0) {
     const skipped = known.match(bytes, reader.position, remaining);
     reader.position += skipped.size;
     remaining -= skipped.count;
     if (remaining === 0) break;
     const name = reader.text();
-    times.set(name, reader.uint(maxLtime));
+    times.set(name, reader.uint(maxLamportTime));
     known.advancePast(name);
     remaining -= 1;
   }
@@ -216,11 +220,11 @@ export function createSharedEntries<T>(
 
 /** Encodes one member's entry in a push/pull. */
 export function encodeMemberState(member: PushNodeState): Bytes {
-  return encode(memberState, member);
+  return encodeWithLayout(pushNodeStateLayout, member);
 }
 
 /** Encodes one entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
-  writer.begin().key(name).int(ltime);
-  return writer.finish();
+  sharedWriter.begin().key(name).int(ltime);
+  return sharedWriter.finish();
 }
