@@ -7,7 +7,7 @@ import {
   allGossipExtensions,
   type LifeguardOptions,
   noGossipExtensions,
-  profiles,
+  timingProfiles,
 } from "#swim/config.js";
 
 /** The enabled Lifeguard components and the suspicion timeout parameters. */
@@ -103,7 +103,7 @@ class Experiment implements WorldObserver {
   ) {
     const { alpha, beta, isolation, features } = configuration;
     const config: NodeConfig = {
-      timing: { ...profiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
+      timing: { ...timingProfiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
       lifeguard: features,
       isolation,
       gossipExtensions: isolation ? allGossipExtensions : noGossipExtensions,

@@ -4,7 +4,7 @@ import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { defaultNetworkConditions } from "#sim/network.js";
 import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
-import { profiles } from "#swim/config.js";
+import { timingProfiles } from "#swim/config.js";
 
 /** The update to broadcast: a user event, a tag change or a leave. */
 export type BroadcastKind = "event" | "tags" | "leave";
@@ -63,7 +63,7 @@ class DisseminationRun {
         compression: false,
         coalescePeriod: 0,
         userCoalescePeriod: 0,
-        timing: { ...profiles.lan, pushPullInterval: 1e9 },
+        timing: { ...timingProfiles.lan, pushPullInterval: 1e9 },
         ...config,
       },
     });

@@ -1,6 +1,6 @@
 import type { MemberEventKind } from "../base/member.js";
 import type { Millis } from "../base/units.js";
-import type { Observation } from "../swim/observation.js";
+import type { SwimObservation } from "../swim/observation.js";
 
 /**
  * An event that an agent observed or caused, as stored in its {@link EventHistory}. Events are
@@ -8,7 +8,7 @@ import type { Observation } from "../swim/observation.js";
  * output.
  */
 export type AgentEvent =
-  | Exclude<Observation, { readonly kind: "acked" }>
+  | Exclude<SwimObservation, { readonly kind: "acked" }>
   | EventDispatched
   | HandlerFinished
   | BalancerReconciled

@@ -1,6 +1,6 @@
 import { setLruEntry } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
-import type { Observation, ProbeAcked } from "../swim/observation.js";
+import type { ProbeAckedObservation, SwimObservation } from "../swim/observation.js";
 import { type AgentEvent, maxListedNodes } from "./agent-event.js";
 
 /** Wall-clock time in milliseconds since the Unix epoch. */
@@ -68,7 +68,7 @@ export class EventHistory {
    * Records an observation of the failure detector. Acks are stored as RTT samples instead of
    * history entries.
    */
-  observe(observation: Observation): void {
+  observe(observation: SwimObservation): void {
     if (observation.kind === "acked") this.#recordRoundTrip(observation);
     else this.record(observation);
   }
@@ -109,7 +109,7 @@ export class EventHistory {
     this.#rttListeners.add(listener);
   }
 
-  #recordRoundTrip({ node, rtt }: ProbeAcked): void {
+  #recordRoundTrip({ node, rtt }: ProbeAckedObservation): void {
     for (const listener of this.#rttListeners) listener(rtt);
     const samples = this.#roundTrips.get(node) ?? [];
     samples.push({ at: this.#wallClock(), rtt });

@@ -3,7 +3,7 @@ import { type Meter, noopMeter } from "../base/meter.js";
 import type { RandomSource } from "../base/random.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Host } from "../swim/host.js";
+import type { SwimHost } from "../swim/host.js";
 import type { Swim } from "../swim/swim.js";
 import type { SerfConfig } from "./config.js";
 import { CoordinateClient } from "./coordinate.js";
@@ -15,7 +15,7 @@ import { SnapshotRecorder } from "./snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
 /** The environment of a Serf node, provided by the agent or the simulator. */
-export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
+export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "random"> {
   /**
    * Loggers for the two layers, which Serf users know as the `serf` and `memberlist` components.
    */

@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { retransmitClusterSize } from "../swim/scaling.js";
-import { packetBudgetBytes, userMessageOverheadBytes } from "../swim/sender.js";
+import { getRetransmitClusterSize } from "../swim/scaling.js";
+import { getPacketBudgetBytes, userMessageOverheadBytes } from "../swim/sender.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
@@ -36,7 +36,7 @@ export class BroadcastQueues {
     const { config } = ctx;
     const { maxQueueDepth, timing } = config;
     const clusterSize = (): number =>
-      retransmitClusterSize(
+      getRetransmitClusterSize(
         { totalCount: ctx.membership.size, activeCount: ctx.swim.members.activeCount },
         config,
       );
@@ -86,7 +86,7 @@ export class BroadcastQueues {
    */
   add(kind: BroadcastKind, message: Bytes, onFinished?: () => void): void {
     const { config, counters, log } = this.#ctx;
-    if (message.length > packetBudgetBytes(config) - userMessageOverheadBytes) {
+    if (message.length > getPacketBudgetBytes(config) - userMessageOverheadBytes) {
       counters.unsendable += 1;
       log.warn(
         { kind, bytes: message.length },

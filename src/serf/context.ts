@@ -1,4 +1,4 @@
-import type { Delegate, Host } from "../swim/host.js";
+import type { SwimHost, SwimLayerDelegate } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
 import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./base-context.js";
 import { BroadcastQueues } from "./broadcasts.js";
@@ -40,7 +40,7 @@ export interface SerfContext extends SerfBaseContext {
 export function createSerfContext(
   config: SerfConfig,
   host: SerfHost,
-  createDelegate: (ctx: SerfContext) => Delegate,
+  createDelegate: (ctx: SerfContext) => SwimLayerDelegate,
 ): SerfContext {
   // Do not copy the object with a spread. V8 would give each node's object its own hidden class,
   // which slows the simulator by about 20%.
@@ -75,7 +75,7 @@ export function createSerfContext(
 function createSwimHost(
   { meter, localState, random, timers }: SerfBaseContext,
   host: SerfHost,
-): Host {
+): SwimHost {
   return {
     timers,
     sendTimers: host.sendTimers?.(timers) ?? timers,

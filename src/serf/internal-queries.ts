@@ -2,7 +2,7 @@ import { type Address, isSameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { probeNameAtAll } from "../swim/name-probe.js";
+import { probeNameAtAddresses } from "../swim/name-probe.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
@@ -97,13 +97,19 @@ export class InternalQueryHandler {
     }
     this.#activeVerifications += 1;
     const addresses = [existing.address, newAddress];
-    probeNameAtAll(swim.nameProbe, now, name, addresses, (time, [oldResponded, newResponded]) => {
-      this.#activeVerifications -= 1;
-      const hasMoved = newResponded && !oldResponded;
-      // Fetch its state, because its alive message may not have reached us yet.
-      if (hasMoved) swim.pushPull(time, newAddress);
-      done(hasMoved ? newAddress : undefined);
-    });
+    probeNameAtAddresses(
+      swim.nameProbe,
+      now,
+      name,
+      addresses,
+      (time, [oldResponded, newResponded]) => {
+        this.#activeVerifications -= 1;
+        const hasMoved = newResponded && !oldResponded;
+        // Fetch its state, because its alive message may not have reached us yet.
+        if (hasMoved) swim.pushPull(time, newAddress);
+        done(hasMoved ? newAddress : undefined);
+      },
+    );
   }
 
   /**

@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import { randomIntBelow } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import { queryTimeout } from "../swim/scaling.js";
+import { computeQueryTimeout } from "../swim/scaling.js";
 import { encodeQueryFilter, encodeSerfMessage } from "../wire/serf-codec.js";
 import {
   type LamportTime,
@@ -207,7 +207,9 @@ export class QueryManager {
       flags: params.requestAck ? queryFlagAck : 0,
       relayFactor: params.relayFactor,
       timeout:
-        timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.activeCount),
+        timeout > 0
+          ? timeout
+          : computeQueryTimeout(gossipInterval, timeoutMult, swim.members.activeCount),
       name: params.name,
       payload: params.payload,
     };

@@ -4,7 +4,7 @@ import { type Instant, minutes } from "../base/units.js";
 import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import { type NameProbe, probeNameAtAll } from "./name-probe.js";
+import { type NameProbe, probeNameAtAddresses } from "./name-probe.js";
 
 /**
  * Maximum number of concurrent verifications. Further alive messages are dropped, and gossip
@@ -136,7 +136,7 @@ export class AddressChangeVerifier {
     this.#pending.set(name, first);
     const addresses = { current: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
     host.log.debug({ member: name, ...addresses }, "verifying member address change");
-    probeNameAtAll(this.#nameProbe, now, name, [oldAddress, newAddress], (time, results) => {
+    probeNameAtAddresses(this.#nameProbe, now, name, [oldAddress, newAddress], (time, results) => {
       const [oldResponded = false, newResponded] = results;
       const alive = this.#pending.get(name) ?? first;
       this.#pending.delete(name);
@@ -166,13 +166,18 @@ export class AddressChangeVerifier {
   #reportConflict(now: Instant, member: ReadonlyMemberRecord, alive: AliveMessage): void {
     const { counters, delegate, host } = this.#ctx;
     counters.conflicts += 1;
-    if (!this.#conflictLimiter.shouldReport(now, member, alive)) return;
-    const mine = formatAddress(member.address);
-    const theirs = formatAddress(alive);
-    host.observe?.({ kind: "contested", node: member.name, held: mine, claimed: theirs });
+    if (!this.#conflictLimiter.tryAcquire(now, member, alive)) return;
+    const currentAddress = formatAddress(member.address);
+    const claimedAddress = formatAddress(alive);
+    host.observe?.({
+      kind: "contested",
+      node: member.name,
+      held: currentAddress,
+      claimed: claimedAddress,
+    });
     host.log.error(
-      { member: member.name, mine, theirs },
-      `Conflicting address for ${member.name}. Mine: ${mine} Theirs: ${theirs} Old state: ${member.state}`,
+      { member: member.name, mine: currentAddress, theirs: claimedAddress },
+      `Conflicting address for ${member.name}. Mine: ${currentAddress} Theirs: ${claimedAddress} Old state: ${member.state}`,
     );
     delegate.handleConflict(member, { ip: alive.ip, port: alive.port });
   }
@@ -213,7 +218,7 @@ export class ConflictRateLimiter {
    * Records the conflict and returns true if it may be reported now. Returns false if it was
    * reported recently or the limit is reached.
    */
-  shouldReport(now: Instant, existing: SwimMember, claimed: Address): boolean {
+  tryAcquire(now: Instant, existing: SwimMember, claimed: Address): boolean {
     for (const [pair, reportedAt] of this.#reportedAt) {
       if (now - reportedAt < conflictReportInterval) break;
       this.#reportedAt.delete(pair);

@@ -3,7 +3,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes, hasIpLength } from "../wire/plain-bytes.js";
 import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
-import type { Host } from "./host.js";
+import type { SwimHost } from "./host.js";
 import {
   createMemberRecord,
   isDeadOrLeft,
@@ -51,7 +51,7 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: AliveMessa
   // current incarnation.
   if (existing?.lastAlive === received && !isDeadOrLeft(existing)) return;
   const alive = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  if (!isValidAlive(alive)) rejectAlive(ctx, alive, "invalid alive message");
+  if (!isValidAliveMessage(alive)) rejectAlive(ctx, alive, "invalid alive message");
   else if (config.validateNames === true && validateNodeName(alive.node) !== undefined) {
     rejectAlive(ctx, alive, "invalid member name");
   } else dispatchAlive(ctx, now, alive);
@@ -62,7 +62,7 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: AliveMessa
  * only the first three version bytes, but every node sends six and forwarding fewer would crash
  * memberlist 0.2.2. The address must also be IPv4 or IPv6 to be reachable.
  */
-export function isValidAlive({ node, ip, meta, versions }: AliveMessage): boolean {
+export function isValidAliveMessage({ node, ip, meta, versions }: AliveMessage): boolean {
   const [min = 0, max = 0] = versions;
   if (versions.length !== 6 || min < 1 || max < min || !hasIpLength(ip)) return false;
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxNameAndMetaBytes;
@@ -72,7 +72,7 @@ export function isValidAlive({ node, ip, meta, versions }: AliveMessage): boolea
  * Decides how to handle an alive message (memberlist state.go, aliveNode). Where memberlist reports
  * an address conflict, we verify the address change instead.
  */
-export function judgeAlive(alive: AliveMessage, context: AliveContext): AliveVerdict {
+export function evaluateAliveMessage(alive: AliveMessage, context: AliveContext): AliveVerdict {
   const { member, local, leaving, expired } = context;
   if (local && leaving) return "ignore";
   // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
@@ -85,7 +85,7 @@ export function judgeAlive(alive: AliveMessage, context: AliveContext): AliveVer
     if (member.state === "left") return "accept";
     return local ? "rival" : "inquire";
   }
-  if (local) return judgeLocalAlive(alive, member);
+  if (local) return evaluateLocalAliveMessage(alive, member);
   return alive.incarnation > member.incarnation ? "accept" : "ignore";
 }
 
@@ -94,7 +94,7 @@ export function judgeAlive(alive: AliveMessage, context: AliveContext): AliveVer
  * after a crash, so a message with our incarnation may carry stale data. Only a refutation with a
  * higher incarnation can correct that.
  */
-function judgeLocalAlive(alive: AliveMessage, member: SwimMember): AliveVerdict {
+function evaluateLocalAliveMessage(alive: AliveMessage, member: SwimMember): AliveVerdict {
   if (alive.incarnation !== member.incarnation) {
     return alive.incarnation < member.incarnation ? "ignore" : "refute";
   }
@@ -113,7 +113,7 @@ function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): voi
     isDeadOrLeft(member) &&
     now - member.changedAt > config.timing.gossipToTheDeadTime;
   const local = alive.node === ctx.local.name;
-  switch (judgeAlive(alive, { member, local, leaving: self.leaving, expired })) {
+  switch (evaluateAliveMessage(alive, { member, local, leaving: self.leaving, expired })) {
     case "ignore":
       return;
     case "introduce":
@@ -201,7 +201,7 @@ function applyAlive(
  * applied.
  */
 function observeAlive(
-  host: Host,
+  host: SwimHost,
   now: Instant,
   member: SwimMember,
   alive: AliveMessage,

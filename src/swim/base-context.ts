@@ -7,21 +7,21 @@ import { PendingAcks } from "./acks.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
 import {
   allGossipExtensions,
-  fullLifeguard,
+  defaultLifeguardOptions,
   type GossipExtensions,
   type LifeguardOptions,
   type SwimConfig,
 } from "./config.js";
 import { SwimCounters } from "./counters.js";
-import type { Delegate, Host } from "./host.js";
-import { Isolation } from "./isolation.js";
+import type { SwimHost, SwimLayerDelegate } from "./host.js";
+import { IsolationTracker } from "./isolation.js";
 import { Awareness } from "./local-health.js";
 import { createMemberRecord, type MemberRecord } from "./member.js";
 import { createMemberStore } from "./member-store.js";
-import { Members } from "./members.js";
-import { Neighbours } from "./neighbours.js";
+import { MemberTable } from "./members.js";
+import { RingNeighbours } from "./neighbours.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
-import { retransmitClusterSize } from "./scaling.js";
+import { getRetransmitClusterSize } from "./scaling.js";
 
 /**
  * Capacity of the broadcast queue, which holds one update per member plus a refutation. Push/pull
@@ -42,24 +42,24 @@ export interface SwimBaseContext {
   /** The gossip extensions that are enabled, with the default applied. */
   readonly gossipExtensions: GossipExtensions;
   /** Timers, randomness, log and output queue, provided by the agent or the simulator. */
-  readonly host: Host;
+  readonly host: SwimHost;
   /** The sink for memberlist's telemetry. */
   readonly meter: Meter;
   /** Callbacks into Serf. */
-  readonly delegate: Delegate;
+  readonly delegate: SwimLayerDelegate;
   /** This node's own entry in `members`. */
   readonly local: MemberRecord;
   /** The member table, which also determines the probe order. */
-  readonly members: Members;
+  readonly members: MemberTable;
   /** Encodes and decodes `members` for push/pull. */
   readonly pushPullCodec: PushPullCodec;
-  readonly neighbours: Neighbours;
+  readonly neighbours: RingNeighbours;
   /** Membership updates that wait to be gossiped or piggybacked, keyed by member name. */
   readonly queue: BroadcastQueue;
   /** Handlers for outstanding pings, keyed by sequence number. */
   readonly acks: PendingAcks;
   /** Tracks whether this node has stopped receiving from all of its peers. */
-  readonly isolation: Isolation;
+  readonly isolation: IsolationTracker;
   /** Lifeguard's local health multiplier. */
   readonly awareness: Awareness;
   readonly counters: SwimCounters;
@@ -67,19 +67,19 @@ export interface SwimBaseContext {
 
 export function createSwimBaseContext(
   config: SwimConfig,
-  host: Host,
-  delegate: Delegate,
+  host: SwimHost,
+  delegate: SwimLayerDelegate,
 ): SwimBaseContext {
   const { advertise: address, name, store = createMemberStore(), versions } = config;
-  const { lifeguard = fullLifeguard, gossipExtensions = allGossipExtensions } = config;
+  const { lifeguard = defaultLifeguardOptions, gossipExtensions = allGossipExtensions } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
   // The table is limited to what a push/pull can carry.
-  const members = new Members(host.random, maxPushPullMembers, store);
+  const members = new MemberTable(host.random, maxPushPullMembers, store);
   const existing = members.get(name);
   const local = existing
     ? members.getMutable(existing)
     : createMemberRecord(0, { name, address, meta: emptyBytes, versions });
-  const clusterSize = (): number => retransmitClusterSize(members, config);
+  const clusterSize = (): number => getRetransmitClusterSize(members, config);
   return {
     config,
     lifeguard,
@@ -90,10 +90,10 @@ export function createSwimBaseContext(
     local,
     members,
     pushPullCodec: store.codec,
-    neighbours: new Neighbours(members, local),
+    neighbours: new RingNeighbours(members, local),
     queue: new BroadcastQueue({ retransmitMult, clusterSize, capacity: maxBroadcasts }),
     acks: new PendingAcks(),
-    isolation: new Isolation(),
+    isolation: new IsolationTracker(),
     awareness: new Awareness(awarenessMaxMultiplier, (score) =>
       host.observe?.({ kind: "health", node: name, score }),
     ),
@@ -105,7 +105,7 @@ export function createSwimBaseContext(
  * Returns up to `count` random alive members, excluding the local node and the member named
  * `except`.
  */
-export function randomAlivePeers(
+export function pickRandomAlivePeers(
   { local, members }: SwimBaseContext,
   count: number,
   except?: string,
@@ -117,7 +117,7 @@ export function randomAlivePeers(
 }
 
 /** Counts and logs a {@link DecodeError} caused by `peer`. Rethrows any other error. */
-export function countDecodeError(
+export function recordDecodeError(
   { counters, host }: SwimBaseContext,
   peer: Address,
   error: unknown,

@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { retransmitLimit } from "./scaling.js";
+import { computeRetransmitLimit } from "./scaling.js";
 
 /** Options for {@link BroadcastQueue.add}. */
 interface BroadcastOptions {
@@ -87,7 +87,7 @@ export class BroadcastQueue {
   take(overhead: number, budget: number): Bytes[] {
     if (this.#length === 0) return [];
     const selected = this.#select(overhead, budget);
-    const limit = retransmitLimit(this.#config.retransmitMult, this.#config.clusterSize());
+    const limit = computeRetransmitLimit(this.#config.retransmitMult, this.#config.clusterSize());
     for (const broadcast of selected) {
       broadcast.transmits += 1;
       if (broadcast.transmits < limit) this.#insert(broadcast);

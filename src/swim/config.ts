@@ -4,7 +4,7 @@ import type { Keyring } from "../wire/keyring.js";
 import type { MemberStore } from "./member-store.js";
 
 /** The parameters of a timing profile. Durations are in {@link Millis}. */
-export type Timing = Readonly<typeof lan>;
+export type TimingProfile = Readonly<typeof lan>;
 
 const lan = {
   /** Timeout for a complete request and response over TCP. */
@@ -24,7 +24,7 @@ const lan = {
 };
 
 /** Serf's three timing profiles. `lan` is the default. */
-export const profiles = {
+export const timingProfiles = {
   lan,
   wan: {
     ...lan,
@@ -48,15 +48,15 @@ export const profiles = {
     gossipInterval: 100,
     gossipToTheDeadTime: 15_000,
   },
-} as const satisfies Record<string, Timing>;
+} as const satisfies Record<string, TimingProfile>;
 
 /**
  * Selects the enabled Lifeguard components. The simulator disables them individually, as in the
  * paper's evaluation.
  */
-export type LifeguardOptions = Readonly<typeof fullLifeguard>;
+export type LifeguardOptions = Readonly<typeof defaultLifeguardOptions>;
 
-export const fullLifeguard = {
+export const defaultLifeguardOptions = {
   /**
    * LHA-Probe: a degraded node probes more slowly, and uses missing nacks to detect that it is
    * degraded.
@@ -110,7 +110,7 @@ export interface SwimConfig {
    * have no port.
    */
   readonly bindPort: number;
-  readonly timing: Timing;
+  readonly timing: TimingProfile;
   readonly compression: boolean;
   /**
    * Undefined if encryption is disabled. The keyring is shared with its owner, so changes take

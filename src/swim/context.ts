@@ -2,19 +2,19 @@ import type { Instant } from "../base/units.js";
 import { AddressChangeVerifier } from "./address-change-verifier.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
-import type { Delegate, Host } from "./host.js";
+import type { SwimHost, SwimLayerDelegate } from "./host.js";
 import { JoinStormSync } from "./join-storm.js";
 import { LocalMember } from "./local-member.js";
 import { NameProbe } from "./name-probe.js";
-import { Sender } from "./sender.js";
-import { Streams } from "./streams.js";
+import { PacketSender } from "./sender.js";
+import { StreamManager } from "./streams.js";
 
 /** The state and components that the protocol code of one SWIM node shares. */
 export interface SwimContext extends SwimBaseContext {
   /** Sends UDP packets and piggybacks queued broadcasts on them. */
-  readonly sender: Sender;
+  readonly sender: PacketSender;
   /** The open TCP connections. */
-  readonly streams: Streams;
+  readonly streams: StreamManager;
   /** Checks whether a node responds to a given name at a given address. */
   readonly nameProbe: NameProbe;
   /** Announces this node and refutes suspicions about it. */
@@ -32,13 +32,16 @@ export interface SwimContext extends SwimBaseContext {
  */
 export function createSwimContext(
   config: SwimConfig,
-  host: Host,
-  delegate: Delegate,
+  host: SwimHost,
+  delegate: SwimLayerDelegate,
   pushPullWithRandomPeer: (now: Instant) => void,
 ): SwimContext {
   // The base object is extended in place, so all components of a node share one context object.
   const base = createSwimBaseContext(config, host, delegate);
-  const ctx = Object.assign(base, { sender: new Sender(base), streams: new Streams(base) });
+  const ctx = Object.assign(base, {
+    sender: new PacketSender(base),
+    streams: new StreamManager(base),
+  });
   const nameProbe = new NameProbe(ctx);
   return Object.assign(ctx, {
     nameProbe,

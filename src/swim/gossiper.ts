@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import { packetBudgetBytes } from "./sender.js";
+import { getPacketBudgetBytes } from "./sender.js";
 
 /**
  * Maximum factor by which the fanout grows when the backlog of user broadcasts exceeds what one
@@ -119,7 +119,9 @@ export class Gossiper {
     const { config, delegate, sender } = this.#ctx;
     if (!this.#hasBroadcasts()) return;
     const { gossipNodes } = config.timing;
-    const backlogPackets = Math.ceil(delegate.broadcasts.pendingBytes / packetBudgetBytes(config));
+    const backlogPackets = Math.ceil(
+      delegate.broadcasts.pendingBytes / getPacketBudgetBytes(config),
+    );
     const packets = Math.max(gossipNodes, Math.min(backlogPackets, maxFanoutMult * gossipNodes));
     const targets = this.#selectTargets(now, this.#cycleIndex, packets);
     this.#cycleIndex = (this.#cycleIndex + 1) % ticksPerCycle;

@@ -5,7 +5,7 @@ import type { RandomSource } from "../base/random.js";
 import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./member.js";
-import type { Observation } from "./observation.js";
+import type { SwimObservation } from "./observation.js";
 
 /**
  * Identifies a TCP connection between the core and its driver. IDs are assigned by the core and
@@ -24,7 +24,7 @@ export type SwimOutput =
   | { readonly kind: "close"; readonly stream: StreamId };
 
 /** The environment of the SWIM core, provided by the agent or the simulator. */
-export interface Host {
+export interface SwimHost {
   readonly timers: Timers;
   /**
    * Timers whose callbacks send packets. Normally the same as {@link timers}. A simulation can
@@ -46,7 +46,7 @@ export interface Host {
   readonly onSuspicionChange?: () => void;
   readonly meter: Meter;
   /** Receives failure detector events. Called synchronously while an input is being handled. */
-  readonly observe?: ((observation: Observation) => void) | undefined;
+  readonly observe?: ((observation: SwimObservation) => void) | undefined;
 }
 
 export type UpdateSource = "gossip" | "exchange" | "join";
@@ -90,7 +90,7 @@ interface UserBroadcasts {
 }
 
 /** Callbacks from SWIM into Serf. They are called synchronously while an input is being handled. */
-export interface Delegate {
+export interface SwimLayerDelegate {
   readonly membership: MemberListener;
   readonly broadcasts: UserBroadcasts;
   /** Returns the encoded tags to advertise. Called at startup and by {@link Swim.updateMeta}. */

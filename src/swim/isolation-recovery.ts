@@ -1,6 +1,6 @@
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
+import { isolationThresholdIntervals, type PrivateVerdict } from "./isolation.js";
 import { pushPullWithRandomPeer } from "./push-pull.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
@@ -34,8 +34,8 @@ export class IsolationRecovery {
    */
   handleContact(now: Instant): void {
     const { config, host, isolation, members } = this.#ctx;
-    const silence = silentProbeIntervals * config.timing.probeInterval;
-    if (config.isolation !== true || !isolation.silentSince(now - silence)) return;
+    const silence = isolationThresholdIntervals * config.timing.probeInterval;
+    if (config.isolation !== true || !isolation.isSilentSince(now - silence)) return;
     // A newly started node's first contact is not the end of an isolation.
     if (!Number.isFinite(isolation.lastContact) && !isolation.hasPrivateState) return;
     // A member that was suspected before the silence may have refuted during it.
@@ -52,7 +52,7 @@ export class IsolationRecovery {
     const { probeInterval, probeTimeout } = config.timing;
     if (generation !== this.#generation || self.leaving) return;
     // Stop if the node is isolated again. The verdicts stay private until the next recovery.
-    if (isolation.silentSince(now - silentProbeIntervals * probeInterval)) return;
+    if (isolation.isSilentSince(now - isolationThresholdIntervals * probeInterval)) return;
     const pending: PrivateVerdict[] = [];
     for (const verdict of this.#getVerdicts()) {
       if (verdict.attempts < maxAttempts) pending.push(verdict);
@@ -95,6 +95,6 @@ export class IsolationRecovery {
 
   #getVerdicts(): PrivateVerdict[] {
     const { isolation, members } = this.#ctx;
-    return isolation.privateVerdicts((name) => members.get(name));
+    return isolation.getPrivateVerdicts((name) => members.get(name));
   }
 }

@@ -37,7 +37,7 @@ import type { MemberRecord, ReadonlyMemberRecord } from "./member.js";
  * Number of probe intervals without any packet after which the node assumes that it is isolated.
  * Such a gap is rare while any peer is reachable.
  */
-export const silentProbeIntervals = 2;
+export const isolationThresholdIntervals = 2;
 
 /** A member that we declared dead while isolated. */
 export interface PrivateVerdict {
@@ -51,7 +51,7 @@ export interface PrivateVerdict {
  * Tracks the time of the last contact with any peer, and the suspicions and verdicts reached since
  * then.
  */
-export class Isolation {
+export class IsolationTracker {
   #lastContact: Instant = Number.NEGATIVE_INFINITY;
   /** Names of the members that became suspect since the last contact, without duplicates. */
   #suspects: string[] = [];
@@ -67,7 +67,7 @@ export class Isolation {
   }
 
   /** Returns true if we have received nothing since `instant`. */
-  silentSince(instant: Instant): boolean {
+  isSilentSince(instant: Instant): boolean {
     return this.#lastContact < instant;
   }
 
@@ -92,7 +92,7 @@ export class Isolation {
   }
 
   /** Returns the private verdicts, after dropping those whose member has returned or been purged. */
-  privateVerdicts(lookup: (name: string) => ReadonlyMemberRecord | undefined): PrivateVerdict[] {
+  getPrivateVerdicts(lookup: (name: string) => ReadonlyMemberRecord | undefined): PrivateVerdict[] {
     for (const [name, verdict] of this.#verdicts) {
       if (!isCurrent(verdict, lookup(name))) this.#verdicts.delete(name);
     }

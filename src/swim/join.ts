@@ -1,7 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { pushPull } from "./push-pull.js";
+import { startPushPull } from "./push-pull.js";
 
 /** The outcome of a join. It succeeded if at least one member was contacted. */
 export interface JoinResult {
@@ -18,7 +18,7 @@ interface JoinFailure {
  * Runs a push/pull with each of `targets` in sequence. Like Serf, it continues after the first
  * success.
  */
-export function joinAll(
+export function joinEachAddress(
   ctx: SwimContext,
   now: Instant,
   targets: readonly Address[],
@@ -31,7 +31,7 @@ export function joinAll(
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    pushPull(ctx, time, address, true, (finishedAt, reason) => {
+    startPushPull(ctx, time, address, true, (finishedAt, reason) => {
       if (reason !== undefined) failures.push({ address, reason });
       joinNext(finishedAt, index + 1);
     });

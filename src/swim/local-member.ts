@@ -13,9 +13,9 @@ import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { UpdateSource } from "./host.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import type { Sender } from "./sender.js";
+import type { PacketSender } from "./sender.js";
 
-type LocalMemberDeps = SwimBaseContext & { readonly sender: Sender };
+type LocalMemberDeps = SwimBaseContext & { readonly sender: PacketSender };
 
 /** A previous address of the local node that some member still has on record. */
 export type PreviousAddress = Pick<SwimMember, "address" | "meta" | "versions">;
@@ -124,7 +124,7 @@ export class LocalMember {
     const { awareness, counters, local, sender } = this.#ctx;
     counters.refutations += 1;
     awareness.apply(1);
-    local.incarnation = refutingIncarnation(
+    local.incarnation = getRefutationIncarnation(
       local.incarnation,
       accusedIncarnation + (this.#hadNameConflict ? 1 : 0),
     );
@@ -138,7 +138,7 @@ export class LocalMember {
   reassert(remoteIncarnation: number): void {
     const { local, sender } = this.#ctx;
     if (this.leaving) return;
-    local.incarnation = refutingIncarnation(local.incarnation, remoteIncarnation + 1);
+    local.incarnation = getRefutationIncarnation(local.incarnation, remoteIncarnation + 1);
     sender.broadcast(this.#aliveMessage(), local.name);
   }
 
@@ -201,7 +201,7 @@ export class LocalMember {
   #broadcastAlive(meta: Bytes, onFinished?: () => void): void {
     const { local, sender } = this.#ctx;
     assert(meta.length <= maxMetaBytes, "Serf must keep the node metadata within maxMetaBytes");
-    local.incarnation = refutingIncarnation(local.incarnation, 0);
+    local.incarnation = getRefutationIncarnation(local.incarnation, 0);
     local.meta = meta;
     sender.broadcast(this.#aliveMessage(), local.name, onFinished);
   }
@@ -211,6 +211,6 @@ export class LocalMember {
  * Returns an incarnation that overrides an accusation at `accused`. Incarnations are uint32, so an
  * accusation at the maximum value, which can only be forged, cannot be refuted.
  */
-export function refutingIncarnation(current: number, accused: number): number {
+export function getRefutationIncarnation(current: number, accused: number): number {
   return Math.min(Math.max(current, accused) + 1, maxIncarnation);
 }

@@ -24,7 +24,7 @@ const retentionMult = 10;
  * member is therefore probed at a random point in the rest of the round, and a prepopulated member
  * needs no slot of its own until it is probed.
  */
-export class Members {
+export class MemberTable {
   /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
   readonly #records: RecordMap<MemberRecord>;
   readonly #ring: ProbeRing;

@@ -1,9 +1,9 @@
 import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { PingMessage } from "../wire/swim-messages.js";
-import { randomAlivePeers, type SwimBaseContext } from "./base-context.js";
-import type { Sender } from "./sender.js";
-import type { Streams } from "./streams.js";
+import { pickRandomAlivePeers, type SwimBaseContext } from "./base-context.js";
+import type { PacketSender } from "./sender.js";
+import type { StreamManager } from "./streams.js";
 
 /**
  * Called exactly once: with true on the first ack, or with false if none arrives within one gossip
@@ -11,7 +11,10 @@ import type { Streams } from "./streams.js";
  */
 type NameProbeCallback = (now: Instant, answered: boolean) => void;
 
-type NameProbeDeps = SwimBaseContext & { readonly sender: Sender; readonly streams: Streams };
+type NameProbeDeps = SwimBaseContext & {
+  readonly sender: PacketSender;
+  readonly streams: StreamManager;
+};
 
 /**
  * Checks whether a node with a given name is running at an address. In every memberlist version, a
@@ -59,7 +62,7 @@ export class NameProbe {
     host.timers.at(now + timeout / 2, () => {
       if (!this.#pending.has(seq)) return;
       sender.sendBare(address, ping);
-      for (const relay of randomAlivePeers(this.#ctx, indirectChecks, name)) {
+      for (const relay of pickRandomAlivePeers(this.#ctx, indirectChecks, name)) {
         sender.sendBare(relay.address, sender.indirectPing(seq, name, address, false));
       }
     });
@@ -81,7 +84,7 @@ export class NameProbe {
  * Probes `name` at all `addresses` in parallel. `done` receives one result per address, in the same
  * order.
  */
-export function probeNameAtAll(
+export function probeNameAtAddresses(
   nameProbe: Pick<NameProbe, "probe">,
   now: Instant,
   name: string,

@@ -1,7 +1,7 @@
 import { type Address, toUnmappedIp } from "../base/address.js";
 import { hash32 } from "../base/random.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
-import type { Members } from "./members.js";
+import type { MemberTable } from "./members.js";
 
 /** Number of neighbours tracked in each direction. The second is a fallback for the first. */
 const neighboursPerSide = 2;
@@ -37,13 +37,13 @@ interface Sides {
  *
  * `GossipExtensions.neighbours` disables the extension.
  */
-export class Neighbours {
-  readonly #members: Members;
+export class RingNeighbours {
+  readonly #members: MemberTable;
   readonly #local: SwimMember;
   /** Computed lazily, and invalidated when a neighbour is removed. */
   #sides: Sides | undefined;
 
-  constructor(members: Members, local: SwimMember) {
+  constructor(members: MemberTable, local: SwimMember) {
     this.#members = members;
     this.#local = local;
   }

@@ -5,13 +5,13 @@ import type { Millis } from "../base/units.js";
  * operators diagnose membership changes. Observations are JSON-serializable and never influence the
  * protocol.
  */
-export type Observation =
-  | ProbeAcked
+export type SwimObservation =
+  | ProbeAckedObservation
   | ProbeReport
   | MemberSuspected
   | SuspicionConfirmed
   | SuspicionCleared
-  | MemberGone
+  | MemberDepartedObservation
   | MemberAppeared
   | MemberMoved
   | AddressMismatch
@@ -28,7 +28,7 @@ interface ObservationBase {
 }
 
 /** A direct ping to `node` was acked in time. */
-export interface ProbeAcked extends ObservationBase {
+export interface ProbeAckedObservation extends ObservationBase {
   readonly kind: "acked";
   readonly rtt: Millis;
 }
@@ -114,7 +114,7 @@ interface SuspicionCleared extends ObservationBase {
 }
 
 /** `node` was marked as failed or left. */
-export interface MemberGone extends ObservationBase {
+export interface MemberDepartedObservation extends ObservationBase {
   readonly kind: "gone";
   readonly state: "failed" | "left";
   /**

@@ -5,8 +5,8 @@ import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js"
 import { ConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
-import { pushPull } from "./push-pull.js";
-import type { SendReply } from "./streams.js";
+import { startPushPull } from "./push-pull.js";
+import type { StreamReplyCallback } from "./streams.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
 /**
@@ -44,7 +44,7 @@ export class PingHandler {
     this.#reconcileSender(now, ping.sourceNode, replyTo);
   }
 
-  handleTcpPing(now: Instant, ping: PingMessage, from: Address, reply: SendReply): void {
+  handleTcpPing(now: Instant, ping: PingMessage, from: Address, reply: StreamReplyCallback): void {
     if (!this.#acceptPing(now, ping, from)) return;
     reply({ kind: "ack", seq: ping.seq, payload: observedIpPayload(ping, from) });
   }
@@ -100,11 +100,14 @@ export class PingHandler {
     const observed = { ip, port: member.address.port };
     if (
       isSameAddress(member.address, observed) ||
-      !this.#mismatchLimiter.shouldReport(now, member, observed)
+      !this.#mismatchLimiter.tryAcquire(now, member, observed)
     )
       return;
-    const [held, seen] = [formatAddress(member.address), formatAddress(observed)];
-    host.observe?.({ kind: "strayed", node, held, seen });
+    const [advertisedAddress, observedAddress] = [
+      formatAddress(member.address),
+      formatAddress(observed),
+    ];
+    host.observe?.({ kind: "strayed", node, held: advertisedAddress, seen: observedAddress });
   }
 
   /**
@@ -130,7 +133,7 @@ export class PingHandler {
     host.timers.at(now + unknownSenderDelay, (time) => {
       if (members.get(node) !== undefined) this.#isSyncing = false;
       else {
-        pushPull(this.#ctx, time, address, false, () => {
+        startPushPull(this.#ctx, time, address, false, () => {
           this.#isSyncing = false;
         });
       }

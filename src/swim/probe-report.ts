@@ -32,7 +32,7 @@ export function reportProbe(
     helpers: probe.relays.map(({ name }) => name),
     nacks: probe.nacks,
     tcp: classifyTcpResult(probe, now >= probe.deadline),
-    unheard: isolation.silentSince(probe.sentAt),
+    unheard: isolation.isSilentSince(probe.sentAt),
     ...(diagnostics.receivedPacket && outcome !== "late" && { heard: true }),
     ...(diagnostics.maxTimerLag >= timerLagThreshold && {
       delay: Math.round(diagnostics.maxTimerLag),

@@ -1,6 +1,6 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { randomAlivePeers } from "./base-context.js";
+import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import { supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
@@ -45,7 +45,7 @@ export class Prober {
   }
 
   /** Records whether a packet came from the target of the current probe, for the probe's report. */
-  notePacketFrom(from: Address): void {
+  recordPacketSource(from: Address): void {
     const probe = this.#current;
     if (probe === undefined || probe.diagnostics.receivedPacket) return;
     if (isSameAddress(probe.target.address, from)) probe.diagnostics.receivedPacket = true;
@@ -63,7 +63,11 @@ export class Prober {
     const probe = this.#current;
     if (config.isolation !== true || probe === undefined) return;
     // A refusal shows that our packets reach the target's host.
-    if (!probe.indirect || probe.refusalState.refusals > 0 || !isolation.silentSince(probe.sentAt))
+    if (
+      !probe.indirect ||
+      probe.refusalState.refusals > 0 ||
+      !isolation.isSilentSince(probe.sentAt)
+    )
       return;
     const { probeTimeout } = config.timing;
     probe.retryDeadline = now + 2 * probeTimeout;
@@ -165,7 +169,7 @@ export class Prober {
     const { config, lifeguard, sender } = this.#ctx;
     const { target } = probe;
     probe.expectedNacks = 0;
-    probe.relays = randomAlivePeers(this.#ctx, config.timing.indirectChecks, target.name);
+    probe.relays = pickRandomAlivePeers(this.#ctx, config.timing.indirectChecks, target.name);
     for (const relay of probe.relays) {
       const wantNack = lifeguard.probe && supportsProtocol(relay, 4);
       if (wantNack) probe.expectedNacks += 1;
@@ -253,7 +257,7 @@ export class Prober {
     if (!accused) {
       host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     }
-    const isIsolated = config.isolation === true && isolation.silentSince(probe.sentAt);
+    const isIsolated = config.isolation === true && isolation.isSilentSince(probe.sentAt);
     const source = isIsolated ? "isolation" : "claim";
     reportProbe(this.#ctx, now, probe, "lost");
     handleSuspect(this.#ctx, now, createSuspectMessage(this.#ctx, name, probe.incarnation), source);

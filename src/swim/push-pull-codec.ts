@@ -22,18 +22,18 @@ export interface OutgoingPushPull {
 /** Converts between the member table and the bytes of a push/pull. */
 export interface PushPullCodec {
   /** Returns the bytes to write to the stream. */
-  seal(message: OutgoingPushPull, sealing: StreamSealOptions): Bytes;
+  seal(message: OutgoingPushPull, sealOptions: StreamSealOptions): Bytes;
   readonly readMembers: MemberListReader;
 }
 
 /** The default codec, which encodes and decodes every member. Only the simulator replaces it. */
 export const defaultPushPullCodec: PushPullCodec = {
-  seal({ include, join, kind, members, userState }, sealing) {
+  seal({ include, join, kind, members, userState }, sealOptions) {
     const pushed: PushNodeState[] = [];
     for (const member of members) {
       if (include === undefined || include(member)) pushed.push(toPushNodeState(member));
     }
-    return sealStream({ kind, join, members: pushed, userState }, sealing);
+    return sealStream({ kind, join, members: pushed, userState }, sealOptions);
   },
   readMembers: readPushNodeStates,
 };

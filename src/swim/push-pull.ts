@@ -1,14 +1,14 @@
 import { type Address, bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
-import { handleAlive, isValidAlive } from "./alive.js";
-import { countDecodeError, randomAlivePeers } from "./base-context.js";
+import { handleAlive, isValidAliveMessage } from "./alive.js";
+import { pickRandomAlivePeers, recordDecodeError } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { UpdateSource } from "./host.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
-import { pushPullInterval } from "./scaling.js";
-import type { SendReply, StreamOutcome } from "./streams.js";
+import { scalePushPullInterval } from "./scaling.js";
+import type { StreamOutcome, StreamReplyCallback } from "./streams.js";
 import { createSuspectMessage, handleDead, handleSuspect } from "./suspect-dead.js";
 
 /*
@@ -52,7 +52,7 @@ const protocols = [
 export function startAntiEntropy(ctx: SwimContext, start: Instant): void {
   const { config, host, members, self, gossipExtensions } = ctx;
   const interval = (): Millis =>
-    pushPullInterval(config.timing.pushPullInterval, members.totalCount);
+    scalePushPullInterval(config.timing.pushPullInterval, members.totalCount);
   const scheduleNext = (now: Instant): void => host.sendTimers.at(now + interval(), onTick);
   const onTick = (now: Instant): void => {
     if (now < self.hiddenUntil) {
@@ -67,7 +67,7 @@ export function startAntiEntropy(ctx: SwimContext, start: Instant): void {
 }
 
 /** Starts a push/pull with `to`. `join` marks it as a request to join the peer's cluster. */
-export function pushPull(
+export function startPushPull(
   ctx: SwimContext,
   now: Instant,
   to: Address,
@@ -96,9 +96,9 @@ export function pushPull(
 export function pushPullWithRandomPeer(ctx: SwimContext, now: Instant): void {
   const { host, self } = ctx;
   if (now < self.hiddenUntil) return;
-  const [peer] = randomAlivePeers(ctx, 1);
+  const [peer] = pickRandomAlivePeers(ctx, 1);
   if (peer === undefined) return;
-  pushPull(ctx, now, peer.address, false, (_time, failure) => {
+  startPushPull(ctx, now, peer.address, false, (_time, failure) => {
     if (failure === undefined) return;
     host.log.warn({ member: peer.name }, `Push/Pull with ${peer.name} failed: ${failure}`);
   });
@@ -110,7 +110,7 @@ export function handlePushPull(
   now: Instant,
   from: Address,
   request: PushPullMessage,
-  reply: SendReply,
+  reply: StreamReplyCallback,
 ): void {
   const { counters, host } = ctx;
   counters.pushPulls += 1;
@@ -157,7 +157,7 @@ function mergeState(
     delegate.mergeRemoteState(now, remote.userState, remote.join, isLocalJoin);
   } catch (error) {
     // The member lists are already merged, and Serf counts such a push/pull as a success.
-    countDecodeError(ctx, peer, error);
+    recordDecodeError(ctx, peer, error);
   }
   return undefined;
 }
@@ -174,7 +174,7 @@ function mergeMember(
   // Unlike gossiped suspect and dead messages, a push/pull entry includes the address, so we can
   // tell that it is not about us.
   const isNameConflict = node === local.name && !isSameAddress(local.address, entry);
-  if (isNameConflict && !self.leaving && isValidAlive({ ...entry, kind: "alive" })) {
+  if (isNameConflict && !self.leaving && isValidAliveMessage({ ...entry, kind: "alive" })) {
     self.reportNameConflict(now, entry, source);
     if (state !== "left") return;
   }

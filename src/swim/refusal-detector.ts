@@ -1,7 +1,7 @@
 import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SuspectMessage } from "../wire/swim-messages.js";
-import { randomAlivePeers } from "./base-context.js";
+import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
 import {
@@ -120,7 +120,7 @@ export class RefusalDetector {
     if (check === undefined) return;
     check.accused = true;
     // Notify some peers directly, because gossip alone would take a few hundred milliseconds.
-    sender.sendToEach(randomAlivePeers(this.#ctx, this.#sampleSize, name), message);
+    sender.sendToEach(pickRandomAlivePeers(this.#ctx, this.#sampleSize, name), message);
     this.#reprobe(now, check);
   }
 
@@ -307,7 +307,7 @@ export class RefusalDetector {
       .flatMap((accuser) => members.get(accuser) ?? [])
       .filter((member) => member !== local && member !== suspect);
     sender.sendToEach(
-      new Set([...accusers, ...randomAlivePeers(this.#ctx, this.#expectedConfirmations, name)]),
+      new Set([...accusers, ...pickRandomAlivePeers(this.#ctx, this.#expectedConfirmations, name)]),
       message,
     );
   }
@@ -322,7 +322,7 @@ export class RefusalDetector {
     ctx.counters.suspicionsShortened += 1;
     declareDead(ctx, now, suspect, "refused");
     ctx.sender.sendToEach(
-      randomAlivePeers(ctx, maxDirectNotifications, suspect.name),
+      pickRandomAlivePeers(ctx, maxDirectNotifications, suspect.name),
       createDeadMessage(ctx, suspect),
     );
   }

@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import { allGossipExtensions, type SwimConfig } from "./config.js";
-import type { Members } from "./members.js";
+import type { MemberTable } from "./members.js";
 
 /**
  * Minimum cluster size used for the retransmit limit. Smaller clusters would transmit only 4 times,
@@ -16,7 +16,7 @@ const pushPullThreshold = 32;
  * Epidemic dissemination needs a logarithmic number of transmissions to reach everyone (SWIM
  * section 4.1).
  */
-export function retransmitLimit(mult: number, memberCount: number): number {
+export function computeRetransmitLimit(mult: number, memberCount: number): number {
   return mult * Math.ceil(Math.log10(memberCount + 1));
 }
 
@@ -25,8 +25,8 @@ export function retransmitLimit(mult: number, memberCount: number): number {
  * We apply a minimum, except when a single tick reaches all peers, where extra transmissions would
  * only slow down a leave.
  */
-export function retransmitClusterSize(
-  { activeCount, totalCount: memberCount }: Pick<Members, "activeCount" | "totalCount">,
+export function getRetransmitClusterSize(
+  { activeCount, totalCount: memberCount }: Pick<MemberTable, "activeCount" | "totalCount">,
   { gossipExtensions, timing }: Pick<SwimConfig, "gossipExtensions" | "timing">,
 ): number {
   const { neighbours } = gossipExtensions ?? allGossipExtensions;
@@ -39,7 +39,11 @@ export function retransmitClusterSize(
  * Returns the minimum suspicion timeout for a cluster of `count` members (Lifeguard,
  * LHA-Suspicion). As in memberlist, the logarithm is truncated to three decimals.
  */
-export function minSuspicionTimeout(mult: number, count: number, probeInterval: Millis): Millis {
+export function computeMinSuspicionTimeout(
+  mult: number,
+  count: number,
+  probeInterval: Millis,
+): Millis {
   const scale = Math.max(1, Math.log10(Math.max(1, count)));
   return (mult * Math.floor(scale * 1_000) * probeInterval) / 1_000;
 }
@@ -48,12 +52,12 @@ export function minSuspicionTimeout(mult: number, count: number, probeInterval: 
  * Scales the push/pull interval with the cluster size, because the cost of each push/pull grows
  * with it.
  */
-export function pushPullInterval(interval: Millis, memberCount: number): Millis {
+export function scalePushPullInterval(interval: Millis, memberCount: number): Millis {
   if (memberCount <= pushPullThreshold) return interval;
   return interval * (Math.ceil(Math.log2(memberCount) - Math.log2(pushPullThreshold)) + 1);
 }
 
 /** Returns the default query timeout. `alive` is the number of members that can respond. */
-export function queryTimeout(gossipInterval: Millis, mult: number, alive: number): Millis {
+export function computeQueryTimeout(gossipInterval: Millis, mult: number, alive: number): Millis {
   return gossipInterval * mult * Math.ceil(Math.log10(alive + 1));
 }

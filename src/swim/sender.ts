@@ -32,7 +32,7 @@ export const userMessageOverheadBytes = compoundPartBytes + 1;
  * receiver supports it. For other packets, memberlist does not look up the receiver and so adds
  * none.
  */
-export class Sender {
+export class PacketSender {
   readonly #ctx: SwimBaseContext;
   readonly #sealOptions: PacketSealOptions;
   readonly #sealOptionsWithChecksum: PacketSealOptions;
@@ -65,7 +65,7 @@ export class Sender {
   /** Sends `message` and piggybacks as many broadcasts as fit. */
   sendWithPiggyback(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
-    const budget = packetBudgetBytes(this.#ctx.config) - frame.length;
+    const budget = getPacketBudgetBytes(this.#ctx.config) - frame.length;
     // Only a forged ping-req with a huge name produces such a large message. Drop it to avoid
     // amplification.
     if (budget < 0) return;
@@ -103,7 +103,7 @@ export class Sender {
 
   /** Sends a packet of queued broadcasts. Returns false if there were none. */
   gossip(to: SwimMember): boolean {
-    const frames = this.#takeBroadcasts(packetBudgetBytes(this.#ctx.config));
+    const frames = this.#takeBroadcasts(getPacketBudgetBytes(this.#ctx.config));
     if (frames.length === 0) return false;
     this.#sendFrame(
       to.address,
@@ -121,7 +121,7 @@ export class Sender {
    */
   broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
     const message = encodePacketMessage(update);
-    if (message.length + compoundPartBytes > packetBudgetBytes(this.#ctx.config)) {
+    if (message.length + compoundPartBytes > getPacketBudgetBytes(this.#ctx.config)) {
       // Only an update with a forged accuser name is this large. It would never fit in a packet and
       // would stay queued forever.
       onFinished?.();
@@ -159,6 +159,6 @@ export class Sender {
  * Returns the number of bytes available for messages in a packet, after the envelope and compound
  * overhead.
  */
-export function packetBudgetBytes(secrets: Pick<SwimConfig, "keyring" | "label">): number {
+export function getPacketBudgetBytes(secrets: Pick<SwimConfig, "keyring" | "label">): number {
   return udpBufferBytes - compoundOverheadBytes - getEnvelopeOverheadBytes(secrets);
 }

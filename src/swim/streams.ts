@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
-import { countDecodeError, type SwimBaseContext } from "./base-context.js";
+import { recordDecodeError, type SwimBaseContext } from "./base-context.js";
 import { recordTraffic } from "./counters.js";
 import type { StreamId } from "./host.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
@@ -32,12 +32,12 @@ export type StreamOutcome =
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
 /** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */
-type StreamHandler = (from: Address, message: StreamMessage, reply: SendReply) => void;
+type StreamHandler = (from: Address, message: StreamMessage, reply: StreamReplyCallback) => void;
 
 /** A message that can be written to a stream. */
 type OutgoingStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushPull;
 
-export type SendReply = (message: OutgoingStreamMessage) => void;
+export type StreamReplyCallback = (message: OutgoingStreamMessage) => void;
 
 /** The status of an outbound connection. */
 export type OutboundStream = Readonly<Pick<OpenStream, "connected" | "ended">>;
@@ -61,7 +61,7 @@ interface OpenStream {
  * Manages TCP connections. Each one carries a single request, usually a single response, and has a
  * deadline.
  */
-export class Streams {
+export class StreamManager {
   /**
    * All open streams. Inbound streams are bounded by `maxInboundStreams`; outbound ones belong to
    * probes, push/pulls and joins.
@@ -131,7 +131,7 @@ export class Streams {
     try {
       message = connection.reader.feed(chunk);
     } catch (error) {
-      const { notifyPeer, message: errorText } = countDecodeError(
+      const { notifyPeer, message: errorText } = recordDecodeError(
         this.#ctx,
         connection.peer,
         error,
@@ -208,7 +208,7 @@ export class Streams {
     try {
       handler(connection.peer, message, (reply) => this.#write(connection, reply));
     } catch (error) {
-      countDecodeError(this.#ctx, connection.peer, error);
+      recordDecodeError(this.#ctx, connection.peer, error);
     }
     this.#close(connection);
   }
@@ -246,11 +246,11 @@ export class Streams {
     const { compression, keyring, label } = config;
     const isInitiator = connection.done !== undefined;
     const nonce = (): Bytes => host.nonce();
-    const sealing = { compression, keyring, label, isInitiator, nonce };
+    const sealOptions = { compression, keyring, label, isInitiator, nonce };
     const bytes =
       message.kind === "push-pull"
-        ? pushPullCodec.seal(message, sealing)
-        : sealStream(message, sealing);
+        ? pushPullCodec.seal(message, sealOptions)
+        : sealStream(message, sealOptions);
     counters.streamBytesSent += bytes.length;
     recordTraffic(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);

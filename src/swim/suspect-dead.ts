@@ -1,7 +1,7 @@
 import type { Instant } from "../base/units.js";
 import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
-import { silentProbeIntervals } from "./isolation.js";
+import { isolationThresholdIntervals } from "./isolation.js";
 import {
   isDeadOrLeft,
   type MemberRecord,
@@ -9,8 +9,8 @@ import {
   type SwimMember,
   type UpdateContext,
 } from "./member.js";
-import type { MemberGone } from "./observation.js";
-import { minSuspicionTimeout } from "./scaling.js";
+import type { MemberDepartedObservation } from "./observation.js";
+import { computeMinSuspicionTimeout } from "./scaling.js";
 import { Suspicion, type SuspicionBounds } from "./suspicion.js";
 
 /* Handles suspect and dead messages, and declares a suspect dead when its suspicion times out. */
@@ -35,7 +35,7 @@ type SuspectVerdict = DeadVerdict | "confirm";
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
 /** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
-export function judgeSuspect(
+export function evaluateSuspectMessage(
   message: SuspectMessage,
   { member, local }: UpdateContext,
 ): SuspectVerdict {
@@ -49,7 +49,7 @@ export function judgeSuspect(
  * Decides how to handle a dead message (memberlist state.go, deadNode). {@link classifyDeadMessage}
  * distinguishes a failure from a graceful leave.
  */
-export function judgeDead(
+export function evaluateDeadMessage(
   message: DeadMessage,
   { member, local, leaving }: UpdateContext,
 ): DeadVerdict {
@@ -62,7 +62,7 @@ export function judgeDead(
  * Returns the state that a dead message implies. A node that declares itself dead has left
  * gracefully.
  */
-export function deadMessageState(message: DeadMessage): "dead" | "left" {
+export function classifyDeadMessage(message: DeadMessage): "dead" | "left" {
   return message.from === message.node ? "left" : "dead";
 }
 
@@ -94,7 +94,7 @@ export function handleSuspect(
 ): void {
   const member = ctx.members.get(message.node);
   if (member === undefined) return;
-  const verdict = judgeSuspect(message, createUpdateContext(ctx, member));
+  const verdict = evaluateSuspectMessage(message, createUpdateContext(ctx, member));
   if (verdict === "accept")
     startSuspicion(ctx, now, ctx.members.getMutable(member), message, source);
   else if (verdict === "confirm") confirmSuspicion(ctx, now, member, message);
@@ -109,14 +109,14 @@ export function handleDead(
   ctx: SwimContext,
   now: Instant,
   message: DeadMessage,
-  reason: MemberGone["why"] = "told",
+  reason: MemberDepartedObservation["why"] = "told",
   onFinished?: () => void,
 ): void {
   const { counters, delegate, host, isolation, members, neighbours, sender } = ctx;
   const { from, incarnation, node } = message;
   const existing = members.get(node);
   if (existing === undefined) return;
-  const verdict = judgeDead(message, createUpdateContext(ctx, existing));
+  const verdict = evaluateDeadMessage(message, createUpdateContext(ctx, existing));
   if (verdict === "refute") refute(ctx, message, false);
   if (verdict !== "accept") return;
   const member = members.getMutable(existing);
@@ -125,7 +125,7 @@ export function handleDead(
   if (isPrivate) isolation.addPrivateVerdict(now, member);
   else sender.broadcast(message, message.node, onFinished);
   const confirmations = member.suspicion?.totalConfirmations ?? 0;
-  const newState = deadMessageState(message);
+  const newState = classifyDeadMessage(message);
   member.incarnation = incarnation;
   member.suspicion = undefined;
   members.setState(member, newState, now);
@@ -187,8 +187,8 @@ export function declareDead(
  * `isolationThresholdIntervals` probe intervals.
  */
 function isIsolated({ config, isolation }: SwimContext, now: Instant): boolean {
-  const since = now - silentProbeIntervals * config.timing.probeInterval;
-  return config.isolation === true && isolation.silentSince(since);
+  const since = now - isolationThresholdIntervals * config.timing.probeInterval;
+  return config.isolation === true && isolation.isSilentSince(since);
 }
 
 function createUpdateContext(
@@ -279,7 +279,7 @@ function confirmSuspicion(
  */
 function suspicionBounds({ config, lifeguard, members }: SwimContext): SuspicionBounds {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;
-  const min = minSuspicionTimeout(suspicionMult, members.activeCount, probeInterval);
+  const min = computeMinSuspicionTimeout(suspicionMult, members.activeCount, probeInterval);
   if (!lifeguard.suspicion) return { min, max: min, expected: 0 };
   const wanted = suspicionMult - 2;
   const expected = members.activeCount - 2 < wanted ? 0 : wanted;

@@ -15,7 +15,7 @@ export interface SuspicionBounds {
  * arrive, so the first few count most (Lifeguard, LHA-Suspicion). It is rounded down to whole
  * milliseconds, as in memberlist.
  */
-export function suspicionTimeout(confirmations: number, bounds: SuspicionBounds): Millis {
+export function computeSuspicionTimeout(confirmations: number, bounds: SuspicionBounds): Millis {
   const { min, max, expected } = bounds;
   if (expected < 1) return min;
   const progress = Math.log(confirmations + 1) / Math.log(expected + 1);
@@ -75,13 +75,13 @@ export class Suspicion {
    * the past.
    */
   get deadline(): Instant {
-    const timeout = suspicionTimeout(this.confirmations, this.#bounds);
+    const timeout = computeSuspicionTimeout(this.confirmations, this.#bounds);
     return Math.max(this.#start + timeout, this.#notBefore);
   }
 
   /** The deadline that applies if no confirmations arrive. */
   get maxDeadline(): Instant {
-    return this.#start + suspicionTimeout(0, this.#bounds);
+    return this.#start + computeSuspicionTimeout(0, this.#bounds);
   }
 
   /** Whether fewer confirmations than expected have arrived. */

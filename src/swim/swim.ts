@@ -4,7 +4,7 @@ import { openPacket } from "../wire/envelope.js";
 import { decodePacket } from "../wire/packet.js";
 import type { NodeState, PacketMessage, StreamMessage } from "../wire/swim-messages.js";
 import { handleAlive } from "./alive.js";
-import { countDecodeError } from "./base-context.js";
+import { recordDecodeError } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
 import {
@@ -14,18 +14,23 @@ import {
   type SwimCounters,
 } from "./counters.js";
 import { Gossiper } from "./gossiper.js";
-import type { Delegate, Host, StreamId } from "./host.js";
+import type { StreamId, SwimHost, SwimLayerDelegate } from "./host.js";
 import { IsolationRecovery } from "./isolation-recovery.js";
-import { type JoinResult, joinAll } from "./join.js";
+import { type JoinResult, joinEachAddress } from "./join.js";
 import type { LocalMember } from "./local-member.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
-import type { Members } from "./members.js";
+import type { MemberTable } from "./members.js";
 import type { NameProbe } from "./name-probe.js";
 import { PingHandler } from "./ping-handler.js";
 import { Prober } from "./prober.js";
-import { handlePushPull, pushPull, pushPullWithRandomPeer, startAntiEntropy } from "./push-pull.js";
+import {
+  handlePushPull,
+  pushPullWithRandomPeer,
+  startAntiEntropy,
+  startPushPull,
+} from "./push-pull.js";
 import { RefusalDetector } from "./refusal-detector.js";
-import type { SendReply, Streams } from "./streams.js";
+import type { StreamManager, StreamReplyCallback } from "./streams.js";
 import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./suspect-dead.js";
 
 /** A suspicion that has not been refuted yet. */
@@ -47,12 +52,12 @@ export interface ActiveSuspicion {
 export class Swim {
   readonly counters: SwimCounters;
   readonly local: SwimMember;
-  readonly members: Pick<Members, "all" | "get" | "activeCount" | "totalCount">;
+  readonly members: Pick<MemberTable, "all" | "get" | "activeCount" | "totalCount">;
   /** Broadcasts the local node's own state. */
   readonly self: LocalMember;
   readonly nameProbe: Pick<NameProbe, "probe">;
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
-  readonly streams: Pick<Streams, "accept" | "handleClose" | "handleConnect">;
+  readonly streams: Pick<StreamManager, "accept" | "handleClose" | "handleConnect">;
   readonly #ctx: SwimContext;
   readonly #pingHandler: PingHandler;
   readonly #gossiper: Gossiper;
@@ -60,7 +65,7 @@ export class Swim {
   readonly #prober: Prober;
   readonly #recovery: IsolationRecovery;
 
-  constructor(config: SwimConfig, host: Host, delegate: Delegate) {
+  constructor(config: SwimConfig, host: SwimHost, delegate: SwimLayerDelegate) {
     const ctx = createSwimContext(config, host, delegate, (now) =>
       pushPullWithRandomPeer(this.#ctx, now),
     );
@@ -132,7 +137,7 @@ export class Swim {
    */
   isIsolated(now: Instant): boolean {
     const { config, isolation, members } = this.#ctx;
-    return members.totalCount > 1 && isolation.silentSince(now - 3 * config.timing.probeInterval);
+    return members.totalCount > 1 && isolation.isSilentSince(now - 3 * config.timing.probeInterval);
   }
 
   start(now: Instant): void {
@@ -163,11 +168,11 @@ export class Swim {
       const [first] = packet.messages;
       if (first !== undefined) kind = classifyPacket(first);
       this.#handleContact(now);
-      this.#prober.notePacketFrom(from);
-      for (const error of packet.errors) countDecodeError(this.#ctx, from, error);
+      this.#prober.recordPacketSource(from);
+      for (const error of packet.errors) recordDecodeError(this.#ctx, from, error);
       for (const message of packet.messages) this.#handlePacketMessage(now, from, message);
     } catch (error) {
-      countDecodeError(this.#ctx, from, error);
+      recordDecodeError(this.#ctx, from, error);
     } finally {
       recordTraffic(counters.traffic.received[kind], datagram.length);
     }
@@ -183,7 +188,7 @@ export class Swim {
 
   /** Joins the cluster through the nodes at `targets`. */
   join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
-    joinAll(this.#ctx, now, targets, done);
+    joinEachAddress(this.#ctx, now, targets, done);
   }
 
   /**
@@ -220,7 +225,7 @@ export class Swim {
 
   /** Starts a push/pull with `address` that is not marked as a join. */
   pushPull(now: Instant, address: Address): void {
-    pushPull(this.#ctx, now, address, false, () => {});
+    startPushPull(this.#ctx, now, address, false, () => {});
   }
 
   /** Sends a user message in a single datagram, with best-effort delivery. */
@@ -299,7 +304,7 @@ export class Swim {
     } catch (error) {
       // An invalid message must not affect the rest of the packet, even if it is the delegate that
       // rejects it.
-      countDecodeError(ctx, from, error);
+      recordDecodeError(ctx, from, error);
     }
   }
 
@@ -307,7 +312,7 @@ export class Swim {
     now: Instant,
     from: Address,
     message: StreamMessage,
-    reply: SendReply,
+    reply: StreamReplyCallback,
   ): void {
     const { delegate, host } = this.#ctx;
     switch (message.kind) {

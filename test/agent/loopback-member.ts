@@ -8,7 +8,7 @@ import type { Bytes } from "../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfEvent } from "../../src/serf/events.js";
 import { Serf } from "../../src/serf/serf.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
@@ -52,7 +52,7 @@ export async function startMember(
       name,
       tags: new Map([["on", bindTo]]),
       bindPort: port,
-      timing: profiles.local,
+      timing: timingProfiles.local,
       keyring: undefined,
       leavePropagateDelay: 100,
       coalescePeriod: 0,

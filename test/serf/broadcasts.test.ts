@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { BroadcastQueues } from "../../src/serf/broadcasts.js";
 import { SerfCounters } from "../../src/serf/counters.js";
-import type { Members } from "../../src/swim/members.js";
+import type { MemberTable } from "../../src/swim/members.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createTestSerfContext } from "../support/serf-context.js";
@@ -14,7 +14,7 @@ class Fixture {
   constructor(clusterSize = 1, keyring?: Keyring) {
     const { counters, log } = this;
     const membership = { size: clusterSize };
-    const swim = { members: { activeCount: 1 } as Members, notifyBroadcast() {} };
+    const swim = { members: { activeCount: 1 } as MemberTable, notifyBroadcast() {} };
     const config = { keyring };
     this.broadcasts = new BroadcastQueues(
       createTestSerfContext({ config, counters, log, membership, swim }),

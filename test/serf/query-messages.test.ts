@@ -5,9 +5,9 @@ import type { Bytes } from "../../src/base/units.js";
 import type { SerfConfig } from "../../src/serf/config.js";
 import { LamportClock } from "../../src/serf/lamport.js";
 import { QueryManager } from "../../src/serf/queries.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import type { SwimMember } from "../../src/swim/member.js";
-import type { Members } from "../../src/swim/members.js";
+import type { MemberTable } from "../../src/swim/members.js";
 import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { makeQueryParams, QueryRecorder } from "../support/query-recorder.js";
@@ -42,7 +42,7 @@ class QuerySender {
       random: { next: () => id / 2 ** 31 },
       clocks: { query: clock },
       swim: {
-        members: { activeCount: members } as Members,
+        members: { activeCount: members } as MemberTable,
         local: { address: loopback } as SwimMember,
       },
       inbox: {
@@ -133,7 +133,7 @@ describe("query timeout", () => {
   test.for(queryTimeout)(
     "with $n members, defaults to $timeout_ms ms",
     ({ n, gossip_ms, timeout_ms }) => {
-      const timing = { ...profiles.lan, gossipInterval: gossip_ms };
+      const timing = { ...timingProfiles.lan, gossipInterval: gossip_ms };
       const sender = new QuerySender({ members: n, config: { timing } });
       for (const timeout of [undefined, 0, -1]) sender.start({ timeout });
       expect(sender.handled.map(({ timeout }) => timeout)).toEqual([

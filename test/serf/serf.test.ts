@@ -3,7 +3,7 @@ import { formatAddress } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
 import type { UserEvent } from "../../src/serf/events.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 import { SerfHarness } from "../support/serf-harness.js";
@@ -20,7 +20,7 @@ function startThreeNodes(seed = 1): [SerfCluster, ClusterNode, ClusterNode, Clus
 function createStalledSerf(): SerfHarness {
   const never = seconds(10_000);
   return new SerfHarness({
-    timing: { ...profiles.lan, gossipInterval: never, probeInterval: never },
+    timing: { ...timingProfiles.lan, gossipInterval: never, probeInterval: never },
   });
 }
 

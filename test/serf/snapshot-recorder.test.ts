@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
 import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
@@ -57,7 +57,7 @@ test("does not record reaps or tag updates", () => {
 
 test("records a member that is pruned while leaving as not-alive", () => {
   // Disable probes so that the member stays alive until it is pruned.
-  const timing = { ...profiles.lan, probeInterval: 1_000_000 };
+  const timing = { ...timingProfiles.lan, probeInterval: 1_000_000 };
   const local = new SerfHarness({ snapshot: emptySnapshot, timing });
   local.receiveAlive("a", 1);
   local.receiveSerf({ kind: "leave", ltime: 9, node: "a", prune: true });

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { minutes, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
 import { World } from "#sim/world.js";
-import { profiles } from "#swim/config.js";
+import { timingProfiles } from "#swim/config.js";
 import { findComponents, findDisagreement } from "./trial/convergence.js";
 import { InvariantMonitor } from "./trial/invariant-monitor.js";
 
@@ -18,7 +18,7 @@ interface Fixture {
 function createFixture(size: number): Fixture {
   const world = new World({ seed: 3 });
   const bounds = { names: size, messages: 10 };
-  const monitor = new InvariantMonitor(world, profiles.lan, bounds);
+  const monitor = new InvariantMonitor(world, timingProfiles.lan, bounds);
   const { faults } = monitor;
   world.observer = monitor;
   const processes = Array.from({ length: size }, (_, index) => {

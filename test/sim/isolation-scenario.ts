@@ -1,7 +1,7 @@
 import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { BalancerSimulation } from "./balancer-simulation.js";
 
 export interface IsolationScenario {
@@ -37,7 +37,7 @@ const observationTime: Millis = seconds(45);
 export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
   const { seed, profile, duration, servers = 4, probe = false, stagger = 0, crash } = scenario;
   const random = new SeededRandom(seed, 0x150);
-  const config = { timing: profiles[profile], isolation: true, compression: false };
+  const config = { timing: timingProfiles[profile], isolation: true, compression: false };
   const sim = new BalancerSimulation(seed, servers, { config, probe });
   const { proxy, world } = sim;
   world.run(seconds(10 + 30 * random.next()));

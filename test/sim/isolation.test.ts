@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 import { type IsolationScenario, runIsolation } from "./isolation-scenario.js";
@@ -56,7 +56,7 @@ test.for(scenarios)("no healthy server is suspected or drained after isolating $
   }
 });
 
-const options = { isolation: true, timing: profiles.local };
+const options = { isolation: true, timing: timingProfiles.local };
 
 describe.for(seeds(4))("isolation detection (SEED=%i)", (seed) => {
   test("the survivor of a two-node cluster detects the crash and accepts the restarted peer", () => {

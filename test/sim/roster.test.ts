@@ -4,7 +4,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { SharedMemberList } from "../../src/sim/engine/roster.js";
 import { type MemberRecord, toPushNodeState } from "../../src/swim/member.js";
 import type { MemberStore } from "../../src/swim/member-store.js";
-import { Members } from "../../src/swim/members.js";
+import { MemberTable } from "../../src/swim/members.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
@@ -38,7 +38,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-function apply(members: Members, action: Step, now: number): void {
+function apply(members: MemberTable, action: Step, now: number): void {
   if (action.kind === "round") {
     const local = members.get("m0") as MemberRecord;
     for (let turn = 0; turn < 14; turn += 1) members.nextToProbe(now, local, graceTime);
@@ -54,7 +54,7 @@ function apply(members: Members, action: Step, now: number): void {
   }
 }
 
-const snapshotView = (members: Members) => ({
+const snapshotView = (members: MemberTable) => ({
   known: members.totalCount,
   here: members.activeCount,
   all: Array.from(members.all(), toPushNodeState).sort((a, b) => (a.node < b.node ? -1 : 1)),
@@ -64,10 +64,10 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const sharedList = new SharedMemberList(names.map(createRecord));
-      const shared = new Members(new SeededRandom(1), 1_000, sharedList.createStore());
+      const shared = new MemberTable(new SeededRandom(1), 1_000, sharedList.createStore());
       shared.getMutable(createRecord("m0"));
-      const untouched = new Members(new SeededRandom(1), 1_000, sharedList.createStore());
-      const plain = new Members(new SeededRandom(1), 1_000);
+      const untouched = new MemberTable(new SeededRandom(1), 1_000, sharedList.createStore());
+      const plain = new MemberTable(new SeededRandom(1), 1_000);
       for (const memberName of names) plain.add(createRecord(memberName));
       for (const [index, action] of steps.entries()) {
         for (const members of [shared, plain]) apply(members, action, 5_000 * index);
@@ -88,7 +88,7 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
 });
 
 test("each probe round visits every live member of a shared list once", () => {
-  const members = new Members(
+  const members = new MemberTable(
     new SeededRandom(1),
     1_000,
     new SharedMemberList(names.map(createRecord)).createStore(),
@@ -120,8 +120,8 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
       (localSteps, remoteSteps, pieceBytes) => {
         const sharedList = new SharedMemberList(names.map(createRecord));
         const [ourStore, theirStore] = [sharedList.createStore(), sharedList.createStore()];
-        const tableAfter = (steps: readonly Step[], store: MemberStore): Members => {
-          const members = new Members(new SeededRandom(1), 1_000, store);
+        const tableAfter = (steps: readonly Step[], store: MemberStore): MemberTable => {
+          const members = new MemberTable(new SeededRandom(1), 1_000, store);
           for (const [index, one] of steps.entries()) apply(members, one, 5_000 * index);
           return members;
         };

@@ -13,13 +13,13 @@ import {
   type ScenarioReport,
 } from "../../src/sim/engine/scenario/run.js";
 import { summariseRuns } from "../../src/sim/engine/scenario/summary.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 
 const baseScenario: Scenario = {
   nodes: 12,
   seed: 1,
   start: "cold",
-  timing: profiles.lan,
+  timing: timingProfiles.lan,
   conditions: defaultNetworkConditions,
   compression: false,
   refusals: true,

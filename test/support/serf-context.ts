@@ -3,7 +3,7 @@ import { createSerfBaseContext } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
 import { MemberEventCoalescer } from "../../src/serf/member-event-coalescer.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { emptyBytes } from "../../src/wire/plain-bytes.js";
 import { RecordedLog } from "./recorded-log.js";
 import { peerAddress } from "./serf-harness.js";
@@ -26,7 +26,7 @@ export function createTestSerfContext(overrides: ContextOverrides = {}): SerfCon
     tags: new Map(),
     advertise: peerAddress(1),
     bindPort: 7_946,
-    timing: profiles.lan,
+    timing: timingProfiles.lan,
     keyring: undefined,
     coalescePeriod: 0,
     quiescentPeriod: 0,

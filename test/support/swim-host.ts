@@ -3,16 +3,16 @@ import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
-import { profiles, type SwimConfig } from "../../src/swim/config.js";
+import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type {
-  Delegate,
-  Host,
   LocalNameConflict,
   StreamId,
+  SwimHost,
+  SwimLayerDelegate,
   SwimOutput,
 } from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
-import type { Observation } from "../../src/swim/observation.js";
+import type { SwimObservation } from "../../src/swim/observation.js";
 import { Swim } from "../../src/swim/swim.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket } from "../../src/wire/envelope.js";
@@ -43,7 +43,7 @@ export function swimConfig(overrides: Partial<SwimConfig> = {}): SwimConfig {
     name: "me",
     advertise: address("10.0.0.1:7946"),
     bindPort: 7_946,
-    timing: profiles.lan,
+    timing: timingProfiles.lan,
     compression: false,
     keyring: undefined,
     label: "",
@@ -53,7 +53,7 @@ export function swimConfig(overrides: Partial<SwimConfig> = {}): SwimConfig {
 }
 
 /** A `Host` that collects outputs in an array. Time advances only when the test runs the timers. */
-export class TestHost implements Host {
+export class TestHost implements SwimHost {
   readonly timers = new TimerQueue();
   readonly sendTimers = this.timers;
   readonly random: SeededRandom;
@@ -61,7 +61,7 @@ export class TestHost implements Host {
   readonly lines: string[] = [];
   readonly log: StructuredLogger;
   readonly meter = new RecordedMeter();
-  readonly observations: Observation[] = [];
+  readonly observations: SwimObservation[] = [];
   #nonces = 0;
 
   constructor(seed = 1) {
@@ -84,7 +84,7 @@ export class TestHost implements Host {
     this.outputs.push(output);
   }
 
-  observe(observation: Observation): void {
+  observe(observation: SwimObservation): void {
     this.observations.push(observation);
   }
 
@@ -95,7 +95,7 @@ export class TestHost implements Host {
 }
 
 /** A `Delegate` that records every callback and returns the values that the test has configured. */
-export class TestDelegate implements Delegate {
+export class TestDelegate implements SwimLayerDelegate {
   readonly membership = this;
   readonly broadcasts = this;
   readonly events: string[] = [];

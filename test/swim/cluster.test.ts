@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { profiles } from "../../src/swim/config.js";
-import { minSuspicionTimeout } from "../../src/swim/scaling.js";
+import { timingProfiles } from "../../src/swim/config.js";
+import { computeMinSuspicionTimeout } from "../../src/swim/scaling.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf-cluster.js";
@@ -40,9 +40,9 @@ function startConverged(options: ClusterOptions) {
  * suspicion may get no confirmations.
  */
 function detectionBound(members: number): number {
-  const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = profiles.lan;
+  const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = timingProfiles.lan;
   const suspicion =
-    minSuspicionTimeout(suspicionMult, members, probeInterval) * suspicionMaxTimeoutMult;
+    computeMinSuspicionTimeout(suspicionMult, members, probeInterval) * suspicionMaxTimeoutMult;
   return 2 * members * probeInterval + 8 * probeInterval + suspicion + 5_000;
 }
 

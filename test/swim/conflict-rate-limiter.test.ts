@@ -12,22 +12,22 @@ test.for([
   { later: minutes(1), news: true },
 ])("shouldReport returns $news for the same conflict $later ms later", ({ later, news }) => {
   const limiter = new ConflictRateLimiter();
-  expect(limiter.shouldReport(5, swimMember("x"), claimed)).toBe(true);
-  expect(limiter.shouldReport(5 + later, swimMember("x"), claimed)).toBe(news);
+  expect(limiter.tryAcquire(5, swimMember("x"), claimed)).toBe(true);
+  expect(limiter.tryAcquire(5 + later, swimMember("x"), claimed)).toBe(news);
 });
 
 test("treats a different address or name as a separate conflict", () => {
   const limiter = new ConflictRateLimiter();
-  expect(limiter.shouldReport(0, swimMember("x"), claimed)).toBe(true);
-  expect(limiter.shouldReport(0, swimMember("x"), address("10.9.9.8:7946"))).toBe(true);
-  expect(limiter.shouldReport(0, swimMember("y"), claimed)).toBe(true);
+  expect(limiter.tryAcquire(0, swimMember("x"), claimed)).toBe(true);
+  expect(limiter.tryAcquire(0, swimMember("x"), address("10.9.9.8:7946"))).toBe(true);
+  expect(limiter.tryAcquire(0, swimMember("y"), claimed)).toBe(true);
 });
 
 test("reports at most 256 conflicts per minute", () => {
   const limiter = new ConflictRateLimiter();
   const countReported = (now: number): number => {
     const pairs = Array.from({ length: 300 }, (_, port) => address(`10.9.9.9:${port + 1}`));
-    return pairs.filter((pair) => limiter.shouldReport(now, swimMember("x"), pair)).length;
+    return pairs.filter((pair) => limiter.tryAcquire(now, swimMember("x"), pair)).length;
   };
   expect([0, minutes(1) - 1, minutes(1)].map(countReported)).toEqual([256, 0, 256]);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, profiles } from "../../src/swim/config.js";
+import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import {
   makeAliveMessage,
   memberState,
@@ -9,7 +9,7 @@ import {
 } from "../support/swim-host.js";
 
 /** Disables probes and push/pull, so that all packets are gossip. */
-const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
+const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
 /** Disables eager gossip, so that broadcasts are sent only on ticks. */
 const tickOnly = { ...allGossipExtensions, eagerGossip: false };
@@ -98,7 +98,7 @@ test("forwards an address in its original encoding", () => {
   });
 });
 
-test.for(Object.entries(profiles))(
+test.for(Object.entries(timingProfiles))(
   "uses the gossip interval and fanout of the %s profile",
   ([, profile]) => {
     const { gossipInterval, gossipNodes } = profile;

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, profiles } from "../../src/swim/config.js";
+import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import type { PushNodeState } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
-const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
+const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
 function addMembers(bench: SwimHarness, from: number, count: number): void {
   for (let number = from; number < from + count; number += 1) {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { fullLifeguard, type LifeguardOptions } from "../../src/swim/config.js";
+import { defaultLifeguardOptions, type LifeguardOptions } from "../../src/swim/config.js";
 import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members, with some Lifeguard components disabled. */
 function setup(peerCount: number, overrides: Partial<LifeguardOptions>): SwimHarness {
-  const lifeguard = { ...fullLifeguard, ...overrides };
+  const lifeguard = { ...defaultLifeguardOptions, ...overrides };
   const started = SwimHarness.started({ lifeguard });
   for (let number = 2; number < 2 + peerCount; number += 1) {
     started.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));

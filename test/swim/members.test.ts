@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import type { MemberRecord } from "../../src/swim/member.js";
-import { Members } from "../../src/swim/members.js";
+import { MemberTable } from "../../src/swim/members.js";
 import type { NodeState } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
@@ -18,8 +18,8 @@ function createRecord(name: string, state: NodeState = "alive", changedAt = 0): 
   };
 }
 
-function createTable(count: number, seed = 1): { members: Members; local: MemberRecord } {
-  const members = new Members(new SeededRandom(seed), 1_000);
+function createTable(count: number, seed = 1): { members: MemberTable; local: MemberRecord } {
+  const members = new MemberTable(new SeededRandom(seed), 1_000);
   const local = createRecord("me");
   members.add(local);
   for (let index = 1; index < count; index += 1) members.add(createRecord(`m${index}`));

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { toMappedIp } from "../../src/base/address.js";
 import { handleAlive } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { Members } from "../../src/swim/members.js";
+import { MemberTable } from "../../src/swim/members.js";
 import { handleDead, handleSuspect } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
@@ -308,7 +308,7 @@ describe("suspicion timeout", () => {
 
 test("rejects new members when the table is full but still updates known ones", () => {
   const host = new TestHost();
-  const members = new Members(host.random, 3);
+  const members = new MemberTable(host.random, 3);
   const ctx = createSwimContext(swimConfig(), host, new TestDelegate(), () => {});
   Object.assign(ctx, { members });
   ctx.self.setAlive(0, noBytes);

@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom, shuffle } from "../../src/base/random.js";
 import type { MemberRecord } from "../../src/swim/member.js";
-import { Members } from "../../src/swim/members.js";
-import { Neighbours } from "../../src/swim/neighbours.js";
+import { MemberTable } from "../../src/swim/members.js";
+import { RingNeighbours } from "../../src/swim/neighbours.js";
 import { noBytes, stockVersions } from "../support/swim-host.js";
 
 function createRecord(number: number): MemberRecord {
@@ -24,15 +24,15 @@ function createRecord(number: number): MemberRecord {
  * different order.
  */
 class NodeView {
-  readonly members: Members;
-  readonly neighbours: Neighbours;
+  readonly members: MemberTable;
+  readonly neighbours: RingNeighbours;
 
   constructor(local: number, count: number) {
     const random = new SeededRandom(local);
-    this.members = new Members(random, 10_000);
+    this.members = new MemberTable(random, 10_000);
     const localRecord = createRecord(local);
     this.members.add(localRecord);
-    this.neighbours = new Neighbours(this.members, localRecord);
+    this.neighbours = new RingNeighbours(this.members, localRecord);
     const peers = Array.from({ length: count }, (_, index) => index).filter((n) => n !== local);
     shuffle(random, peers);
     for (const peer of peers) this.join(peer);
@@ -110,7 +110,7 @@ test("matches a full recomputation after any sequence of joins and failures", ()
           view.neighbours.add(mutable);
         }
       }
-      const recomputed = new Neighbours(view.members, createRecord(0));
+      const recomputed = new RingNeighbours(view.members, createRecord(0));
       for (const rank of [0, 1]) {
         expect(view.names(rank)).toEqual(recomputed.at(rank).map(({ name }) => name));
       }

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { parseIp } from "../../src/base/address.js";
-import { profiles } from "../../src/swim/config.js";
-import type { Observation, ProbeReport } from "../../src/swim/observation.js";
+import { timingProfiles } from "../../src/swim/config.js";
+import type { ProbeReport, SwimObservation } from "../../src/swim/observation.js";
 import type { AliveMessage, DeadMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
 /** A timing profile in which no probe starts during the test. */
-const noProbes = { ...profiles.lan, probeInterval: 1e9 };
+const noProbes = { ...timingProfiles.lan, probeInterval: 1e9 };
 
 /** Adds members m2, m3, ... and clears the observations recorded so far. */
 function addPeers(peerCount: number, bench: SwimHarness): SwimHarness {
@@ -48,7 +48,7 @@ const dead = (node: string, from: string, incarnation = 1): DeadMessage => ({
  * Returns the observations since the last call. Health changes are included only if `health` is
  * set.
  */
-function takeObservations({ host }: SwimHarness, health = false): Observation[] {
+function takeObservations({ host }: SwimHarness, health = false): SwimObservation[] {
   const observations = host.observations.splice(0);
   return observations.filter(({ kind }) => health || kind !== "health");
 }

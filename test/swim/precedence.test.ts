@@ -1,9 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { toMappedIp } from "../../src/base/address.js";
-import { isValidAlive, judgeAlive } from "../../src/swim/alive.js";
-import { refutingIncarnation } from "../../src/swim/local-member.js";
+import { evaluateAliveMessage, isValidAliveMessage } from "../../src/swim/alive.js";
+import { getRefutationIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
-import { deadMessageState, judgeDead, judgeSuspect } from "../../src/swim/suspect-dead.js";
+import {
+  classifyDeadMessage,
+  evaluateDeadMessage,
+  evaluateSuspectMessage,
+} from "../../src/swim/suspect-dead.js";
 import type { AliveMessage, NodeState } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, stockVersions, text } from "../support/swim-host.js";
 
@@ -34,7 +38,10 @@ describe("judgeAlive for a remote member", () => {
     "alive at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       expect(
-        judgeAlive({ ...alive, incarnation }, { ...aboutPeer, member: existingMember(state) }),
+        evaluateAliveMessage(
+          { ...alive, incarnation },
+          { ...aboutPeer, member: existingMember(state) },
+        ),
       ).toBe(verdict);
     },
   );
@@ -45,16 +52,19 @@ describe("judgeAlive for a remote member", () => {
   ])(
     "alive at incarnation $incarnation for an unknown member yields $verdict",
     ({ incarnation, verdict }) => {
-      expect(judgeAlive({ ...alive, incarnation }, { ...aboutPeer, member: undefined })).toBe(
-        verdict,
-      );
+      expect(
+        evaluateAliveMessage({ ...alive, incarnation }, { ...aboutPeer, member: undefined }),
+      ).toBe(verdict);
     },
   );
 
   test("treats the IPv4-mapped form as the same address", () => {
     const ip = toMappedIp(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
-      judgeAlive({ ...alive, ip, incarnation }, { ...aboutPeer, member: existingMember("alive") }),
+      evaluateAliveMessage(
+        { ...alive, ip, incarnation },
+        { ...aboutPeer, member: existingMember("alive") },
+      ),
     );
     expect(verdicts).toEqual(["ignore", "accept"]);
   });
@@ -68,7 +78,7 @@ describe("judgeAlive for a remote member", () => {
   ])("alive with a new address for a $state member yields $verdict", ({ state, verdict }) => {
     for (const change of moved) {
       for (const incarnation of [1, 5, 9]) {
-        const actual = judgeAlive(
+        const actual = evaluateAliveMessage(
           { ...alive, ...change, incarnation },
           { ...aboutPeer, member: existingMember(state) },
         );
@@ -86,11 +96,13 @@ describe("judgeAlive for an expired member", () => {
     (state) => {
       for (const change of [{}, { ip: Uint8Array.of(10, 0, 0, 6) }]) {
         const old = { ...alive, ...change, incarnation: 1 };
-        expect(judgeAlive(old, { ...context, member: existingMember(state) })).toBe("accept");
-        const zeroIncarnation = { ...old, incarnation: 0 };
-        expect(judgeAlive(zeroIncarnation, { ...context, member: existingMember(state) })).toBe(
-          "ignore",
+        expect(evaluateAliveMessage(old, { ...context, member: existingMember(state) })).toBe(
+          "accept",
         );
+        const zeroIncarnation = { ...old, incarnation: 0 };
+        expect(
+          evaluateAliveMessage(zeroIncarnation, { ...context, member: existingMember(state) }),
+        ).toBe("ignore");
       }
     },
   );
@@ -115,13 +127,16 @@ describe("judgeAlive for the local node", () => {
     },
   ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
     expect(
-      judgeAlive({ ...alive, ...change }, { ...aboutSelf, member: existingMember("alive") }),
+      evaluateAliveMessage(
+        { ...alive, ...change },
+        { ...aboutSelf, member: existingMember("alive") },
+      ),
     ).toBe(verdict);
   });
 
   test("ignores alive messages about the local node once it is leaving", () => {
     const context = { ...aboutSelf, leaving: true, expired: true, member: existingMember("left") };
-    expect(judgeAlive({ ...alive, incarnation: 9 }, context)).toBe("ignore");
+    expect(evaluateAliveMessage({ ...alive, incarnation: 9 }, context)).toBe("ignore");
   });
 });
 
@@ -144,7 +159,7 @@ test.for<{ change: Partial<AliveMessage>; sound: boolean; why: string }>([
   { why: "more than a packet carries", change: { meta: new Uint8Array(1_300) }, sound: false },
   { why: "a name that no packet carries", change: { node: "n".repeat(2_000) }, sound: false },
 ])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
-  expect(isValidAlive({ ...alive, ...change })).toBe(sound);
+  expect(isValidAliveMessage({ ...alive, ...change })).toBe(sound);
 });
 
 describe("judgeSuspect", () => {
@@ -161,22 +176,30 @@ describe("judgeSuspect", () => {
     "suspect at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeSuspect(suspect, { ...aboutPeer, member: existingMember(state) })).toBe(verdict);
+      expect(evaluateSuspectMessage(suspect, { ...aboutPeer, member: existingMember(state) })).toBe(
+        verdict,
+      );
     },
   );
 
   test("ignores an unknown member and refutes a current suspicion of the local node", () => {
     const suspect = { kind: "suspect", node: "m5", incarnation: 5, from: "x" } as const;
-    expect(judgeSuspect(suspect, { ...aboutPeer, member: undefined })).toBe("ignore");
-    expect(judgeSuspect(suspect, { ...aboutSelf, member: existingMember("alive") })).toBe("refute");
+    expect(evaluateSuspectMessage(suspect, { ...aboutPeer, member: undefined })).toBe("ignore");
+    expect(evaluateSuspectMessage(suspect, { ...aboutSelf, member: existingMember("alive") })).toBe(
+      "refute",
+    );
     expect(
-      judgeSuspect(
+      evaluateSuspectMessage(
         { ...suspect, incarnation: 4 },
         { ...aboutSelf, member: existingMember("alive") },
       ),
     ).toBe("ignore");
     expect(
-      judgeSuspect(suspect, { ...aboutSelf, leaving: true, member: existingMember("left") }),
+      evaluateSuspectMessage(suspect, {
+        ...aboutSelf,
+        leaving: true,
+        member: existingMember("left"),
+      }),
     ).toBe("ignore");
   });
 });
@@ -193,24 +216,28 @@ describe("judgeDead", () => {
     "dead at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeDead(dead, { ...aboutPeer, member: existingMember(state) })).toBe(verdict);
+      expect(evaluateDeadMessage(dead, { ...aboutPeer, member: existingMember(state) })).toBe(
+        verdict,
+      );
     },
   );
 
   test("refutes a dead message about the local node from any sender, unless leaving", () => {
     for (const from of ["x", "m5"]) {
       const dead = { kind: "dead", node: "m5", incarnation: 5, from } as const;
-      expect(judgeDead(dead, { ...aboutSelf, member: existingMember("alive") })).toBe("refute");
+      expect(evaluateDeadMessage(dead, { ...aboutSelf, member: existingMember("alive") })).toBe(
+        "refute",
+      );
       expect(
-        judgeDead(dead, { ...aboutSelf, leaving: true, member: existingMember("alive") }),
+        evaluateDeadMessage(dead, { ...aboutSelf, leaving: true, member: existingMember("alive") }),
       ).toBe("accept");
     }
   });
 
   test("maps a self-declared dead message to left and any other to dead", () => {
     const dead = { kind: "dead", node: "m5", incarnation: 5 } as const;
-    expect(deadMessageState({ ...dead, from: "m5" })).toBe("left");
-    expect(deadMessageState({ ...dead, from: "m6" })).toBe("dead");
+    expect(classifyDeadMessage({ ...dead, from: "m5" })).toBe("left");
+    expect(classifyDeadMessage({ ...dead, from: "m6" })).toBe("dead");
   });
 });
 
@@ -222,7 +249,7 @@ test.for([
 ])(
   "refutes an accusation at $accused from incarnation $own with $refuting",
   ({ own, accused, refuting }) => {
-    expect(refutingIncarnation(own, accused)).toBe(refuting);
+    expect(getRefutationIncarnation(own, accused)).toBe(refuting);
   },
 );
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { bytesEqual } from "../../src/base/address.js";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import type { AckMessage, IndirectPingMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
@@ -34,7 +34,7 @@ describe("direct ping", () => {
   });
 
   test("piggybacks broadcasts after the ping and adds no checksum", () => {
-    const bench = SwimHarness.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
+    const bench = SwimHarness.started({ timing: { ...timingProfiles.lan, gossipInterval: 1e9 } });
     bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     const packet = bench.runUntilSent("ping");
     expect(packet.checksum).toBe(false);
@@ -228,7 +228,7 @@ test("sends no probes when there are no peers", () => {
   expect(bench.swim.counters).toMatchObject({ probes: 0, packetsSent: 0 });
 });
 
-test.for(Object.entries(profiles))(
+test.for(Object.entries(timingProfiles))(
   "uses the probe interval and timeout of the %s profile",
   ([, timing]) => {
     const bench = SwimHarness.started({ timing });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, profiles } from "../../src/swim/config.js";
+import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import type { PushNodeState, PushPullMessage } from "../../src/wire/swim-messages.js";
@@ -202,7 +202,7 @@ describe("join", () => {
 });
 
 describe("periodic push/pull", () => {
-  const timing = { ...profiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
+  const timing = { ...timingProfiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
   /** Disables join storm sync, so that joins trigger no extra push/pull. */
   const gossipExtensions = { ...allGossipExtensions, joinStormSync: false };
 

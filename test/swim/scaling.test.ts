@@ -1,56 +1,56 @@
 import { describe, expect, test } from "vitest";
 import {
-  minSuspicionTimeout,
-  pushPullInterval,
-  queryTimeout,
-  retransmitLimit,
+  computeMinSuspicionTimeout,
+  computeQueryTimeout,
+  computeRetransmitLimit,
+  scalePushPullInterval,
 } from "../../src/swim/scaling.js";
-import { suspicionTimeout } from "../../src/swim/suspicion.js";
+import { computeSuspicionTimeout } from "../../src/swim/suspicion.js";
 import formulas from "../fixtures/vectors/formulas.json" with { type: "json" };
 
 describe("scaling formulas recorded from memberlist and Serf", () => {
   test.for(formulas.suspicionTimeout)(
     "computes the minimum suspicion timeout for $n members ($mult × $interval_ms ms)",
     (row) => {
-      expect(minSuspicionTimeout(row.mult, row.n, row.interval_ms)).toBe(row.timeout_ms);
+      expect(computeMinSuspicionTimeout(row.mult, row.n, row.interval_ms)).toBe(row.timeout_ms);
     },
   );
 
   test.for(formulas.retransmitLimit)(
     "computes the retransmit limit for $n members with multiplier $mult",
     (row) => {
-      expect(retransmitLimit(row.mult, row.n)).toBe(row.limit);
+      expect(computeRetransmitLimit(row.mult, row.n)).toBe(row.limit);
     },
   );
 
   test.for(formulas.pushPullScale)("scales the push/pull interval for $n members", (row) => {
-    expect(pushPullInterval(row.interval_ms, row.n)).toBe(row.scaled_ms);
+    expect(scalePushPullInterval(row.interval_ms, row.n)).toBe(row.scaled_ms);
   });
 
   test.for(formulas.queryTimeout)("computes the query timeout for $n members", (row) => {
-    expect(queryTimeout(row.gossip_ms, row.mult, row.n)).toBe(row.timeout_ms);
+    expect(computeQueryTimeout(row.gossip_ms, row.mult, row.n)).toBe(row.timeout_ms);
   });
 
   test.for(formulas.remainingSuspicion)(
     "computes the remaining suspicion time with $confirmations of $k confirmations after $elapsed_ms ms",
     (row) => {
       const bounds = { min: row.min_ms, max: row.max_ms, expected: row.k };
-      const remaining = suspicionTimeout(row.confirmations, bounds) - row.elapsed_ms;
+      const remaining = computeSuspicionTimeout(row.confirmations, bounds) - row.elapsed_ms;
       expect(remaining).toBe(row.remaining_ms);
     },
   );
 });
 
 test("transmits a broadcast 4 times with 9 members and 8 times with 10", () => {
-  expect([retransmitLimit(4, 9), retransmitLimit(4, 10)]).toEqual([4, 8]);
+  expect([computeRetransmitLimit(4, 9), computeRetransmitLimit(4, 10)]).toEqual([4, 8]);
 });
 
 test.for([100, 1_000, 10_000, 100_000, 1_000_000])(
   "steps at exactly %i members, as in Go",
   (members) => {
     const digits = String(members).length - 1;
-    expect(retransmitLimit(1, members - 1)).toBe(digits);
-    expect(retransmitLimit(1, members)).toBe(digits + 1);
-    expect(minSuspicionTimeout(1, members, 1_000)).toBe(digits * 1_000);
+    expect(computeRetransmitLimit(1, members - 1)).toBe(digits);
+    expect(computeRetransmitLimit(1, members)).toBe(digits + 1);
+    expect(computeMinSuspicionTimeout(1, members, 1_000)).toBe(digits * 1_000);
   },
 );

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
@@ -92,7 +92,7 @@ describe("piggybacking", () => {
   }
 
   test("does not ask the delegate for broadcasts if no space is left", () => {
-    const bench = SwimHarness.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
+    const bench = SwimHarness.started({ timing: { ...timingProfiles.lan, gossipInterval: 1e9 } });
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 60);
     bench.delegate.queued = [text("x")];
     bench.receive("10.0.0.2:7946", ping);

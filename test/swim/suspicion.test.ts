@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Suspicion, suspicionTimeout } from "../../src/swim/suspicion.js";
+import { computeSuspicionTimeout, Suspicion } from "../../src/swim/suspicion.js";
 
 test.for([
   { confirmations: 0, timeout: 30_000 },
@@ -8,12 +8,14 @@ test.for([
 ])(
   "returns a timeout of $timeout ms after $confirmations confirmations",
   ({ confirmations, timeout }) => {
-    expect(suspicionTimeout(confirmations, { min: 2_000, max: 30_000, expected: 3 })).toBe(timeout);
+    expect(computeSuspicionTimeout(confirmations, { min: 2_000, max: 30_000, expected: 3 })).toBe(
+      timeout,
+    );
   },
 );
 
 test("uses the minimum timeout if no confirmations are expected", () => {
-  expect(suspicionTimeout(0, { min: 4_000, max: 24_000, expected: 0 })).toBe(4_000);
+  expect(computeSuspicionTimeout(0, { min: 4_000, max: 24_000, expected: 0 })).toBe(4_000);
 });
 
 test("counts each new accuser once, up to the expected number of confirmations", () => {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
-import { profiles } from "../../src/swim/config.js";
+import { timingProfiles } from "../../src/swim/config.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import type { PacketMessage } from "../../src/wire/swim-messages.js";
 import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = "10.0.0.2:7946";
-const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
+const timing = { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
 /** Returns a completion callback and the list of results that it has received. */
 function recordOutcomes(): { seen: boolean[]; done: (inTime: boolean) => void } {

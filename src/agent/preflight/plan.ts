@@ -4,7 +4,7 @@ import type { WarningCallback } from "../../base/trailing-data.js";
 import type { HttpAddress } from "../../http/server.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
-import { profiles, type Timing } from "../../swim/config.js";
+import { type TimingProfile, timingProfiles } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { Config } from "../config/config.js";
@@ -41,7 +41,7 @@ export interface AgentPlan {
    */
   readonly choosesAddress: boolean;
   /** The protocol timing of the configured profile. */
-  readonly timing: Timing;
+  readonly timing: TimingProfile;
   readonly metricServers: MetricServers;
   /** The HTTP listen addresses. Empty if HTTP is disabled. */
   readonly http: readonly HttpAddress[];
@@ -101,8 +101,9 @@ export async function planAgent(config: Config, warn?: WarningCallback): Promise
  * Returns the timing of the configured profile. Throws {@link OperatorError} if the profile is
  * unknown.
  */
-export function getProfileTiming({ profile }: Pick<Settings, "profile">): Timing {
-  if (Object.hasOwn(profiles, profile)) return profiles[profile as keyof typeof profiles];
+export function getProfileTiming({ profile }: Pick<Settings, "profile">): TimingProfile {
+  if (Object.hasOwn(timingProfiles, profile))
+    return timingProfiles[profile as keyof typeof timingProfiles];
   throw new OperatorError(`Unknown profile: ${profile}`);
 }
 

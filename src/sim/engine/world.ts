@@ -6,7 +6,7 @@ import type { Bytes, Instant, Millis } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import { profiles } from "../../swim/config.js";
+import { timingProfiles } from "../../swim/config.js";
 import type { DiskOutcome } from "./disk.js";
 import { addressToInt, HostTable, type WorldNode } from "./hosts.js";
 import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
@@ -121,7 +121,7 @@ export class World {
       tags: new Map(),
       advertise: node.address,
       bindPort: node.address.port,
-      timing: profiles.lan,
+      timing: timingProfiles.lan,
       keyring: undefined,
       ...this.#options.config,
       ...options.config,

@@ -1,9 +1,9 @@
 import type { Millis } from "../../base/units.js";
-import type { profiles } from "../../swim/config.js";
+import type { timingProfiles } from "../../swim/config.js";
 import type { Scenario } from "../engine/scenario/run.js";
 import type { SizeSummary } from "../engine/scenario/summary.js";
 
-export type ProfileName = keyof typeof profiles;
+export type ProfileName = keyof typeof timingProfiles;
 
 /** The parameters that differ between the compared clusters. */
 export type ClusterSize = Pick<

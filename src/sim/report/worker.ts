@@ -1,6 +1,6 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../base/errors.js";
-import { profiles } from "../../swim/config.js";
+import { timingProfiles } from "../../swim/config.js";
 import { sumBy } from "../engine/scenario/quantiles.js";
 import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
 import { summariseRuns } from "../engine/scenario/summary.js";
@@ -28,7 +28,7 @@ function runSize(size: ClusterSize): SizeResult {
 }
 
 function runOne(size: ClusterSize, seed: number): ScenarioReport {
-  const scenario = { ...common, ...size, seed, timing: profiles[common.profile] };
+  const scenario = { ...common, ...size, seed, timing: timingProfiles[common.profile] };
   const work = estimateWork(size);
   const report = runScenario(scenario, (fraction) => {
     const now = performance.now();

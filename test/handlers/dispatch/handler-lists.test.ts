@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/base/random.js";
 import { minutes, seconds } from "../../../src/base/units.js";
-import { profiles } from "../../../src/swim/config.js";
+import { timingProfiles } from "../../../src/swim/config.js";
 import { serverListFilters } from "../../support/model-script.js";
 import { SerfHarness } from "../../support/serf-harness.js";
 import { SlowScript } from "../../support/slow-script.js";
@@ -37,7 +37,7 @@ const steps = fc.array(
  */
 class MembershipScenario {
   readonly lone = new SerfHarness({
-    timing: { ...profiles.lan, probeInterval: minutes(100_000) },
+    timing: { ...timingProfiles.lan, probeInterval: minutes(100_000) },
     reapInterval: seconds(5),
     reconnectTimeout: seconds(40),
     tombstoneTimeout: seconds(20),

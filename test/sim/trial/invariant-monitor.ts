@@ -3,7 +3,7 @@ import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { SimProcess } from "#sim/process.js";
 import type { World, WorldObserver } from "#sim/world.js";
-import type { Timing } from "#swim/config.js";
+import type { TimingProfile } from "#swim/config.js";
 import {
   type ClusterTotals,
   checkBounds,
@@ -32,7 +32,7 @@ const conflictWindow: Millis = 30_000;
 const minHealthyTime: Millis = 10_000;
 
 /** Creates the invariant checks and monitoring state for one process. */
-function createProcessChecks(process: SimProcess, timing: Timing) {
+function createProcessChecks(process: SimProcess, timing: TimingProfile) {
   return {
     checkIncarnations: incarnationCheck(process, timing.gossipToTheDeadTime),
     checkClocks: clockCheck(process, process.recovered),
@@ -54,7 +54,7 @@ function createProcessChecks(process: SimProcess, timing: Timing) {
  */
 export class InvariantMonitor implements WorldObserver {
   readonly #world: World;
-  readonly #timing: Timing;
+  readonly #timing: TimingProfile;
   readonly #bounds: ClusterTotals;
   readonly faults = new FaultTracker();
   /** The checks of every process that has ever run. */
@@ -66,7 +66,7 @@ export class InvariantMonitor implements WorldObserver {
    */
   falseAlarms = 0;
 
-  constructor(world: World, timing: Timing, bounds: ClusterTotals) {
+  constructor(world: World, timing: TimingProfile, bounds: ClusterTotals) {
     this.#world = world;
     this.#timing = timing;
     this.#bounds = bounds;
@@ -168,7 +168,7 @@ export class InvariantMonitor implements WorldObserver {
  * Returns the fault-free time after which no member should consider another failed: the longest
  * suspicion timeout of a small cluster plus two push/pull intervals.
  */
-function getQuietPeriod(timing: Timing): Millis {
+function getQuietPeriod(timing: TimingProfile): Millis {
   const { probeInterval, pushPullInterval, suspicionMaxTimeoutMult, suspicionMult } = timing;
   const suspicion = 1.5 * suspicionMult * probeInterval * suspicionMaxTimeoutMult;
   return Math.max(120_000, suspicion + 2 * pushPullInterval);

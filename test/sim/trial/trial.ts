@@ -3,7 +3,7 @@ import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
 import { type StartOptions, World, type WorldNode } from "#sim/world.js";
-import { profiles } from "#swim/config.js";
+import { timingProfiles } from "#swim/config.js";
 import { Violation } from "./checkers.js";
 import {
   findComponents,
@@ -71,7 +71,7 @@ class Trial {
     this.#plan = plan;
     this.#createSerf = createSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
-    const timing = profiles[profile];
+    const timing = timingProfiles[profile];
     const config = { timing, ...settings };
     const world = new World({ seed, conditions, config, history: this.#trace });
     this.#world = world;

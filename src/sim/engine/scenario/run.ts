@@ -2,8 +2,8 @@ import { assert } from "../../../base/errors.js";
 import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { Serf } from "../../../serf/serf.js";
-import type { Timing } from "../../../swim/config.js";
-import { minSuspicionTimeout } from "../../../swim/scaling.js";
+import type { TimingProfile } from "../../../swim/config.js";
+import { computeMinSuspicionTimeout } from "../../../swim/scaling.js";
 import { encodeText } from "../../../wire/text.js";
 import type { NetworkConditions } from "../network.js";
 import type { SimProcess } from "../process.js";
@@ -29,7 +29,7 @@ export interface Scenario {
    * converged cluster.
    */
   readonly start: "cold" | "settled";
-  readonly timing: Timing;
+  readonly timing: TimingProfile;
   readonly conditions: NetworkConditions;
   readonly compression: boolean;
   /** Whether refused connections count as evidence of a crash. */
@@ -297,7 +297,7 @@ function areComplete(trackers: ReadonlyMap<number, DisseminationTracker>): boole
  */
 function getMaxWatchTime(scenario: Scenario): Millis {
   const { killSpread, nodes, stallTime, stalled, timing } = scenario;
-  const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
+  const suspicion = computeMinSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const stall = stalled > 0 ? stallTime : 0;
   const longest = suspicion * timing.suspicionMaxTimeoutMult + 10 * timing.probeInterval;
   return longest + killSpread + stall;
@@ -306,7 +306,7 @@ function getMaxWatchTime(scenario: Scenario): Millis {
 /** Estimates the virtual duration of a run, for progress reporting. */
 function estimateDuration(scenario: Scenario): Millis {
   const { nodes, start, steady, timing, watch } = scenario;
-  const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
+  const suspicion = computeMinSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const joining = start === "cold" ? seconds(10) : 0;
   const watching = watch ?? suspicion + 3 * timing.probeInterval + falsePositiveGrace;
   return joining + minSettleTime + steady + seconds(5) + scenario.killSpread + watching;
