@@ -42,7 +42,7 @@ export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "random">
 export type SerfState = "alive" | "leaving" | "left";
 
 /** Mutable state of the local node. */
-export class LocalState {
+export class LocalNodeState {
   /** Time of the input that is currently being handled. */
   now: Instant = 0;
   outbox: SerfOutput[] = [];
@@ -69,7 +69,7 @@ export class LocalState {
 export interface SerfBaseContext {
   readonly config: SerfConfig;
   /** This node's mutable state, including the outputs that the driver has yet to drain. */
-  readonly localState: LocalState;
+  readonly localState: LocalNodeState;
   /** The Lamport clocks for join and leave intents, user events and queries. */
   readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
   /** The sink for Serf's telemetry. */
@@ -109,7 +109,7 @@ export function createSerfBaseContext(
 ): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
   const { meter = noopMeter, random } = host;
-  const localState = new LocalState(config.tags);
+  const localState = new LocalNodeState(config.tags);
   const clocks = {
     member: new LamportClock(),
     event: new LamportClock(),

@@ -3,7 +3,7 @@ import { hours, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
 import type { MemberStore } from "../swim/member-store.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { LastEmitted } from "./events.js";
+import type { EmittedMemberState } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
 import type { SerfStateCodec } from "./state-codec.js";
@@ -32,13 +32,19 @@ export interface SerfStores {
   readonly membership: RecordMap<MembershipRecord>;
   readonly codec: SerfStateCodec;
   /** The last state emitted to event consumers for each member. */
-  readonly lastEmitted: RecordMap<LastEmitted>;
+  readonly lastEmitted: RecordMap<EmittedMemberState>;
   /** A Lamport time that the member clock witnesses at startup. */
   readonly time: LamportTime;
 }
 
 /** The keys of the configuration fields that have no default. */
-export type SerfIdentity = "name" | "tags" | "advertise" | "bindPort" | "timing" | "keyring";
+export type RequiredSerfConfigKey =
+  | "name"
+  | "tags"
+  | "advertise"
+  | "bindPort"
+  | "timing"
+  | "keyring";
 
 /** Serf's tunable settings and their defaults. */
 const tuning = {
@@ -85,7 +91,7 @@ const tuning = {
 };
 
 /** The defaults of Serf's agent. */
-export const serfDefaults: Omit<SerfConfig, SerfIdentity> = {
+export const serfDefaults: Omit<SerfConfig, RequiredSerfConfigKey> = {
   compression: true,
   label: "",
   ...tuning,

@@ -9,7 +9,7 @@ import { Membership } from "./membership.js";
 import { createVersionVector } from "./membership-record.js";
 import { QueryManager } from "./queries.js";
 import { QueryInbox } from "./query-inbox.js";
-import { UserEvents } from "./user-events.js";
+import { UserEventManager } from "./user-events.js";
 
 /**
  * The state and components that the protocol code of one Serf node shares.
@@ -25,7 +25,7 @@ export interface SerfContext extends SerfBaseContext {
   /** The broadcast queues for intents, user events and queries. */
   readonly broadcasts: BroadcastQueues;
   /** Sends, deduplicates and delivers user events. */
-  readonly userEvents: UserEvents;
+  readonly userEvents: UserEventManager;
   /** The queries that this node has started, and their responses. */
   readonly queries: QueryManager;
   /** The queries that this node has received. */
@@ -52,7 +52,7 @@ export function createSerfContext(
   ctx.memberEvents = new MemberEventCoalescer(ctx);
   ctx.membership = new Membership(ctx);
   ctx.broadcasts = new BroadcastQueues(ctx);
-  ctx.userEvents = new UserEvents(ctx);
+  ctx.userEvents = new UserEventManager(ctx);
   ctx.queries = new QueryManager(ctx);
   ctx.inbox = new QueryInbox(ctx);
   const swimConfig = {

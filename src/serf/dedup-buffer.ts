@@ -119,7 +119,7 @@ export class DedupBuffer<T> {
 }
 
 /** Counts and logs a user event or query that was dropped. */
-export function recordDropped(
+export function recordDroppedMessage(
   { clocks, counters, log }: SerfBaseContext,
   kind: "event" | "query",
   { ltime, name }: UserEventMessage | QueryMessage,

@@ -46,10 +46,10 @@ export type SerfOutput =
   | { readonly kind: "stop"; readonly reason: string };
 
 /** A member's status as a handler would infer it from events. */
-export type Presence = "here" | "left" | "failed";
+export type MemberPresence = "here" | "left" | "failed";
 
 /** The last member state that was emitted to event consumers. */
-export interface LastEmitted {
-  readonly presence: Presence;
+export interface EmittedMemberState {
+  readonly presence: MemberPresence;
   readonly member: Member;
 }

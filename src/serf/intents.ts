@@ -2,9 +2,9 @@ import type { Instant, Millis } from "../base/units.js";
 import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.js";
 
 /** A member's announced intention to join or leave. */
-export type Intent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;
+export type MemberIntent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;
 
-interface BufferedIntent extends Intent {
+interface BufferedIntent extends MemberIntent {
   readonly receivedAt: Instant;
 }
 
@@ -35,7 +35,7 @@ export class IntentBuffer {
   }
 
   /** Buffers an intent. Returns true if it was stored as the latest one for `name`. */
-  add(now: Instant, name: string, intent: Intent): boolean {
+  add(now: Instant, name: string, intent: MemberIntent): boolean {
     const existing = this.#get(now, name);
     if (existing === undefined && this.#intents.size >= maxIntents) return false;
     if (existing !== undefined && intent.ltime <= existing.ltime) return false;
@@ -44,7 +44,7 @@ export class IntentBuffer {
   }
 
   /** Removes and returns the buffered intent of a member that has just joined. */
-  take(now: Instant, name: string): Intent | undefined {
+  take(now: Instant, name: string): MemberIntent | undefined {
     const intent = this.#get(now, name);
     this.#intents.delete(name);
     return intent;

@@ -7,8 +7,8 @@ import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
-import { handleKeyChange, handleListKeys, keyChanges } from "./key-query-handler.js";
-import { encodeReply, type ReplyDeps, sendResponse } from "./query-replies.js";
+import { handleKeyChange, handleListKeys, keyChangeOperations } from "./key-query-handler.js";
+import { encodeQueryReply, type QueryReplyDeps, sendQueryResponse } from "./query-replies.js";
 
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */
 const internalPrefix = "_serf_";
@@ -27,10 +27,7 @@ export function isInternalQuery(name: string): boolean {
  * Throws {@link OperatorError} if a user query has a reserved internal name. A ping without a
  * payload is allowed.
  */
-export function rejectInternalQuery({
-  name,
-  payload,
-}: Pick<QueryMessage, "name" | "payload">): void {
+export function validateUserQuery({ name, payload }: Pick<QueryMessage, "name" | "payload">): void {
   if (!isInternalQuery(name)) return;
   const isPing = name === `${internalPrefix}ping`;
   // Serf 0.9.4 treats an empty payload as no payload.
@@ -40,10 +37,10 @@ export function rejectInternalQuery({
 
 /** Responds to Serf's internal queries. */
 export class InternalQueryHandler {
-  readonly #ctx: ReplyDeps;
+  readonly #ctx: QueryReplyDeps;
   #activeVerifications = 0;
 
-  constructor(ctx: ReplyDeps) {
+  constructor(ctx: QueryReplyDeps) {
     this.#ctx = ctx;
   }
 
@@ -52,13 +49,13 @@ export class InternalQueryHandler {
     const ctx = this.#ctx;
     const { config, log } = ctx;
     const respond = (response: Bytes | undefined): void => {
-      const reason = response && sendResponse(ctx, query, response);
+      const reason = response && sendQueryResponse(ctx, query, response);
       if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
     };
     const fits = (response: Bytes): boolean =>
-      encodeReply(ctx, query, response).length <= config.queryResponseSizeLimit;
+      encodeQueryReply(ctx, query, response).length <= config.queryResponseSizeLimit;
     const name = query.name.slice(internalPrefix.length);
-    const change = keyChanges.find((candidate) => name === `${candidate}-key`);
+    const change = keyChangeOperations.find((candidate) => name === `${candidate}-key`);
     if (change !== undefined) respond(handleKeyChange(ctx, change, query.payload));
     else if (name === "list-keys") respond(handleListKeys(ctx, fits));
     else if (name === "conflict")

@@ -6,7 +6,7 @@ import { emptyBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import { defaultQueryParams } from "./queries.js";
+import { createDefaultQueryParams } from "./queries.js";
 
 type KeyResult = Pick<KeyResponse, "keys" | "message" | "result">;
 
@@ -86,7 +86,7 @@ function runKeyQuery(
     }
   };
   const name = `_serf_${operation}-key${operation === "list" ? "s" : ""}`;
-  const params = defaultQueryParams(name, encodeSerfMessage({ kind: "key-request", key }));
+  const params = createDefaultQueryParams(name, encodeSerfMessage({ kind: "key-request", key }));
   try {
     const query = queries.start(now, params, {
       handleResponse: (time, from, payload) => {

@@ -9,9 +9,9 @@ import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 
 /** The operations that modify a keyring. */
-export const keyChanges = ["install", "use", "remove"] as const;
+export const keyChangeOperations = ["install", "use", "remove"] as const;
 
-export type KeyChange = (typeof keyChanges)[number];
+export type KeyChangeOperation = (typeof keyChangeOperations)[number];
 
 /**
  * Minimum encoded size of a key, as in Serf. It bounds how many keys are tried when a list response
@@ -27,7 +27,7 @@ const baseResponse: KeyResponse = {
   primaryKey: "",
 };
 
-const failureMessages: Readonly<Record<KeyChange, string>> = {
+const failureMessages: Readonly<Record<KeyChangeOperation, string>> = {
   install: "Failed to install key",
   use: "Failed to change primary key",
   remove: "Failed to remove key",
@@ -39,7 +39,7 @@ const failureMessages: Readonly<Record<KeyChange, string>> = {
  */
 export function handleKeyChange(
   ctx: SerfBaseContext,
-  change: KeyChange,
+  change: KeyChangeOperation,
   request: Bytes | undefined,
 ): Bytes {
   const { config, log } = ctx;

@@ -5,8 +5,8 @@ import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { LastEmitted, Presence } from "./events.js";
-import { sameTags } from "./tags.js";
+import type { EmittedMemberState, MemberPresence } from "./events.js";
+import { tagsEqual } from "./tags.js";
 
 /** A change to one member, as reported by {@link Membership}. */
 export interface MemberChange {
@@ -31,13 +31,13 @@ export interface CoalescePeriods {
 
 /** The accumulated changes of one member in the current window. */
 interface PendingChange {
-  readonly presence: Presence | "reaped";
+  readonly presence: MemberPresence | "reaped";
   /** The member's latest state. */
   readonly member: Member;
   /** Whether the member joined during the window, even if it has since departed. */
   readonly hasJoined: boolean;
   /** How the member departed before it rejoined, if it did. */
-  readonly departedAs: Exclude<Presence, "here"> | undefined;
+  readonly departedAs: Exclude<MemberPresence, "here"> | undefined;
 }
 
 /**
@@ -75,7 +75,7 @@ export class MemberEventCoalescer {
   readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
   /** The last emitted state of each member. An entry is removed when its reap event is emitted. */
-  readonly #lastEmitted: RecordMap<LastEmitted>;
+  readonly #lastEmitted: RecordMap<EmittedMemberState>;
   /** Changes in the current window, one entry per member. */
   readonly #pending = new Map<string, PendingChange>();
 
@@ -110,7 +110,7 @@ export class MemberEventCoalescer {
     notifyMembersChanged();
     if (member.name !== config.name) this.firstPeerSeenAt ??= now;
     if (kind === "member-reap") coordinates.forgetNode(member.name);
-    recorder?.recordMemberEvent(kind, member);
+    recorder?.member(kind, member);
     this.#pending.set(member.name, mergeChange(this.#pending.get(member.name), step));
     this.#window.extend(now);
   }
@@ -242,19 +242,19 @@ function mergeChange(
  * Returns the events that take consumers from the `last` emitted state to the `pending` one, in
  * order.
  */
-function diffEvents(last: LastEmitted | undefined, pending: PendingChange): MemberChange[] {
+function diffEvents(last: EmittedMemberState | undefined, pending: PendingChange): MemberChange[] {
   const { hasJoined, member, presence, departedAs = "failed" } = pending;
   const joined = { kind: "member-join", member: asAlive(member) } as const;
   if (last?.presence === "here") {
     const departed = createDeparture(departedAs, last.member);
     if (presence === "reaped") return [departed, { kind: "member-reap", member: departed.member }];
-    const isSameAddress = isSameAddress(last.member.address, member.address);
+    const isAddressUnchanged = isSameAddress(last.member.address, member.address);
     if (presence !== "here") {
-      return isSameAddress
+      return isAddressUnchanged
         ? [createDeparture(presence, last.member)]
         : [departed, joined, createDeparture(presence, member)];
     }
-    if (!isSameAddress) return [departed, joined];
+    if (!isAddressUnchanged) return [departed, joined];
     const { member: before } = last;
     return isEquivalent(before, member) ? [] : [{ kind: "member-update", member, before }];
   }
@@ -285,7 +285,7 @@ function asAlive(member: Member): Member {
 function isEquivalent(a: Member, b: Member): boolean {
   return (
     isSameAddress(a.address, b.address) &&
-    sameTags(a.tags, b.tags) &&
+    tagsEqual(a.tags, b.tags) &&
     sameRange(a.protocol, b.protocol) &&
     sameRange(a.delegate, b.delegate)
   );

@@ -7,7 +7,7 @@ import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
 import type { ConflictingAddress } from "./conflicting-addresses.js";
 import type { SerfContext } from "./context.js";
-import { defaultQueryParams, type RunningQuery } from "./queries.js";
+import { createDefaultQueryParams, type RunningQuery } from "./queries.js";
 
 /**
  * A member's response to a conflict query: the address it has for our name, or undefined if it does
@@ -86,11 +86,11 @@ export class NameConflictResolver {
     conflict.cooldownUntil = now + conflictCooldown;
     conflict.unresponsiveAt = undefined;
     const localAddress = swim.local.address;
-    const [ours, theirs] = [localAddress, address].map(formatAddress);
+    const [localEndpoint, remoteEndpoint] = [localAddress, address].map(formatAddress);
     const enabled = config.nameResolution;
     log.error(
-      { ours, theirs },
-      `Node name conflicts with another node: '${config.name}' is used at ${ours} and at ${theirs}. ` +
+      { ours: localEndpoint, theirs: remoteEndpoint },
+      `Node name conflicts with another node: '${config.name}' is used at ${localEndpoint} and at ${remoteEndpoint}. ` +
         `Names must be unique! (Resolution enabled: ${enabled})`,
     );
     if (!enabled) return;
@@ -107,9 +107,9 @@ export class NameConflictResolver {
     const { claimants, conflict } = resolution;
     const { log, isActive, swim } = this.#ctx;
     const counts = countVotes(votes, claimants);
-    let verdict = judgeVotes(counts, conflict.isNewcomer);
+    let verdict = decideNameConflict(counts, conflict.isNewcomer);
     if (verdict === "tie" && resolution.isSecondVote)
-      verdict = winsTie(claimants) ? "stay" : "stop";
+      verdict = winsTieBreak(claimants) ? "stay" : "stop";
     const count = `[${counts.ours} / ${counts.responses}]`;
     log.debug(
       { ...counts, needed: majority(counts.responses), verdict },
@@ -142,8 +142,8 @@ export class NameConflictResolver {
     this.#resolution = undefined;
     if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
-    const theirs = formatAddress(claimants.theirs);
-    const reason = `node name '${config.name}' is already in use at ${theirs}, and the cluster voted for that node ${count}; set a unique name with -node`;
+    const remoteEndpoint = formatAddress(claimants.theirs);
+    const reason = `node name '${config.name}' is already in use at ${remoteEndpoint}, and the cluster voted for that node ${count}; set a unique name with -node`;
     localState.stopped = true;
     localState.outbox.push({ kind: "stop", reason });
   }
@@ -218,7 +218,7 @@ export function queryNameConflict(
   const { config, log, queries } = ctx;
   /** {@link QueryManager} accepts at most one response per member. */
   const votes: ConflictVote[] = [];
-  const params = defaultQueryParams("_serf_conflict", encodeText(config.name));
+  const params = createDefaultQueryParams("_serf_conflict", encodeText(config.name));
   try {
     const running = queries.start(now, params, {
       handleResponse: (time, from, payload) => {
@@ -263,7 +263,7 @@ export function countVotes(
  * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer, which discovered
  * the conflict by joining, so that a new node cannot evict the existing owner of a name.
  */
-export function judgeVotes(
+export function decideNameConflict(
   { ours, responses, theirs }: VoteCounts,
   isNewcomer: boolean,
 ): VoteVerdict {
@@ -281,6 +281,6 @@ function majority(responses: number): number {
  * Returns true if the local node wins a persistent tie. The rule is arbitrary, but both nodes reach
  * the same result.
  */
-export function winsTie({ ours, theirs }: Claimants): boolean {
+export function winsTieBreak({ ours, theirs }: Claimants): boolean {
   return formatAddress(ours) <= formatAddress(theirs);
 }

@@ -188,16 +188,16 @@ export class NameReclaimer {
 
   #poll(now: Instant, attempt: ReclaimAttempt): void {
     const { gossipIntervals, swim, timers } = this.#ctx;
-    let found = false;
+    let hasStaleVote = false;
     queryNameConflict(
       this.#ctx,
       now,
       (time, votes) => this.#handleVotes(time, attempt, votes),
       (time, vote, running, count) => {
         if (count >= swim.members.activeCount - 1) running.end(time);
-        if (found || vote.address === undefined) return;
+        if (hasStaleVote || vote.address === undefined) return;
         if (isSameAddress(vote.address, swim.local.address)) return;
-        found = true;
+        hasStaleVote = true;
         const wait = staleResponseIntervals * Math.ceil(Math.log10(swim.members.activeCount + 1));
         timers.at(time + gossipIntervals(wait), (firedAt) => running.end(firedAt));
       },

@@ -14,7 +14,7 @@ const maxCachedCost = 256;
 const maxCachedPatterns = 32;
 
 /** A compiled regular expression in RE2 syntax. */
-export interface Pattern {
+export interface CompiledPattern {
   /** Returns true if the pattern matches anywhere in `text`. */
   test(text: string): boolean;
 }
@@ -25,11 +25,11 @@ export interface Pattern {
  */
 export class PatternCache {
   /** An LRU cache of up to {@link maxCachedPatterns} entries. */
-  readonly #compiled = new Map<string, Pattern | undefined>();
+  readonly #compiled = new Map<string, CompiledPattern | undefined>();
 
   /** Returns undefined if `expression` is invalid or too expensive. */
-  compile(expression: string): Pattern | undefined {
-    const cost = expressionCost(expression);
+  compile(expression: string): CompiledPattern | undefined {
+    const cost = estimateRegexCost(expression);
     if (cost > maxExpressionCost) return undefined;
     if (cost > maxCachedCost) return tryCompile(expression);
     const isCached = this.#compiled.has(expression);
@@ -50,12 +50,12 @@ const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
  * role that each drain query filters by, use the native RegExp, because loading RE2 costs every
  * agent 2 MB.
  */
-export function compilePattern(expression: string): Pattern {
+export function compilePattern(expression: string): CompiledPattern {
   if (!plainExpression.test(expression)) return RE2JS.compile(expression);
   return new RegExp(expression.replaceAll(".", "[^\\n]"), "u");
 }
 
-function tryCompile(expression: string): Pattern | undefined {
+function tryCompile(expression: string): CompiledPattern | undefined {
   try {
     return compilePattern(expression);
   } catch {
@@ -69,7 +69,7 @@ function tryCompile(expression: string): Pattern | undefined {
  * by any enclosing counted repetitions. RE2 itself accepts `(...){1000}` around a group of any
  * size, which can take seconds to compile. Returns Infinity if the expression is too long.
  */
-export function expressionCost(expression: string): number {
+export function estimateRegexCost(expression: string): number {
   if (expression.length > maxExpressionLength) return Number.POSITIVE_INFINITY;
   /** The cost accumulated before each open group, innermost last. */
   const outerCosts: number[] = [];

@@ -38,7 +38,7 @@ export interface QueryParams {
 }
 
 /** Returns parameters for an unfiltered query with no acks, no relays and the default timeout. */
-export function defaultQueryParams(name: string, payload: Bytes): QueryParams {
+export function createDefaultQueryParams(name: string, payload: Bytes): QueryParams {
   return {
     name,
     payload,

@@ -4,10 +4,15 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeQueryFilter } from "../wire/serf-codec.js";
 import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
-import { DedupBuffer, recordDropped } from "./dedup-buffer.js";
+import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
-import { expressionCost, PatternCache } from "./pattern.js";
-import { type QueryOrigin, type ReplyDeps, sendAck, sendResponse } from "./query-replies.js";
+import { estimateRegexCost, PatternCache } from "./pattern.js";
+import {
+  type QueryOrigin,
+  type QueryReplyDeps,
+  sendQueryAck,
+  sendQueryResponse,
+} from "./query-replies.js";
 
 /** Maximum number of query IDs kept for deduplication, across all Lamport times. */
 const maxBufferedQueries = 65_536;
@@ -30,7 +35,7 @@ interface PendingQuery {
 
 /** Handles incoming queries. Each one is acked, delivered and rebroadcast at most once. */
 export class QueryInbox {
-  readonly #ctx: ReplyDeps;
+  readonly #ctx: QueryReplyDeps;
   readonly recent: DedupBuffer<undefined>;
   readonly #internal: InternalQueryHandler;
   readonly #patterns = new PatternCache();
@@ -40,7 +45,7 @@ export class QueryInbox {
   readonly #pending = new Map<number, PendingQuery>();
   #lastId = 0;
 
-  constructor(ctx: ReplyDeps) {
+  constructor(ctx: QueryReplyDeps) {
     this.#ctx = ctx;
     this.#internal = new InternalQueryHandler(ctx);
     this.recent = new DedupBuffer(ctx.clocks.query, ctx.config.queryBuffer, maxBufferedQueries);
@@ -60,7 +65,7 @@ export class QueryInbox {
     clocks.query.witness(message.ltime);
     const dedupResult = this.recent.add(message.ltime, String(message.id), 1, undefined);
     if (dedupResult !== "new") {
-      recordDropped(this.#ctx, "query", message, dedupResult);
+      recordDroppedMessage(this.#ctx, "query", message, dedupResult);
       return false;
     }
     counters.queries += 1;
@@ -78,14 +83,14 @@ export class QueryInbox {
     if (query === undefined) throw new OperatorError("No pending queries matching ID");
     const deadlineError = now > query.deadline ? "response is past the deadline" : undefined;
     const blockingError = query.responded ? "response already sent" : deadlineError;
-    const failure = sendResponse(this.#ctx, query.origin, payload, blockingError);
+    const failure = sendQueryResponse(this.#ctx, query.origin, payload, blockingError);
     if (failure !== undefined) throw new OperatorError(failure);
     query.responded = true;
   }
 
   #accept(now: Instant, message: QueryMessage): void {
     this.#ctx.recorder?.witness("query-clock", message.ltime);
-    if ((message.flags & queryFlagAck) !== 0) sendAck(this.#ctx, message);
+    if ((message.flags & queryFlagAck) !== 0) sendQueryAck(this.#ctx, message);
     if (isInternalQuery(message.name)) this.#internal.handle(now, message);
     else this.#deliver(now, message);
   }
@@ -126,7 +131,7 @@ export function matchesFilters(
       return false;
     }
     if (filter.kind === "nodes") return filter.nodes.includes(config.name);
-    cost += expressionCost(filter.expr);
+    cost += estimateRegexCost(filter.expr);
     if (cost > maxQueryCost) {
       log.warn({ cost }, "query filters too large to evaluate");
       return false;

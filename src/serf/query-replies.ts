@@ -13,7 +13,7 @@ import type { Membership } from "./membership.js";
  * requested.
  */
 
-export type ReplyDeps = SerfBaseContext & { readonly membership: Membership };
+export type QueryReplyDeps = SerfBaseContext & { readonly membership: Membership };
 
 /** The fields of a query that are needed to respond to it. */
 export type QueryOrigin = Pick<
@@ -25,7 +25,12 @@ export type QueryOrigin = Pick<
 const relayProtocolVersion = 5;
 
 /** Encodes a query response, or an ack if `flags` includes `queryFlagAck`. */
-export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: Bytes, flags = 0) {
+export function encodeQueryReply(
+  ctx: SerfBaseContext,
+  query: QueryOrigin,
+  payload?: Bytes,
+  flags = 0,
+) {
   const { id, ltime } = query;
   const from = ctx.config.name;
   return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags, payload });
@@ -35,14 +40,14 @@ export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: 
  * Sends a response, unless it is too large or `blockingError` is set. Returns an error message if
  * it was not sent.
  */
-export function sendResponse(
-  ctx: ReplyDeps,
+export function sendQueryResponse(
+  ctx: QueryReplyDeps,
   query: QueryOrigin,
   payload: Bytes,
   blockingError?: string,
 ): string | undefined {
   const limit = ctx.config.queryResponseSizeLimit;
-  const response = encodeReply(ctx, query, payload);
+  const response = encodeQueryReply(ctx, query, payload);
   const reason =
     response.length > limit ? `response exceeds limit of ${limit} bytes` : blockingError;
   // Serf uses this wording for all queries, not only key queries.
@@ -52,17 +57,17 @@ export function sendResponse(
   return undefined;
 }
 
-export function sendAck(ctx: ReplyDeps, query: QueryOrigin): void {
-  sendReply(ctx, query, encodeReply(ctx, query, undefined, queryFlagAck));
+export function sendQueryAck(ctx: QueryReplyDeps, query: QueryOrigin): void {
+  sendReply(ctx, query, encodeQueryReply(ctx, query, undefined, queryFlagAck));
   ctx.counters.acksSent += 1;
 }
 
 /** Forwards a relayed response to its destination. */
-export function forwardReply(ctx: SerfBaseContext, relay: RelayMessage): void {
+export function forwardRelayedReply(ctx: SerfBaseContext, relay: RelayMessage): void {
   sendIfValidAddress(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
-function sendReply(ctx: ReplyDeps, query: QueryOrigin, message: Bytes): void {
+function sendReply(ctx: QueryReplyDeps, query: QueryOrigin, message: Bytes): void {
   const { config, log, membership } = ctx;
   const { ip, port, relayFactor, sourceNode } = query;
   if (!sendIfValidAddress(ctx, { ip, port }, message)) return;
@@ -77,7 +82,7 @@ function sendReply(ctx: ReplyDeps, query: QueryOrigin, message: Bytes): void {
   for (const peer of pickRelays(ctx, relayFactor)) sendIfValidAddress(ctx, peer.address, relay);
 }
 
-function pickRelays({ config, membership, random }: ReplyDeps, count: number): Member[] {
+function pickRelays({ config, membership, random }: QueryReplyDeps, count: number): Member[] {
   const candidates: Member[] = [];
   for (const { member } of membership.records()) {
     const canRelay = member.status === "alive" && member.protocol.max >= relayProtocolVersion;

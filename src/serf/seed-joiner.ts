@@ -289,7 +289,7 @@ export class SeedJoiner {
   /** Schedules the next round. A repeated call can only move it earlier. */
   #schedule(now: Instant): void {
     const { membership, timers } = this.#ctx;
-    const delay = seedRetryDelay({
+    const delay = computeSeedRetryDelay({
       missingFor: now - this.#missingSince,
       interval: this.#options.interval,
       clusterSize: membership.size - membership.left.size,
@@ -350,7 +350,7 @@ export class SeedJoiner {
  * so it assumes that all do and scales the delay by the cluster size. Together they still find the
  * seed promptly.
  */
-export function seedRetryDelay(state: SeedRetryState): Millis {
+export function computeSeedRetryDelay(state: SeedRetryState): Millis {
   const { jitter, cost, interval, isAlone, missingFor, clusterSize } = state;
   const backoff =
     Math.min(Math.max(missingFor / backoffDivisor, minBackoff), interval) * (0.5 + jitter / 2);

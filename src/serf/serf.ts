@@ -11,28 +11,28 @@ import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
 import type { ActiveSuspicion, Swim } from "../swim/swim.js";
 import type { NodeState } from "../wire/swim-messages.js";
-import type { LocalState, SerfHost, SerfState } from "./base-context.js";
+import type { LocalNodeState, SerfHost, SerfState } from "./base-context.js";
 import type { SerfConfig } from "./config.js";
 import { createSerfContext, type SerfContext } from "./context.js";
 import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
-import { rejectInternalQuery } from "./internal-queries.js";
+import { validateUserQuery } from "./internal-queries.js";
 import { broadcastLeave, joinCluster, leaveCluster } from "./join-leave.js";
 import { KeyManager } from "./key-manager.js";
 import type { QueryListener, QueryParams, RunningQuery } from "./queries.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
 import { SeedJoiner, type SeedOptions } from "./seed-joiner.js";
-import { collectStats, countResources, type ResourceCounts, type SerfStats } from "./stats.js";
-import { SwimDelegate } from "./swim-delegate.js";
+import { collectSerfStats, countResources, type ResourceCounts, type SerfStats } from "./stats.js";
+import { SerfDelegate } from "./swim-delegate.js";
 import { encodeLocalTags } from "./tags.js";
-import { checkUserEventLimit } from "./user-events.js";
+import { validateUserEventSizeLimit } from "./user-events.js";
 
 /** Called when a command completes, with an error message if it failed. */
 type CommandCallback = (error: string | undefined) => void;
 
-export interface Health {
+export interface LocalHealth {
   /** Whether other members are known but none of them has been heard from recently. */
   readonly isolated: boolean;
   /**
@@ -61,16 +61,16 @@ export class Serf {
    */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
-  readonly #localState: LocalState;
+  readonly #localState: LocalNodeState;
 
   /**
    * Throws {@link OperatorError} if the tags are too large or the user event size limit is out of
    * range.
    */
   constructor(config: SerfConfig, host: SerfHost) {
-    checkUserEventLimit(config.userEventSizeLimit);
+    validateUserEventSizeLimit(config.userEventSizeLimit);
     encodeLocalTags(config.tags, config.delegateVersion);
-    const ctx = createSerfContext(config, host, (all) => new SwimDelegate(all));
+    const ctx = createSerfContext(config, host, (context) => new SerfDelegate(context));
     this.counters = ctx.counters;
     this.#ctx = ctx;
     this.#keyManager = new KeyManager(ctx);
@@ -207,7 +207,7 @@ export class Serf {
    * synchronously. Throws {@link OperatorError} if the query is too large or has a reserved name.
    */
   query(now: Instant, params: QueryParams, listener: QueryListener): RunningQuery {
-    rejectInternalQuery(params);
+    validateUserQuery(params);
     return this.#enter(now).queries.start(now, params, listener);
   }
 
@@ -278,7 +278,7 @@ export class Serf {
    * Returns the local node's health, which indicates how far its view of other members can be
    * trusted.
    */
-  health(now: Instant): Health {
+  health(now: Instant): LocalHealth {
     return { isolated: this.#swim.isIsolated(now), awareness: this.#swim.healthScore };
   }
 
@@ -326,7 +326,7 @@ export class Serf {
   }
 
   stats(): SerfStats {
-    return collectStats(this.#ctx);
+    return collectSerfStats(this.#ctx);
   }
 
   /** Records the time of the current input and returns the context. */

@@ -3,7 +3,7 @@ import { scheduleRepeating, type Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport.js";
-import type { ClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
+import type { SnapshotClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 
 /** Interval at which the member clock is checked and recorded. */
 const clockInterval: Millis = 500;
@@ -16,7 +16,7 @@ export class SnapshotRecorder {
   readonly #clock: LamportClock;
   readonly #record: (record: SnapshotRecord) => void;
   /** The last recorded time of each clock. */
-  readonly #times: Record<ClockKind, LamportTime>;
+  readonly #times: Record<SnapshotClockKind, LamportTime>;
   #leaving = false;
 
   /** `recovered` is the state already in the snapshot file, and `clock` is the member clock. */
@@ -35,9 +35,9 @@ export class SnapshotRecorder {
     scheduleRepeating(timers, now, clockInterval, () => this.#recordClock());
   }
 
-  recordMemberEvent(kind: MemberEventKind, recordMemberEvent: Member): void {
+  member(kind: MemberEventKind, member: Member): void {
     if (this.#leaving) return;
-    const record = toSnapshotRecord(kind, recordMemberEvent);
+    const record = toSnapshotRecord(kind, member);
     if (record !== undefined) this.#record(record);
     this.#recordClock();
   }
@@ -59,7 +59,7 @@ export class SnapshotRecorder {
     this.#advance("clock", this.#clock.time - 1);
   }
 
-  #advance(kind: ClockKind, ltime: LamportTime): void {
+  #advance(kind: SnapshotClockKind, ltime: LamportTime): void {
     if (ltime <= this.#times[kind]) return;
     this.#times[kind] = ltime;
     this.#record({ kind, ltime });

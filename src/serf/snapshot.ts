@@ -5,7 +5,7 @@ import type { LamportTime } from "../wire/serf-messages.js";
 export type SnapshotRecord =
   | { readonly kind: "alive"; readonly name: string; readonly address: Address }
   | { readonly kind: "not-alive"; readonly name: string }
-  | { readonly kind: ClockKind; readonly ltime: LamportTime }
+  | { readonly kind: SnapshotClockKind; readonly ltime: LamportTime }
   | { readonly kind: "leave" };
 
 /** Maps each clock's name in the file to its {@link SnapshotState} field, in file order. */
@@ -15,9 +15,9 @@ const clockFields = {
   "query-clock": "queryClock",
 } as const;
 
-export type ClockKind = keyof typeof clockFields;
+export type SnapshotClockKind = keyof typeof clockFields;
 
-const clockKinds = Object.keys(clockFields) as readonly ClockKind[];
+const clockKinds = Object.keys(clockFields) as readonly SnapshotClockKind[];
 
 /** The state obtained by replaying a snapshot file. Each clock holds the last witnessed time. */
 export interface SnapshotState {
@@ -90,7 +90,7 @@ export function compactSnapshot(state: SnapshotState): string {
 }
 
 /** Returns the file size at which the snapshot should be compacted. */
-export function compactionThresholdBytes(aliveCount: number): number {
+export function getCompactionThresholdBytes(aliveCount: number): number {
   return Math.max(131_072, 256 * aliveCount);
 }
 

@@ -1,9 +1,9 @@
 import type { SerfContext } from "./context.js";
 
 /** The node statistics that the `info` command reports. */
-export type SerfStats = Readonly<ReturnType<typeof collectStats>>;
+export type SerfStats = Readonly<ReturnType<typeof collectSerfStats>>;
 
-export function collectStats(ctx: SerfContext) {
+export function collectSerfStats(ctx: SerfContext) {
   const { broadcasts, clocks, config, coordinates, membership, swim } = ctx;
   return {
     members: membership.size,

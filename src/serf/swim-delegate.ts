@@ -14,14 +14,14 @@ import { handleLeaveIntent } from "./join-leave.js";
 import type { Membership } from "./membership.js";
 import { encodeLocalState, mergeRemoteState } from "./merge.js";
 import { NameReclaimer } from "./name-reclaimer.js";
-import { forwardReply } from "./query-replies.js";
+import { forwardRelayedReply } from "./query-replies.js";
 import { encodeLocalTags } from "./tags.js";
 
 /**
  * Serf's implementation of the SWIM delegate. It dispatches each message to the component that
  * handles it.
  */
-export class SwimDelegate implements SwimLayerDelegate {
+export class SerfDelegate implements SwimLayerDelegate {
   readonly membership: Membership;
   readonly broadcasts: BroadcastQueues;
   readonly #ctx: SerfContext;
@@ -131,7 +131,7 @@ export class SwimDelegate implements SwimLayerDelegate {
       case "query":
         return inbox.handle(now, message) ? "query" : undefined;
       case "relay":
-        forwardReply(this.#ctx, message);
+        forwardRelayedReply(this.#ctx, message);
         return undefined;
       case "query-response":
         queries.handleReply(now, message);

@@ -16,7 +16,7 @@ export function encodeLocalTags(tags: ReadonlyMap<string, string>, delegateVersi
 }
 
 /** Returns true if both maps contain the same tags, regardless of order. */
-export function sameTags(a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean {
+export function tagsEqual(a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean {
   if (a.size !== b.size) return false;
   for (const [name, value] of a) if (b.get(name) !== value) return false;
   return true;

@@ -7,7 +7,7 @@ import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcasts.js";
-import { DedupBuffer, recordDropped } from "./dedup-buffer.js";
+import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";
 
@@ -41,7 +41,7 @@ const entryOverheadBytes = 128;
 const maxPending = 4_096;
 
 /** Sends and receives user events. Each event is delivered and rebroadcast at most once. */
-export class UserEvents {
+export class UserEventManager {
   readonly #ctx: UserEventDeps;
   readonly recent: DedupBuffer<EventSlot["events"][number]>;
   readonly coalescer: UserEventCoalescer;
@@ -88,7 +88,7 @@ export class UserEvents {
     const key = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
     const dedupResult = this.recent.add(ltime, key, weight, { name, payload });
     if (dedupResult !== "new") {
-      recordDropped(this.#ctx, "event", message, dedupResult);
+      recordDroppedMessage(this.#ctx, "event", message, dedupResult);
       return false;
     }
     counters.userEvents += 1;
@@ -164,7 +164,7 @@ export class UserEventCoalescer {
 }
 
 /** Throws {@link OperatorError} if the configured user event size limit exceeds the hard limit. */
-export function checkUserEventLimit(limit: number): void {
+export function validateUserEventSizeLimit(limit: number): void {
   if (limit > maxUserEventBytes) {
     throw new OperatorError(`user event size limit exceeds limit of ${maxUserEventBytes} bytes`);
   }

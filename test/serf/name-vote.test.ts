@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { countVotes, judgeVotes, winsTie } from "../../src/serf/name-conflict-resolver.js";
+import {
+  countVotes,
+  decideNameConflict,
+  winsTieBreak,
+} from "../../src/serf/name-conflict-resolver.js";
 import { address } from "../support/swim-host.js";
 
 const ours = address("10.0.0.1:7946");
@@ -25,9 +29,9 @@ describe("name conflict vote", () => {
     "with $ours votes for us, $theirs against, $other unknown and newcomer=$younger, decides $verdict",
     (row) => {
       const responses = row.ours + row.theirs + row.other;
-      expect(judgeVotes({ ours: row.ours, theirs: row.theirs, responses }, row.younger)).toBe(
-        row.verdict,
-      );
+      expect(
+        decideNameConflict({ ours: row.ours, theirs: row.theirs, responses }, row.younger),
+      ).toBe(row.verdict);
     },
   );
 
@@ -41,7 +45,9 @@ describe("name conflict vote", () => {
   test("breaks a tie so that exactly one node wins", () => {
     for (const text of ["10.0.0.2:7946", "9.0.0.1:7946", "10.0.0.1:7947", "10.0.0.1:80"]) {
       const other = address(text);
-      expect(winsTie({ ours, theirs: other })).not.toBe(winsTie({ ours: other, theirs: ours }));
+      expect(winsTieBreak({ ours, theirs: other })).not.toBe(
+        winsTieBreak({ ours: other, theirs: ours }),
+      );
     }
   });
 });

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { RE2JS } from "re2js";
 import { expect, test } from "vitest";
-import { compilePattern, expressionCost, PatternCache } from "../../src/serf/pattern.js";
+import { compilePattern, estimateRegexCost, PatternCache } from "../../src/serf/pattern.js";
 import "../support/seed.js";
 
 test.for([
@@ -67,7 +67,7 @@ test.for([
   { expression: "(aa\\Q(\\Eb){1000}", cost: 9_000 },
   { expression: "x".repeat(1_025), cost: Number.POSITIVE_INFINITY },
 ])("estimates the cost of $expression as $cost", ({ expression, cost }) => {
-  expect(expressionCost(expression)).toBe(cost);
+  expect(estimateRegexCost(expression)).toBe(cost);
 });
 
 test("never throws for an arbitrary expression", () => {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
 import type { SeedOptions, SeedSource } from "../../src/serf/seed-joiner.js";
-import { type SeedRetryState, seedRetryDelay } from "../../src/serf/seed-joiner.js";
+import { computeSeedRetryDelay, type SeedRetryState } from "../../src/serf/seed-joiner.js";
 import { World, type WorldNode } from "../../src/sim/engine/world.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
@@ -177,7 +177,7 @@ function attemptsPerSecond(clusterSize: number, changes: Partial<SeedRetryState>
   let delays = 0;
   const samples = 5_000;
   for (let sample = 0; sample < samples; sample += 1) {
-    delays += seedRetryDelay({ ...base, ...changes, jitter: random.next() });
+    delays += computeSeedRetryDelay({ ...base, ...changes, jitter: random.next() });
   }
   return (clusterSize * seconds(1)) / (delays / samples);
 }

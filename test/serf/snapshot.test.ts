@@ -3,9 +3,9 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import {
-  compactionThresholdBytes,
   compactSnapshot,
   formatSnapshotRecord,
+  getCompactionThresholdBytes,
   parseSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
@@ -125,7 +125,7 @@ test.for([
   { alive: 512, bytes: 131_072 },
   { alive: 513, bytes: 131_328 },
 ])("with $alive members, compacts above $bytes bytes", ({ alive, bytes }) => {
-  expect(compactionThresholdBytes(alive)).toBe(bytes);
+  expect(getCompactionThresholdBytes(alive)).toBe(bytes);
 });
 
 const name = fc.string({ unit: "grapheme" }).filter((text) => !text.includes("\n"));

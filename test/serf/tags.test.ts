@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { encodeLocalTags, sameTags } from "../../src/serf/tags.js";
+import { encodeLocalTags, tagsEqual } from "../../src/serf/tags.js";
 import { decodeTags } from "../../src/wire/serf-codec.js";
 
 /** The encoding adds 7 bytes: the magic byte, the map header, the key `k` and a raw16 header. */
@@ -44,5 +44,5 @@ test.for([
 ])("sameTags($one, $other) returns $same", ({ one, other, same }) => {
   const tags = (record: Record<string, string | undefined>): Map<string, string> =>
     new Map(Object.entries(record).map(([name, value]) => [name, value ?? ""]));
-  expect(sameTags(tags(one), tags(other))).toBe(same);
+  expect(tagsEqual(tags(one), tags(other))).toBe(same);
 });

@@ -1,7 +1,7 @@
 import { asOperatorError, catchOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { sameTags } from "../../serf/tags.js";
+import { tagsEqual } from "../../serf/tags.js";
 import { moreVerboseLevel, parseLevel } from "../log/log-levels.js";
 import type { LogRouter } from "../log/logs.js";
 import type { Config } from "./config.js";
@@ -134,7 +134,7 @@ export function logTagChanges(log: StructuredLogger, before: Settings, after: Se
 }
 
 function hasChanged(field: keyof Settings, before: Settings, after: Settings): boolean {
-  if (field === "tags") return !sameTags(before.tags, after.tags);
+  if (field === "tags") return !tagsEqual(before.tags, after.tags);
   return JSON.stringify(before[field]) !== JSON.stringify(after[field]);
 }
 

@@ -3,9 +3,9 @@ import type { Meter } from "../../base/meter.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  compactionThresholdBytes,
   compactSnapshot,
   formatSnapshotRecord,
+  getCompactionThresholdBytes,
   type SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../serf/snapshot.js";
@@ -222,7 +222,7 @@ export class SnapshotFile {
   #isCompactionDue(): boolean {
     if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
     const limit = Math.max(
-      compactionThresholdBytes(this.#open.tally.alive.size),
+      getCompactionThresholdBytes(this.#open.tally.alive.size),
       this.#compactionRetryBytes,
     );
     return this.#needsRewrite || this.#open.length > limit;

@@ -1,6 +1,6 @@
 import { isOutOfService, stateTag } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
-import { encodeLocalTags, sameTags } from "../../serf/tags.js";
+import { encodeLocalTags, tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
 import type { Driver } from "../net/driver.js";
 
@@ -70,7 +70,7 @@ export class LocalTags {
   async setDefaults(set: Tags): Promise<void> {
     const defaults = new Map([...this.#layers.defaults, ...set]);
     this.#layers = { ...this.#layers, defaults };
-    if (sameTags(effectiveTags(this.#layers), this.#deps.serf.local.tags)) return;
+    if (tagsEqual(effectiveTags(this.#layers), this.#deps.serf.local.tags)) return;
     await this.#apply({
       ...this.#layers,
       persistent: omitManagedState(this.#layers.persistent, defaults),
@@ -84,7 +84,7 @@ export class LocalTags {
   async setTransient(set: Tags): Promise<void> {
     const transient = new Map([...this.#layers.transient, ...set]);
     for (const [key, value] of set) if (value === "") transient.delete(key);
-    if (sameTags(transient, this.#layers.transient)) return;
+    if (tagsEqual(transient, this.#layers.transient)) return;
     await this.#apply({ ...this.#layers, transient });
   }
 

@@ -3,7 +3,7 @@ import { dirname } from "node:path";
 import { asOperatorError, type OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import { encodeLocalTags } from "../../serf/tags.js";
-import { checkUserEventLimit } from "../../serf/user-events.js";
+import { validateUserEventSizeLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { wrapSystemError } from "../../system/system-errors.js";
@@ -71,7 +71,7 @@ const checks: readonly SettingCheck[] = [
   fieldCheck("restart", parseRestartPolicy),
   fieldCheck("stopSignal", parseStopSignal),
   fieldCheck("snapshotPath", checkSnapshotPath),
-  fieldCheck("userEventSizeLimit", checkUserEventLimit),
+  fieldCheck("userEventSizeLimit", validateUserEventSizeLimit),
 ];
 
 /**

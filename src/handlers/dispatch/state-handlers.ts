@@ -2,7 +2,7 @@ import { isSameAddress } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { sameTags } from "../../serf/tags.js";
+import { tagsEqual } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
 import type { HandlerHost } from "./script-runner.js";
 import { type Backoff, backoffDelay, type WorkerContext } from "./worker-context.js";
@@ -228,7 +228,7 @@ function isSameMemberList(a: readonly Member[], b: readonly Member[] | undefined
     if (member === counterpart) return true;
     if (counterpart === undefined || member.name !== counterpart.name) return false;
     return (
-      isSameAddress(member.address, counterpart.address) && sameTags(member.tags, counterpart.tags)
+      isSameAddress(member.address, counterpart.address) && tagsEqual(member.tags, counterpart.tags)
     );
   });
 }

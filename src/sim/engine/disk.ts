@@ -1,9 +1,9 @@
 import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
-  compactionThresholdBytes,
   compactSnapshot,
   formatSnapshotRecord,
+  getCompactionThresholdBytes,
   replaySnapshot,
   type SnapshotRecord,
   type SnapshotReplay,
@@ -48,9 +48,9 @@ export class VirtualDisk {
     this.#text += this.#buffered;
     this.#buffered = "";
     this.#writtenAt = now;
-    if (this.#text.length < compactionThresholdBytes(0)) return;
+    if (this.#text.length < getCompactionThresholdBytes(0)) return;
     const replay = replaySnapshot(this.#text, this.#rejoinsAfterLeave);
-    if (this.#text.length < compactionThresholdBytes(replay.alive.size)) return;
+    if (this.#text.length < getCompactionThresholdBytes(replay.alive.size)) return;
     this.#text = compactSnapshot(replay);
     this.#lastWriteOffset = this.#text.length;
   }

@@ -1,7 +1,7 @@
 import type { Address } from "../../base/address.js";
 import type { Instant } from "../../base/units.js";
 import type { SerfConfig, SerfStores } from "../../serf/config.js";
-import type { LastEmitted } from "../../serf/events.js";
+import type { EmittedMemberState } from "../../serf/events.js";
 import {
   createVersionVector,
   type MembershipRecord,
@@ -78,7 +78,7 @@ export class SharedSerfState {
   readonly #swim: SharedMemberList;
   readonly #membership = new Map<string, MembershipRecord>();
   /** The last event emitted for each member. */
-  readonly #lastEmitted = new Map<string, LastEmitted>();
+  readonly #lastEmitted = new Map<string, EmittedMemberState>();
   /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
   readonly #ltimes: EncodedList;
 

@@ -1,7 +1,7 @@
 import { bytesEqual } from "#base/address.js";
 import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
-import type { KeyChange } from "#serf/key-query-handler.js";
+import type { KeyChangeOperation } from "#serf/key-query-handler.js";
 import type { SimProcess } from "#sim/process.js";
 import type { World } from "#sim/world.js";
 import { Keyring } from "#wire/keyring.js";
@@ -18,7 +18,7 @@ type Keys = readonly number[];
 
 /** One stage of a rotation, which all members must apply before the next begins. */
 interface RotationStage {
-  readonly change: KeyChange;
+  readonly change: KeyChangeOperation;
   readonly key: number;
   /** The node that should run the operation, if it is running. */
   readonly node: number;
@@ -29,7 +29,7 @@ interface RotationStage {
   readonly useful: readonly [Keys, ...Keys[]];
 }
 
-const isApplied: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>> = {
+const isApplied: Readonly<Record<KeyChangeOperation, (keys: Keys, key: number) => boolean>> = {
   install: (keys, key) => keys.includes(key),
   use: (keys, key) => keys[0] === key,
   remove: (keys, key) => !keys.includes(key),

@@ -1,8 +1,8 @@
 import { OperatorError } from "#base/errors.js";
 import type { RandomSource } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
-import type { KeyChange } from "#serf/key-query-handler.js";
-import { defaultQueryParams } from "#serf/queries.js";
+import type { KeyChangeOperation } from "#serf/key-query-handler.js";
+import { createDefaultQueryParams } from "#serf/queries.js";
 import type { SimProcess } from "#sim/process.js";
 import type { World, WorldNode } from "#sim/world.js";
 import type { JoinResult } from "#swim/join.js";
@@ -81,7 +81,12 @@ export class Operator {
   }
 
   /** Runs a cluster-wide key operation on `process`. */
-  changeKeys(process: SimProcess, change: KeyChange, key: Bytes, onDone: () => void): void {
+  changeKeys(
+    process: SimProcess,
+    change: KeyChangeOperation,
+    key: Bytes,
+    onDone: () => void,
+  ): void {
     const { serf } = process;
     this.#runCommand(
       process,
@@ -194,7 +199,11 @@ export class Operator {
       if (isDone)
         throw new Violation("queries end once", `${name}: ${from} answered after the end`);
     };
-    const params = { ...defaultQueryParams(name, encodeText("?")), requestAck: true, relayFactor };
+    const params = {
+      ...createDefaultQueryParams(name, encodeText("?")),
+      requestAck: true,
+      relayFactor,
+    };
     this.#runCommand(process, "query", (now, done) => {
       process.serf.query(now, params, {
         handleAck: (_, from) => check(from),
