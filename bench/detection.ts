@@ -3,7 +3,7 @@ import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { defaultNetworkConditions, type NetworkFault } from "#sim/network.js";
 import type { SimProcess } from "#sim/process.js";
-import { World, type WorldNode } from "#sim/world.js";
+import { ClusterSimulator, type SimNode } from "#sim/world.js";
 
 /** A fault scenario for measuring detection latency and false positives. */
 type FaultScenario =
@@ -81,7 +81,7 @@ export function measureDetection(options: DetectionOptions): DetectionResult {
 
 class DetectionRun {
   readonly #options: DetectionOptions;
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #random: SeededRandom;
   /** Names of the nodes that a fault was injected into. */
   readonly #affected = new Set<string>();
@@ -96,7 +96,7 @@ class DetectionRun {
     this.#options = options;
     this.#random = new SeededRandom(seed, 0xf010);
     const config = { coalescePeriod: 0, refusals };
-    this.#world = new World({ seed, config, conditions: defaultNetworkConditions });
+    this.#world = new ClusterSimulator({ seed, config, conditions: defaultNetworkConditions });
   }
 
   run(): DetectionResult {
@@ -178,7 +178,7 @@ class DetectionRun {
     }
   }
 
-  #kill(node: WorldNode, at: Instant, scenario: FaultScenario): void {
+  #kill(node: SimNode, at: Instant, scenario: FaultScenario): void {
     const world = this.#world;
     this.#affected.add(node.name);
     world.at(at, () => {
@@ -189,7 +189,7 @@ class DetectionRun {
   }
 
   /** Starts a node and joins it through a random running peer. */
-  #start(node: WorldNode): void {
+  #start(node: SimNode): void {
     const world = this.#world;
     const peers = world.nodes.filter((peer) => peer !== node && peer.process?.isRunning === true);
     const process = world.start(node);
@@ -216,11 +216,11 @@ class DetectionRun {
     }
   }
 
-  #pick(count: number): WorldNode[] {
+  #pick(count: number): SimNode[] {
     const remaining = [...this.#world.nodes];
     return Array.from({ length: count }, () => {
       const [node] = remaining.splice(randomIntBelow(this.#random, remaining.length), 1);
-      return node as WorldNode;
+      return node as SimNode;
     });
   }
 

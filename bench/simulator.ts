@@ -1,7 +1,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { World } from "#sim/world.js";
+import { ClusterSimulator } from "#sim/world.js";
 
 /** The starting state: an idle converged cluster, or all members joining the first at once. */
 type InitialState = "populated" | "join-storm";
@@ -71,7 +71,7 @@ export function runSimulator(text: string): void {
 }
 
 function measure({ initialState, members, virtualSeconds }: Run): Cost {
-  const world = new World({ seed: 1, config: { compression: false } });
+  const world = new ClusterSimulator({ seed: 1, config: { compression: false } });
   const names = Array.from({ length: members }, (_, index) => `node-${index + 1}`);
   const before = process.cpuUsage();
   if (initialState === "populated") world.populate(names);
@@ -89,7 +89,7 @@ function measure({ initialState, members, virtualSeconds }: Run): Cost {
   };
 }
 
-function startJoinStorm(world: World, names: readonly string[]): void {
+function startJoinStorm(world: ClusterSimulator, names: readonly string[]): void {
   const nodes = names.map((name) => world.add(name));
   for (const node of nodes) {
     const process = world.start(node);

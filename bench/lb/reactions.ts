@@ -5,7 +5,7 @@ import { timeUntil } from "#harness/waiting.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
-import { silentLog } from "#sim/process.js";
+import { noopLogger } from "#sim/process.js";
 import { runCrashScenario } from "#traffic/crash.js";
 import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";
 import { LoadGenerator } from "#traffic/load-client.js";
@@ -193,7 +193,7 @@ async function withBalancer(
     const overrides = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
     writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, overrides)));
     loadBalancer = await LoadBalancer.open(readLbConfig(file), {
-      log: silentLog,
+      log: noopLogger,
       now: () => performance.now(),
       wallClock: () => new Date().toISOString(),
       after: (delay, run) => {

@@ -2,7 +2,12 @@ import { SeededRandom, shuffle } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { SimProcess } from "#sim/process.js";
-import { type NodeConfig, World, type WorldNode, type WorldObserver } from "#sim/world.js";
+import {
+  ClusterSimulator,
+  type SimNode,
+  type SimNodeConfig,
+  type SimulationObserver,
+} from "#sim/world.js";
 import {
   allGossipExtensions,
   type LifeguardOptions,
@@ -85,9 +90,9 @@ const warmUpTime: Millis = seconds(15);
 const cyclingTime: Millis = seconds(120);
 
 /** A converged cluster with event coalescing disabled, so that every failure event is counted. */
-class Experiment implements WorldObserver {
-  readonly world: World;
-  readonly impaired: readonly WorldNode[];
+class Experiment implements SimulationObserver {
+  readonly world: ClusterSimulator;
+  readonly impaired: readonly SimNode[];
   fp = 0;
   fpMinus = 0;
   readonly #detections = new Map<string, Instant[]>();
@@ -102,7 +107,7 @@ class Experiment implements WorldObserver {
     size: number,
   ) {
     const { alpha, beta, isolation, features } = configuration;
-    const config: NodeConfig = {
+    const config: SimNodeConfig = {
       timing: { ...timingProfiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
       lifeguard: features,
       isolation,
@@ -110,7 +115,7 @@ class Experiment implements WorldObserver {
       compression: false,
       coalescePeriod: 0,
     };
-    const world = new World({ seed, config });
+    const world = new ClusterSimulator({ seed, config });
     this.world = world;
     this.#anomaly = anomaly;
     world.populate(Array.from({ length: size }, (_, index) => `n${index + 1}`));

@@ -3,7 +3,7 @@ import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { defaultNetworkConditions } from "#sim/network.js";
-import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
+import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/world.js";
 import { timingProfiles } from "#swim/config.js";
 
 /** The update to broadcast: a user event, a tag change or a leave. */
@@ -17,9 +17,9 @@ export interface DisseminationOptions {
   readonly seed: number;
   /** Fraction of packets that are dropped. */
   readonly loss?: number;
-  readonly config?: NodeConfig;
+  readonly config?: SimNodeConfig;
   /** Config overrides for every second member. */
-  readonly alternateConfig?: NodeConfig;
+  readonly alternateConfig?: SimNodeConfig;
 }
 
 export interface DisseminationReport {
@@ -43,7 +43,7 @@ export function measureDissemination(options: DisseminationOptions): Disseminati
 
 class DisseminationRun {
   readonly #options: DisseminationOptions;
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #random: SeededRandom;
   readonly #times: Millis[] = [];
   #missed = 0;
@@ -56,7 +56,7 @@ class DisseminationRun {
     const { config, loss = 0, members, seed } = options;
     this.#options = options;
     this.#random = new SeededRandom(seed, 0x5708);
-    this.#world = new World({
+    this.#world = new ClusterSimulator({
       seed,
       conditions: { ...defaultNetworkConditions, loss },
       config: {
@@ -107,7 +107,7 @@ class DisseminationRun {
     return { missed: this.#missed, times, packets: this.#packets / broadcasts };
   }
 
-  #startBroadcast(node: WorldNode, id: string): void {
+  #startBroadcast(node: SimNode, id: string): void {
     const { process } = node;
     assert(process !== undefined, "every member has been started");
     const { serf } = process;
@@ -134,20 +134,20 @@ class DisseminationRun {
     this.#lastAt = this.#world.now;
   }
 
-  #restart(node: WorldNode): void {
+  #restart(node: SimNode): void {
     this.#matches = () => false;
     this.#world.crash(node);
     this.#start(node);
     this.#world.run(seconds(3));
   }
 
-  #start(node: WorldNode): void {
+  #start(node: SimNode): void {
     const { alternateConfig = {} } = this.#options;
     this.#world.start(node, node.index % 2 === 0 ? { config: alternateConfig } : {});
     this.#join(node);
   }
 
-  #join({ index, process }: WorldNode): void {
+  #join({ index, process }: SimNode): void {
     if (this.#world.node(1).process === undefined) return;
     process?.join([this.#world.node(index === 0 ? 1 : 0)]);
   }

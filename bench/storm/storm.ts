@@ -2,11 +2,11 @@ import { assert } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
 import { defaultNetworkConditions } from "#sim/network.js";
-import { type NodeConfig, World, type WorldObserver } from "#sim/world.js";
+import { ClusterSimulator, type SimNodeConfig, type SimulationObserver } from "#sim/world.js";
 import { noGossipExtensions } from "#swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
-export const memberlistConfig: NodeConfig = { gossipExtensions: noGossipExtensions };
+export const memberlistConfig: SimNodeConfig = { gossipExtensions: noGossipExtensions };
 
 /** Options for a join storm, in which all members start cold and join the first one. */
 export interface StormOptions {
@@ -17,11 +17,11 @@ export interface StormOptions {
   /** Fraction of packets that are dropped. */
   readonly loss?: number;
   /** Config for all members. */
-  readonly config?: NodeConfig;
+  readonly config?: SimNodeConfig;
   /**
    * Config overrides for every second member, starting with the first, to simulate a mixed cluster.
    */
-  readonly alternateConfig?: NodeConfig;
+  readonly alternateConfig?: SimNodeConfig;
 }
 
 /** The result of a join storm. Times are relative to the start of the last member. */
@@ -67,13 +67,13 @@ export function runStorm(options: StormOptions): StormReport {
 class Storm {
   falseFailures = 0;
   readonly #members: number;
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #completeAt = new Map<number, Instant>();
   readonly #lastStartAt: Instant;
 
   constructor({ config, loss = 0, members, alternateConfig, seed, spread = 0 }: StormOptions) {
     this.#members = members;
-    this.#world = new World({
+    this.#world = new ClusterSimulator({
       seed,
       conditions: { ...defaultNetworkConditions, loss },
       config: { compression: false, coalescePeriod: 0, ...config },
@@ -136,7 +136,7 @@ class Storm {
     return sums;
   }
 
-  #createObserver(): WorldObserver {
+  #createObserver(): SimulationObserver {
     return {
       onStep: ({ node, serf }) => {
         if (this.#completeAt.has(node)) return;

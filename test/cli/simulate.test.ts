@@ -7,11 +7,11 @@ import { runCommandLine } from "../../src/cli/main.js";
 import { parseSimulationJob, simulateOptions } from "../../src/cli/simulate-options.js";
 import { createProgressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/sim/report/plots.js";
-import { simulate as simulation } from "../../src/sim/report/simulation.js";
+import { runSimulationJob as simulation } from "../../src/sim/report/simulation.js";
 import {
   formatCount,
+  formatMedianRange,
   formatMemory,
-  formatRange,
   formatSimTime,
   formatTrafficBytes,
 } from "../../src/sim/report/units.js";
@@ -277,13 +277,13 @@ describe("progress bar", () => {
 });
 
 test.for([
-  [formatRange({ least: 108, median: 168, most: 258 }, formatSimTime), "168 ms (108–258 ms)"],
+  [formatMedianRange({ least: 108, median: 168, most: 258 }, formatSimTime), "168 ms (108–258 ms)"],
   [
-    formatRange({ least: 900, median: 1_234, most: undefined }, formatSimTime),
+    formatMedianRange({ least: 900, median: 1_234, most: undefined }, formatSimTime),
     "1.23 s (900 ms–never)",
   ],
-  [formatRange({ least: 2, median: 2, most: 2 }, String), "2"],
-  [formatRange({ least: 7, median: 7, most: 7 }, formatSimTime), "7 ms"],
+  [formatMedianRange({ least: 2, median: 2, most: 2 }, String), "2"],
+  [formatMedianRange({ least: 7, median: 7, most: 7 }, formatSimTime), "7 ms"],
   [formatSimTime(undefined), "never"],
   [formatSimTime(0), "0 ms"],
   [formatSimTime(999.4), "999 ms"],

@@ -3,7 +3,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
 import type { SeedOptions, SeedSource } from "../../src/serf/seed-joiner.js";
 import { computeSeedRetryDelay, type SeedRetryState } from "../../src/serf/seed-joiner.js";
-import { World, type WorldNode } from "../../src/sim/engine/world.js";
+import { ClusterSimulator, type SimNode } from "../../src/sim/engine/world.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const interval = seconds(30);
@@ -13,14 +13,14 @@ const interval = seconds(30);
  * addresses.
  */
 class SeedFixture {
-  readonly world = new World({ seed: 1 });
+  readonly world = new ClusterSimulator({ seed: 1 });
   readonly log = new RecordedLog();
   /** Times at which a source was resolved. */
   readonly resolvedAt: Instant[] = [];
   readonly gaveUpAt: Instant[] = [];
   contacts = 0;
 
-  createSource(...nodes: WorldNode[]): SeedSource {
+  createSource(...nodes: SimNode[]): SeedSource {
     const text = nodes.map(({ name }) => name).join();
     return {
       text,
@@ -34,7 +34,7 @@ class SeedFixture {
     };
   }
 
-  start(node: WorldNode, options: Partial<SeedOptions>): void {
+  start(node: SimNode, options: Partial<SeedOptions>): void {
     const process = this.world.start(node);
     process.dispatch((at) =>
       process.serf.joinSeeds(at, {
@@ -53,7 +53,7 @@ class SeedFixture {
     );
   }
 
-  aliveMembers(node: WorldNode): string[] {
+  aliveMembers(node: SimNode): string[] {
     const members = node.process?.serf.members() ?? [];
     return members.filter(({ status }) => status === "alive").map(({ name }) => name);
   }

@@ -9,7 +9,7 @@ import type { Task, TaskOutcome } from "../../src/lb/machine/coroutine.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
-import { type NodeConfig, World, type WorldNode } from "../../src/sim/engine/world.js";
+import { ClusterSimulator, type SimNode, type SimNodeConfig } from "../../src/sim/engine/world.js";
 import { extractUnmanagedLines, FakeProxy } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -31,7 +31,7 @@ const maxRetryBackoff: Millis = seconds(35);
 
 export interface BalancerSimulationOptions {
   /** Settings of every agent. */
-  readonly config?: NodeConfig;
+  readonly config?: SimNodeConfig;
   /** Whether the balancer probes services itself (default true). */
   readonly probe?: boolean;
 }
@@ -43,7 +43,7 @@ export interface BalancerSimulationOptions {
  * Containers get the lowest free address, as with Docker.
  */
 export class BalancerSimulation {
-  readonly world: World;
+  readonly world: ClusterSimulator;
   readonly proxy: FakeProxy;
   readonly log = new RecordedLog();
   readonly containers = new Map<string, Container>();
@@ -57,7 +57,7 @@ export class BalancerSimulation {
   readonly #containerIps = new Map<string, string>();
   readonly #random: SeededRandom;
   readonly #store = new Map<string, unknown>();
-  readonly #agent: WorldNode;
+  readonly #agent: SimNode;
   readonly #config: BalancerConfig;
   #balancer: Balancer | undefined;
   #generation = 0;
@@ -71,7 +71,7 @@ export class BalancerSimulation {
   readonly #unreachable = new Set<number>();
 
   constructor(seed: number, web: number, options: BalancerSimulationOptions = {}) {
-    this.world = new World({ seed, config: options.config ?? {} });
+    this.world = new ClusterSimulator({ seed, config: options.config ?? {} });
     this.#random = new SeededRandom(seed, 0xba1);
     const host = { now: () => this.world.now, sleep: async () => {} };
     this.proxy = new FakeProxy(host, this.text);
@@ -95,7 +95,7 @@ export class BalancerSimulation {
   }
 
   /** Starts a node in a new container, which may reuse another container's former address. */
-  start(node: WorldNode): void {
+  start(node: SimNode): void {
     const config = { tags: new Map([["role", "web"]]) };
     const process = this.world.start(node, { elsewhere: true, config });
     this.#addContainer({ process, isReady: true });
@@ -104,12 +104,12 @@ export class BalancerSimulation {
   }
 
   /** With `hostDown` the host goes silent; otherwise it refuses connections. */
-  crash(node: WorldNode, hostDown = false): void {
+  crash(node: SimNode, hostDown = false): void {
     this.#removeContainer(node.process);
     this.world.crash(node, "kept", hostDown);
   }
 
-  leave(node: WorldNode): void {
+  leave(node: SimNode): void {
     const { process } = node;
     if (process === undefined || !this.#markLeaving(process)) return;
     process.dispatch((now) => process.serf.leave(now, () => {}));
@@ -119,7 +119,7 @@ export class BalancerSimulation {
   }
 
   /** Drops all traffic between two hosts, service probes included. Returns a function that restores it. */
-  disconnect(a: WorldNode, b: WorldNode): () => void {
+  disconnect(a: SimNode, b: SimNode): () => void {
     const links = { from: [a.index], to: [b.index], both: true };
     const fault: NetworkFault = { kind: "partition", period: 0, ...links };
     this.world.network.injectFault(this.world.now, fault);

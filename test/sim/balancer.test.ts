@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
-import type { WorldNode } from "../../src/sim/engine/world.js";
+import type { SimNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
 import { BalancerSimulation } from "./balancer-simulation.js";
 
@@ -11,7 +11,7 @@ const stableServers = 5;
 /** Runs one random action and returns its description. */
 function runRandomAction(sim: BalancerSimulation, random: SeededRandom): string {
   const { proxy, world } = sim;
-  const node = world.node(1 + stableServers + randomIntBelow(random, 5)) as WorldNode;
+  const node = world.node(1 + stableServers + randomIntBelow(random, 5)) as SimNode;
   const isUp = node.process?.up === true;
   const actions: readonly (readonly [string, () => void])[] = [
     [`start ${node.name}`, () => !isUp && sim.start(node)],

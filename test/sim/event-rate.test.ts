@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { World } from "../../src/sim/engine/world.js";
+import { ClusterSimulator } from "../../src/sim/engine/world.js";
 
 const emptyPayload = new Uint8Array(0);
 
@@ -8,7 +8,7 @@ const emptyPayload = new Uint8Array(0);
 // events would still be missing.
 test("delivers 300 events per second to every member within two seconds", () => {
   const [size, perSecond, duration] = [20, 300, 3];
-  const world = new World({ seed: 1 });
+  const world = new ClusterSimulator({ seed: 1 });
   const processes = world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
   const received = new Map(processes.map(({ name }) => [name, new Set<string>()]));
   world.observer = {

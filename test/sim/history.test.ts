@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { World } from "#sim/world.js";
+import { ClusterSimulator } from "#sim/world.js";
 import { seeds } from "../support/seeds.js";
 import { generatePlan } from "./trial/plan.js";
 import { Trace } from "./trial/trace.js";
@@ -47,7 +47,7 @@ test("the plans of 1,000 seeds have a fixed digest", () => {
 // intended.
 test("a fault-free minute of a five-node cluster has a fixed digest", () => {
   const history = new Trace();
-  const world = new World({ seed: 7, history });
+  const world = new ClusterSimulator({ seed: 7, history });
   for (let index = 0; index < 5; index += 1) {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [world.node(0).address];

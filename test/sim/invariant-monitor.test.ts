@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { minutes, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
-import { World } from "#sim/world.js";
+import { ClusterSimulator } from "#sim/world.js";
 import { timingProfiles } from "#swim/config.js";
 import { findComponents, findDisagreement } from "./trial/convergence.js";
 import { InvariantMonitor } from "./trial/invariant-monitor.js";
 
 interface Fixture {
-  readonly world: World;
+  readonly world: ClusterSimulator;
   readonly monitor: InvariantMonitor;
   readonly faults: InvariantMonitor["faults"];
   readonly processes: readonly SimProcess[];
@@ -16,7 +16,7 @@ interface Fixture {
 
 /** Starts a cluster of `size` members with an invariant monitor attached. */
 function createFixture(size: number): Fixture {
-  const world = new World({ seed: 3 });
+  const world = new ClusterSimulator({ seed: 3 });
   const bounds = { names: size, messages: 10 };
   const monitor = new InvariantMonitor(world, timingProfiles.lan, bounds);
   const { faults } = monitor;

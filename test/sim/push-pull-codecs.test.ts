@@ -4,7 +4,7 @@ import { serfDefaults } from "#serf/config.js";
 import { Serf } from "#serf/serf.js";
 import { defaultStateCodec } from "#serf/state-codec.js";
 import { SharedSerfState } from "#sim/roster.js";
-import { type NodeConfig, World } from "#sim/world.js";
+import { ClusterSimulator, type SimNodeConfig } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { emptyBytes } from "#wire/plain-bytes.js";
 import type { SerfPushPull } from "#wire/serf-messages.js";
@@ -42,7 +42,7 @@ describe("nodes that share a roster behave identically with the roster's and the
   const size = 12;
 
   /** Crashes one node, lets another leave, and stalls a third until it has been declared dead. */
-  function failAndLeave(world: World): void {
+  function failAndLeave(world: ClusterSimulator): void {
     world.crash(world.node(3));
     world.pause(world.node(4));
     const leaver = world.node(5).process;
@@ -52,22 +52,22 @@ describe("nodes that share a roster behave identically with the roster's and the
   }
 
   /** Joins enough nodes at once to trigger the extra push/pulls that follow a join storm. */
-  function joinStorm(world: World): void {
+  function joinStorm(world: ClusterSimulator): void {
     for (let index = 0; index < 6; index += 1) {
       world.start(world.add(`new${index}`)).join([world.node(index)]);
     }
   }
 
   /** Cuts off two nodes, so that both have private suspicions when they reconnect. */
-  function isolate(world: World): void {
+  function isolate(world: ClusterSimulator): void {
     for (const index of [1, 2]) world.block(world.node(index));
     world.run(seconds(40));
     for (const index of [1, 2]) world.unblock(world.node(index));
   }
 
-  function digestOf(disturb: (world: World) => void, config: NodeConfig): string {
+  function digestOf(disturb: (world: ClusterSimulator) => void, config: SimNodeConfig): string {
     const history = new Trace();
-    const world = new World({ seed: 1, config, history });
+    const world = new ClusterSimulator({ seed: 1, config, history });
     world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
     world.run(seconds(5));
     disturb(world);

@@ -1,8 +1,8 @@
 import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seed-joiner.js";
-import { silentLog } from "../../src/sim/engine/process.js";
-import { World, type WorldNode } from "../../src/sim/engine/world.js";
+import { noopLogger } from "../../src/sim/engine/process.js";
+import { ClusterSimulator, type SimNode } from "../../src/sim/engine/world.js";
 
 export interface RejoinReport {
   readonly members: number;
@@ -36,8 +36,8 @@ export function runRejoinScenario(seed: number): RejoinReport {
 
 class RejoinScenario {
   readonly #random: SeededRandom;
-  readonly #world: World;
-  readonly #nodes: readonly WorldNode[];
+  readonly #world: ClusterSimulator;
+  readonly #nodes: readonly SimNode[];
   readonly #graph: SeedGraph;
   readonly #log: string[] = [];
   /** Time of the last scheduled stop or start, and of the last one that has happened. */
@@ -49,7 +49,7 @@ class RejoinScenario {
   constructor(seed: number) {
     const random = new SeededRandom(seed, 0x5eed);
     this.#random = random;
-    this.#world = new World({ seed });
+    this.#world = new ClusterSimulator({ seed });
     const members = 2 + randomIntBelow(random, random.next() < 0.8 ? 10 : 40);
     this.#nodes = Array.from({ length: members }, (_, index) => this.#world.add(`n${index}`));
     this.#graph = generateSeedGraph(random, members);
@@ -80,7 +80,7 @@ class RejoinScenario {
   }
 
   /** Joins `node` manually, makes it leave, and starts an unrelated agent at the same address. */
-  #joinLeaveAndRestart(node: WorldNode): void {
+  #joinLeaveAndRestart(node: SimNode): void {
     this.#world.start(node).join([this.#world.node(0)]);
     this.#world.run(seconds(5));
     this.#stop(node, "leave");
@@ -116,7 +116,7 @@ class RejoinScenario {
     this.#runUntil(this.#busyUntil);
   }
 
-  #stop(node: WorldNode, mode: (typeof stopModes)[number]): void {
+  #stop(node: SimNode, mode: (typeof stopModes)[number]): void {
     const { process } = node;
     if (process?.isRunning !== true || process.serf.state !== "alive") return;
     this.#record(`${node.name}: ${mode}`);
@@ -129,7 +129,7 @@ class RejoinScenario {
     process.dispatch((now) => process.serf.leave(now, () => this.#world.at(this.#world.now, end)));
   }
 
-  #startAfter(node: WorldNode, wait: Millis): void {
+  #startAfter(node: SimNode, wait: Millis): void {
     const when = this.#world.now + wait;
     this.#busyUntil = Math.max(this.#busyUntil, when);
     this.#world.at(when, () => {
@@ -145,7 +145,7 @@ class RejoinScenario {
           replay: false,
           interval: seconds(30),
           maxRetries: 0,
-          log: silentLog,
+          log: noopLogger,
           onContact: noop,
           onGiveUp: noop,
         }),

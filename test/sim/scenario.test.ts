@@ -4,7 +4,7 @@ import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
 import {
   computeDistribution,
   computeMedianRange,
-  quantile,
+  computeQuantile,
   toPercentileCurve,
 } from "../../src/sim/engine/scenario/quantiles.js";
 import {
@@ -152,12 +152,12 @@ describe("quantiles", () => {
     { share: 0.99, value: 100 },
     { share: 1, value: 100 },
   ])("the $share quantile of ten values is $value", ({ share, value }) => {
-    expect(quantile([10, 20, 30, 40, 50, 60, 70, 80, 90, 100], share)).toBe(value);
+    expect(computeQuantile([10, 20, 30, 40, 50, 60, 70, 80, 90, 100], share)).toBe(value);
   });
 
   test("treats missing values as infinitely large", () => {
-    expect(quantile([1, 2], 0.5, 4)).toBe(2);
-    expect(quantile([1, 2], 0.75, 4)).toBeUndefined();
+    expect(computeQuantile([1, 2], 0.5, 4)).toBe(2);
+    expect(computeQuantile([1, 2], 0.75, 4)).toBeUndefined();
     expect(computeMedianRange([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });
     expect(computeDistribution([3, undefined])).toMatchObject({ count: 2, missing: 1, median: 3 });
     expect(toPercentileCurve([5], 2).filter((value) => value !== undefined)).toHaveLength(51);

@@ -2,7 +2,11 @@ import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import type { SerfEvent } from "../../src/serf/events.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
-import { type StartOptions, World, type WorldNode } from "../../src/sim/engine/world.js";
+import {
+  ClusterSimulator,
+  type NodeStartOptions,
+  type SimNode,
+} from "../../src/sim/engine/world.js";
 
 /** Records each node's events as lines such as `n1 member-failed n2`. */
 class EventRecorder {
@@ -19,13 +23,13 @@ class EventRecorder {
 }
 
 interface TestCluster {
-  readonly world: World;
+  readonly world: ClusterSimulator;
   readonly events: EventRecorder;
-  readonly nodes: readonly WorldNode[];
+  readonly nodes: readonly SimNode[];
 }
 
-function createCluster(size: number, options: StartOptions = {}): TestCluster {
-  const world = new World({ seed: 1 });
+function createCluster(size: number, options: NodeStartOptions = {}): TestCluster {
+  const world = new ClusterSimulator({ seed: 1 });
   const events = new EventRecorder();
   world.observer = events;
   const nodes = Array.from({ length: size }, (_, index) => world.add(`n${index + 1}`));
@@ -38,7 +42,7 @@ function createCluster(size: number, options: StartOptions = {}): TestCluster {
   return { world, events, nodes };
 }
 
-function join(process: SimProcess, target: WorldNode): string[] {
+function join(process: SimProcess, target: SimNode): string[] {
   const reasons: string[] = [];
   process.dispatch((now) =>
     process.serf.join(now, [target.address], false, ({ failures }) => {
@@ -50,7 +54,7 @@ function join(process: SimProcess, target: WorldNode): string[] {
 }
 
 /** Returns the member statuses in the view of `viewer`. */
-function getStatuses(viewer: WorldNode): Record<string, string> {
+function getStatuses(viewer: SimNode): Record<string, string> {
   const members = viewer.process?.serf.members() ?? [];
   return Object.fromEntries(members.map(({ name, status }) => [name, status]));
 }
@@ -214,7 +218,7 @@ describe("simulated TCP", () => {
 
   test("times out a connection to a host that is down, until it restarts", () => {
     const { world } = createCluster(2);
-    const [first] = world.nodes as [WorldNode];
+    const [first] = world.nodes as [SimNode];
     world.crash(first, "kept", true);
     const reasons = join(world.start(world.add("n3")), first);
     world.run(seconds(11));
@@ -278,7 +282,7 @@ test("both sides of a partition declare each other failed and merge after it hea
 });
 
 test("clock offsets and 1 % drift cause no failures", () => {
-  const world = new World({ seed: 1 });
+  const world = new ClusterSimulator({ seed: 1 });
   const events = new EventRecorder();
   world.observer = events;
   for (const [index, rate] of [0.99, 1, 1.01].entries()) {
@@ -295,7 +299,7 @@ describe("World.populate", () => {
   const names = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i + 1}`);
 
   test("a populated cluster starts converged, without events or gossip", () => {
-    const world = new World({ seed: 1 });
+    const world = new ClusterSimulator({ seed: 1 });
     const events = new EventRecorder();
     world.observer = events;
     world.populate(names(20));
@@ -314,7 +318,7 @@ describe("World.populate", () => {
   });
 
   test("each node of a populated cluster probes every peer once per round", () => {
-    const world = new World({ seed: 1 });
+    const world = new ClusterSimulator({ seed: 1 });
     const probed = new Map<string, number>();
     world.observer = {
       onSend: (process, payload) => {
@@ -331,7 +335,7 @@ describe("World.populate", () => {
   });
 
   test("each of 100 populated nodes emits exactly one event for a crash", () => {
-    const world = new World({ seed: 1, config: { compression: false } });
+    const world = new ClusterSimulator({ seed: 1, config: { compression: false } });
     const events = new EventRecorder();
     world.observer = events;
     world.populate(names(100));
@@ -344,7 +348,7 @@ describe("World.populate", () => {
   });
 
   test("a populated cluster accepts new and restarted members", () => {
-    const world = new World({ seed: 1 });
+    const world = new ClusterSimulator({ seed: 1 });
     world.populate(names(5));
     join(world.start(world.add("n6")), world.node(0));
     world.crash(world.node(1));
@@ -356,7 +360,7 @@ describe("World.populate", () => {
   });
 
   test("a populated cluster reaps a left member after the tombstone timeout", () => {
-    const world = new World({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
+    const world = new ClusterSimulator({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
     const [, second] = world.populate(names(4));
     if (second !== undefined) second.dispatch((now) => second.serf.leave(now, () => {}));
     world.run(seconds(20));

@@ -14,7 +14,7 @@ import {
 } from "../../src/serf/snapshot.js";
 import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
-import { World, type WorldNode } from "../../src/sim/engine/world.js";
+import { ClusterSimulator, type SimNode } from "../../src/sim/engine/world.js";
 import type { NodeState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
 
@@ -62,10 +62,10 @@ export class ClusterNode {
   readonly records: SnapshotRecord[] = [];
   /** The reason for which the node stopped itself, if it did. */
   stopped: string | undefined;
-  readonly host: WorldNode;
+  readonly host: SimNode;
   readonly #options: NodeOptions;
 
-  constructor(host: WorldNode, options: NodeOptions) {
+  constructor(host: SimNode, options: NodeOptions) {
     this.name = host.name;
     this.host = host;
     this.#options = options;
@@ -129,7 +129,7 @@ export class ClusterNode {
 }
 
 /** A `World` that records each node's outputs and can drop datagrams without affecting TCP. */
-class RecordingWorld extends World {
+class RecordingWorld extends ClusterSimulator {
   /** Indexed by host index. */
   readonly recorded: ClusterNode[] = [];
   shouldDrop: () => boolean = () => false;

@@ -1,6 +1,6 @@
 import { shellQuoteIfNeeded } from "../../base/shell-words.js";
 import type { JobProgress, SimulationJob } from "../../sim/report/job.js";
-import { simulate } from "../../sim/report/simulation.js";
+import { runSimulationJob } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";
 import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
 import { UsageError } from "../argv.js";
@@ -42,7 +42,7 @@ export const simulateCommand: Command = {
     const bar = createProgressBar(line);
     const show = ({ done, nodes, seed }: JobProgress) =>
       bar(done, `${formatCount(nodes)} members, seed ${seed}`);
-    const running = simulate(workerFile, job, waitForInterrupt(terminal), show);
+    const running = runSimulationJob(workerFile, job, waitForInterrupt(terminal), show);
     const results = await running.finally(() => line.clear());
     if (results === undefined) return interruptedExitCode;
     const command = formatReplayCommand(args, job);

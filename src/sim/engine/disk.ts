@@ -16,7 +16,7 @@ const flushInterval: Millis = 500;
  * The state of a disk after its process ends: intact (`kept`), with the last write truncated as by
  * a power failure (`torn`), or empty (`lost`).
  */
-export type DiskOutcome = "kept" | "torn" | "lost";
+export type DiskStateAfterCrash = "kept" | "torn" | "lost";
 
 /** Simulates one node's snapshot file, including the agent's write buffering and compaction. */
 export class VirtualDisk {
@@ -56,7 +56,7 @@ export class VirtualDisk {
   }
 
   /** Simulates the end of the process. Buffered lines are lost. */
-  end(outcome: DiskOutcome, random: RandomSource): void {
+  end(outcome: DiskStateAfterCrash, random: RandomSource): void {
     this.#buffered = "";
     const written = this.#text.length - this.#lastWriteOffset;
     if (outcome === "lost") this.#text = "";

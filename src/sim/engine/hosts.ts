@@ -3,7 +3,7 @@ import { VirtualDisk } from "./disk.js";
 import type { SimProcess } from "./process.js";
 
 /** A simulated node. Its name and disk persist across restarts. */
-export interface WorldNode {
+export interface SimNode {
   readonly index: number;
   readonly name: string;
   readonly disk: VirtualDisk;
@@ -22,11 +22,11 @@ export interface WorldNode {
 
 /** The nodes of a simulation, indexed by address. */
 export class HostTable {
-  readonly nodes: WorldNode[] = [];
+  readonly nodes: SimNode[] = [];
   /** Nodes by numeric address, including their former addresses. */
-  readonly #byAddress = new Map<number, WorldNode>();
+  readonly #byAddress = new Map<number, SimNode>();
 
-  add(name: string, address = allocateAddress(this.nodes.length, 0)): WorldNode {
+  add(name: string, address = allocateAddress(this.nodes.length, 0)): SimNode {
     const index = this.nodes.length;
     const disk = new VirtualDisk();
     const node = { index, name, disk, process: undefined, address, hostUp: true, startCount: 0 };
@@ -36,12 +36,12 @@ export class HostTable {
   }
 
   /** Assigns a new address to `node`. Defaults to a fresh one for its next start. */
-  move(node: WorldNode, address = allocateAddress(node.index, node.startCount)): void {
+  move(node: SimNode, address = allocateAddress(node.index, node.startCount)): void {
     node.address = address;
     this.#byAddress.set(addressToInt(node.address), node);
   }
 
-  nodeAt(address: Address): WorldNode | undefined {
+  nodeAt(address: Address): SimNode | undefined {
     return this.#byAddress.get(addressToInt(address));
   }
 

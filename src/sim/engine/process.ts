@@ -23,7 +23,7 @@ const socketBufferBytes = 212_992;
 const maxUnsent = 65_536;
 
 const noop = (): void => {};
-export const silentLog: StructuredLogger = {
+export const noopLogger: StructuredLogger = {
   trace: noop,
   debug: noop,
   info: noop,
@@ -39,7 +39,7 @@ export interface DriftingClock {
   readonly rate: number;
 }
 
-export interface ProcessOptions {
+export interface SimProcessOptions {
   readonly clock?: DriftingClock;
   /** Persists the node's keyring. Throws {@link OperatorError} on failure. */
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
@@ -103,7 +103,7 @@ export class SimProcess {
     node: number,
     config: SerfConfig,
     random: RandomSource,
-    options: ProcessOptions,
+    options: SimProcessOptions,
   ) {
     const { createSerf = (...args) => new Serf(...args), saveKeyring = noop } = options;
     this.#world = world;
@@ -115,7 +115,7 @@ export class SimProcess {
     this.recovered = config.snapshot;
     this.serf = createSerf(config, {
       random,
-      logs: { serf: silentLog, swim: silentLog },
+      logs: { serf: noopLogger, swim: noopLogger },
       saveKeyring,
       sendTimers: (timers) => ({
         at: (when, run) =>

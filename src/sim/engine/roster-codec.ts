@@ -71,17 +71,17 @@ const minEntriesRead = 2;
  * (join-storm-sync.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns
  * true.
  */
-export function createRosterPushPullCodec(
+export function createSharedPushPullCodec(
   states: EncodedMemberStates,
   hasAddedMembers: () => boolean,
 ): PushPullCodec {
   return {
-    seal(message, sealing) {
-      if (message.include !== undefined) return defaultPushPullCodec.seal(message, sealing);
+    seal(message, sealOptions) {
+      if (message.include !== undefined) return defaultPushPullCodec.seal(message, sealOptions);
       const { join, userState } = message;
       const counts = { join, members: states.length, userStateBytes: userState.length };
       const header = encodeWithLayout(pushPullHeaderLayout, counts, messageTypes.pushPull);
-      return sealStreamFrame(concatBytes([header, ...states.encoded(), userState]), sealing);
+      return sealStreamFrame(concatBytes([header, ...states.encoded(), userState]), sealOptions);
     },
     *readMembers(input, count) {
       if (count <= minEntriesRead || hasAddedMembers())
@@ -107,7 +107,7 @@ export function createRosterPushPullCodec(
 }
 
 /** Returns the Serf codec of the node whose membership table is `membership`. */
-export function createRosterStateCodec(
+export function createSharedStateCodec(
   ltimes: EncodedMemberStates,
   membership: CopyOnWriteMap<MembershipRecord>,
 ): SerfStateCodec {
@@ -183,7 +183,7 @@ function readChangedLtimes(
  * state that need no decoding. While all views agree, encoding reuses one buffer and merging is one
  * comparison.
  */
-export function createSharedEntries<T>(
+export function createEncodedMemberStates<T>(
   records: CopyOnWriteMap<T>,
   encoding: ListEncoding<T>,
 ): EncodedMemberStates {

@@ -13,9 +13,9 @@ import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
 import { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { EncodedList } from "./encoded-list.js";
 import {
-  createRosterPushPullCodec,
-  createRosterStateCodec,
-  createSharedEntries,
+  createEncodedMemberStates,
+  createSharedPushPullCodec,
+  createSharedStateCodec,
   encodeMemberState,
   encodeStatusLtime,
 } from "./roster-codec.js";
@@ -49,14 +49,14 @@ export class SharedMemberList {
   /** Creates one node's copy-on-write member store. */
   createStore(): MemberStore {
     const records = new CopyOnWriteMap(this.#byName);
-    const states = createSharedEntries(records, {
+    const states = createEncodedMemberStates(records, {
       list: this.#states,
       indexOf: this.indexOf,
       encode: (record) => encodeMemberState(toPushNodeState(record)),
       isShared: (record, index) => isSameState(record, this.records[index]),
     });
     const ring = new SharedRing(this, records);
-    return { records, ring, codec: createRosterPushPullCodec(states, () => ring.hasAddedMembers) };
+    return { records, ring, codec: createSharedPushPullCodec(states, () => ring.hasAddedMembers) };
   }
 }
 
@@ -114,7 +114,7 @@ export class SharedSerfState {
   /** Creates one node's copy-on-write Serf stores. */
   createStores(): SerfStores {
     const membership = new CopyOnWriteMap<MembershipRecord>(this.#membership);
-    const ltimes = createSharedEntries(membership, {
+    const ltimes = createEncodedMemberStates(membership, {
       list: this.#ltimes,
       indexOf: this.#swim.indexOf,
       encode: ({ statusLtime }, name) => encodeStatusLtime(name, statusLtime),
@@ -123,7 +123,7 @@ export class SharedSerfState {
     return {
       swim: this.#swim.createStore(),
       membership,
-      codec: createRosterStateCodec(ltimes, membership),
+      codec: createSharedStateCodec(ltimes, membership),
       lastEmitted: new CopyOnWriteMap(this.#lastEmitted),
       time: this.#swim.records.length + 1,
     };
@@ -138,16 +138,16 @@ class SharedRing implements ProbeRing {
   length: number;
   /** True once the node has learned of a member that was not in its table. */
   hasAddedMembers = false;
-  readonly #roster: SharedMemberList;
+  readonly #sharedList: SharedMemberList;
   /** The node's own records, which override shared records of the same name. */
   readonly #records: CopyOnWriteMap<MemberRecord>;
   /** The positions that differ from the shared order. Cleared on every probe round. */
   readonly #moved = new Map<number, MemberRecord>();
 
-  constructor(roster: SharedMemberList, records: CopyOnWriteMap<MemberRecord>) {
-    this.#roster = roster;
+  constructor(sharedList: SharedMemberList, records: CopyOnWriteMap<MemberRecord>) {
+    this.#sharedList = sharedList;
     this.#records = records;
-    this.length = roster.records.length;
+    this.length = sharedList.records.length;
   }
 
   at(index: number): MemberRecord {
@@ -171,16 +171,16 @@ class SharedRing implements ProbeRing {
   retain(keep: (record: MemberRecord) => boolean): void {
     const removed: number[] = [];
     const added: MemberRecord[] = [];
-    for (const { name } of this.#roster.records) {
+    for (const { name } of this.#sharedList.records) {
       const record = this.#records.get(name);
-      if (record === undefined || !keep(record)) removed.push(this.#roster.indexOf(name) ?? 0);
+      if (record === undefined || !keep(record)) removed.push(this.#sharedList.indexOf(name) ?? 0);
     }
     for (let index = 0; index < this.length; index += 1) {
       const record = this.at(index);
-      if (this.#roster.indexOf(record.name) === undefined && keep(record)) added.push(record);
+      if (this.#sharedList.indexOf(record.name) === undefined && keep(record)) added.push(record);
     }
     this.#moved.clear();
-    this.length = this.#roster.records.length;
+    this.length = this.#sharedList.records.length;
     // Remove from the end, so that the member moved into a freed position is never one that must be
     // removed too.
     for (const index of removed.reverse()) this.#remove(index);
@@ -195,6 +195,6 @@ class SharedRing implements ProbeRing {
   }
 
   #recordAt(index: number): MemberRecord {
-    return this.#moved.get(index) ?? (this.#roster.records[index] as MemberRecord);
+    return this.#moved.get(index) ?? (this.#sharedList.records[index] as MemberRecord);
   }
 }

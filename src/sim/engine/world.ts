@@ -7,24 +7,24 @@ import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { timingProfiles } from "../../swim/config.js";
-import type { DiskOutcome } from "./disk.js";
-import { addressToInt, HostTable, type WorldNode } from "./hosts.js";
+import type { DiskStateAfterCrash } from "./disk.js";
+import { addressToInt, HostTable, type SimNode } from "./hosts.js";
 import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
-import { type ProcessOptions, SimProcess } from "./process.js";
+import { SimProcess, type SimProcessOptions } from "./process.js";
 import { SharedSerfState } from "./roster.js";
 import { SimulatedTcp } from "./tcp.js";
 
-export type { WorldNode };
+export type { SimNode };
 
 /** Serf configuration for simulated nodes. Individual nodes can override it at start. */
-export type NodeConfig = Partial<
+export type SimNodeConfig = Partial<
   Omit<SerfConfig, "name" | "advertise" | "bindPort" | "snapshot" | "stores">
 >;
 
-interface WorldOptions {
+interface SimulatorOptions {
   readonly seed: number;
   readonly conditions?: NetworkConditions;
-  readonly config?: NodeConfig;
+  readonly config?: SimNodeConfig;
   readonly history?: TraceRecorder;
 }
 
@@ -36,18 +36,18 @@ export interface TraceRecorder {
   bytes(bytes: Bytes): void;
 }
 
-export interface StartOptions extends ProcessOptions {
+export interface NodeStartOptions extends SimProcessOptions {
   /** Whether to start at an address that the node has never used. */
   readonly elsewhere?: boolean;
   /** Whether to use the snapshot on the node's disk, which is replayed first. */
   readonly snapshot?: boolean;
   /** Whether to rejoin the members in the snapshot even after a leave. */
   readonly rejoins?: boolean;
-  readonly config?: NodeConfig;
+  readonly config?: SimNodeConfig;
 }
 
 /** Receives simulation events at the virtual time at which they occur. */
-export interface WorldObserver {
+export interface SimulationObserver {
   /** Called after a process has handled an input and its outputs have been executed. */
   onStep?(process: SimProcess): void;
   onSend?(process: SimProcess, payload: Bytes): void;
@@ -70,20 +70,20 @@ type ScheduledItem =
  * makes the same calls as the agent, but without sockets. A run depends only on the seed and the
  * actions applied to it.
  */
-export class World {
+export class ClusterSimulator {
   /** The current virtual time. */
   now: Instant = 0;
   readonly network: SimulatedNetwork;
   readonly #history: TraceRecorder | undefined;
   readonly #hosts = new HostTable();
-  readonly nodes: readonly WorldNode[] = this.#hosts.nodes;
-  observer: WorldObserver | undefined;
-  readonly #options: WorldOptions;
+  readonly nodes: readonly SimNode[] = this.#hosts.nodes;
+  observer: SimulationObserver | undefined;
+  readonly #options: SimulatorOptions;
   readonly #events = new EventQueue<ScheduledItem>();
   readonly #tcp: SimulatedTcp;
   readonly #random: SeededRandom;
 
-  constructor(options: WorldOptions) {
+  constructor(options: SimulatorOptions) {
     const { conditions = defaultNetworkConditions, seed } = options;
     this.#options = options;
     this.#history = options.history;
@@ -93,24 +93,24 @@ export class World {
   }
 
   /** Adds a node without starting it. If `address` is in use, the new node takes it over. */
-  add(name: string, address?: Address): WorldNode {
+  add(name: string, address?: Address): SimNode {
     return this.#hosts.add(name, address);
   }
 
   /** Changes a host's address without notifying its running process. */
-  move(node: WorldNode, address: Address): void {
+  move(node: SimNode, address: Address): void {
     this.#hosts.move(node, address);
     if (node.process !== undefined) node.process.address = address;
   }
 
-  node(index: number): WorldNode {
+  node(index: number): SimNode {
     const node = this.nodes[index];
     assert(node !== undefined, "the node exists");
     return node;
   }
 
   /** Starts a new process for `node`. It does not join any cluster. */
-  start(node: WorldNode, options: StartOptions = {}, shared?: SharedSerfState): SimProcess {
+  start(node: SimNode, options: NodeStartOptions = {}, shared?: SharedSerfState): SimProcess {
     assert(node.process?.up !== true, "a node has one process at a time");
     if (options.elsewhere === true) this.#hosts.move(node);
     node.startCount += 1;
@@ -150,7 +150,7 @@ export class World {
   }
 
   /** Kills the node's process. With `hostDown`, its peers do not see their connections reset. */
-  crash(node: WorldNode, disk: DiskOutcome = "kept", hostDown = false): void {
+  crash(node: SimNode, disk: DiskStateAfterCrash = "kept", hostDown = false): void {
     const { process } = node;
     if (process?.up !== true) return;
     this.#history?.line(this.now, `${node.name} ends`);
@@ -160,7 +160,7 @@ export class World {
     node.disk.end(disk, this.#random);
   }
 
-  pause(node: WorldNode): void {
+  pause(node: SimNode): void {
     if (node.process?.up !== true) return;
     this.#history?.line(this.now, `${node.name} stands still`);
     node.process.paused = true;
@@ -169,7 +169,7 @@ export class World {
   /**
    * Resumes a paused process. As in the agent's driver, pending input is handled before any timer.
    */
-  resume(node: WorldNode): void {
+  resume(node: SimNode): void {
     const { process } = node;
     if (process?.up !== true || !process.paused) return;
     this.#history?.line(this.now, `${node.name} goes on`);
@@ -185,14 +185,14 @@ export class World {
    * With `hangs`, a task that tries to send hangs until the process is unblocked, like the
    * memberlist threads in the paper. Only one ping is then in flight, instead of one per second.
    */
-  block(node: WorldNode, hangs = false): void {
+  block(node: SimNode, hangs = false): void {
     if (node.process?.up !== true) return;
     this.#history?.line(this.now, `${node.name} is blocked`);
     node.process.blocked = true;
     node.process.hangs = hangs;
   }
 
-  unblock(node: WorldNode): void {
+  unblock(node: SimNode): void {
     const { process } = node;
     if (process?.up !== true || !process.blocked) return;
     this.#history?.line(this.now, `${node.name} is blocked no more`);

@@ -1,8 +1,8 @@
 import uPlot from "uplot";
-import type { Axis, Plot, Series } from "../report/plots.js";
+import type { Plot, PlotAxis, PlotSeries } from "../report/plots.js";
 
 /** A series with its stroke colour for the current colour scheme. */
-type StrokedSeries = Series & { readonly stroke: string };
+type StrokedSeries = PlotSeries & { readonly stroke: string };
 
 const height = 300;
 
@@ -62,7 +62,7 @@ function drawPlot(plot: Plot, container: HTMLElement, dark: boolean): uPlot {
   return new uPlot(options, [[...plot.xs], ...plot.series.map(({ ys }) => [...ys])], container);
 }
 
-function createScale({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
+function createScale({ log, unit }: PlotAxis, xs: readonly number[]): uPlot.Scale {
   const common = { time: false, ...(log ? { distr: 3 as const } : {}) };
   if (unit === "%") return { ...common, range: [0, 102] };
   const [first, last] = [xs[0], xs.at(-1)];
@@ -75,7 +75,7 @@ function createScale({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
 }
 
 function createAxis(
-  axis: Axis,
+  axis: PlotAxis,
   textColour: string,
   grid: string,
   xs: readonly number[],
@@ -171,7 +171,7 @@ function createTextLine(text: string): HTMLElement {
   return element;
 }
 
-function formatValue(value: number, { unit }: Axis): string {
+function formatValue(value: number, { unit }: PlotAxis): string {
   const rounded = value >= 1_000 ? Math.round(value) : Number(value.toPrecision(3));
   return `${rounded.toLocaleString("en")} ${unit}`;
 }

@@ -10,7 +10,7 @@ import {
 import { dirname } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
-import type { SizeResult } from "./job.js";
+import type { ClusterSizeResult } from "./job.js";
 import { buildPlots, type Plot } from "./plots.js";
 import type { ReportTable } from "./tables.js";
 import { formatCount, formatSimTime, formatTrafficBytes } from "./units.js";
@@ -22,7 +22,7 @@ interface HtmlReport {
   /** The command that reproduces the report. */
   readonly command: string;
   readonly version: string;
-  readonly results: readonly SizeResult[];
+  readonly results: readonly ClusterSizeResult[];
   readonly tables: readonly ReportTable[];
 }
 
@@ -105,7 +105,7 @@ ${script.replaceAll("</script", "<\\/script")}</script>
 }
 
 /** Returns a title such as `Simulation of clusters of 10, 100 and 1,000 members`. */
-function formatTitle(results: readonly SizeResult[]): string {
+function formatTitle(results: readonly ClusterSizeResult[]): string {
   const sizes = results.map(({ nodes }) => formatCount(nodes));
   const last = sizes.pop();
   const prefix = sizes.length === 0 ? "a cluster of" : `clusters of ${sizes.join(", ")} and`;
@@ -113,7 +113,7 @@ function formatTitle(results: readonly SizeResult[]): string {
 }
 
 /** Renders the key figures for the largest cluster. */
-function renderHeadlines(results: readonly SizeResult[]): string[] {
+function renderHeadlines(results: readonly ClusterSizeResult[]): string[] {
   const [largest] = results.toSorted((a, b) => b.nodes - a.nodes);
   if (largest === undefined) return [];
   const formatDetection = ({ all }: DetectionSummary) =>

@@ -1,12 +1,12 @@
 import type { Millis } from "../../base/units.js";
 import type { timingProfiles } from "../../swim/config.js";
 import type { Scenario } from "../engine/scenario/run.js";
-import type { SizeSummary } from "../engine/scenario/summary.js";
+import type { ClusterSizeSummary } from "../engine/scenario/summary.js";
 
 export type ProfileName = keyof typeof timingProfiles;
 
 /** The parameters that differ between the compared clusters. */
-export type ClusterSize = Pick<
+export type ClusterSizeParams = Pick<
   Scenario,
   "nodes" | "killed" | "hostsLost" | "leaving" | "stalled" | "start"
 >;
@@ -14,10 +14,10 @@ export type ClusterSize = Pick<
 /** A simulation job, which runs every size with every seed. */
 export interface SimulationJob {
   /** The profile is passed by name, so that the CLI need not import the core. */
-  readonly common: Omit<Scenario, keyof ClusterSize | "seed" | "timing"> & {
+  readonly common: Omit<Scenario, keyof ClusterSizeParams | "seed" | "timing"> & {
     readonly profile: ProfileName;
   };
-  readonly sizes: readonly ClusterSize[];
+  readonly sizes: readonly ClusterSizeParams[];
   readonly seeds: readonly [number, ...number[]];
 }
 
@@ -25,8 +25,8 @@ export interface SimulationJob {
  * The measurements for one cluster size. Times are in milliseconds and traffic is per member and
  * second.
  */
-export interface SizeResult extends SizeSummary {
-  readonly scenario: SimulationJob["common"] & ClusterSize;
+export interface ClusterSizeResult extends ClusterSizeSummary {
+  readonly scenario: SimulationJob["common"] & ClusterSizeParams;
   readonly cost: SimulationCost;
 }
 
@@ -40,7 +40,7 @@ interface SimulationCost {
 /** A message from the worker thread. */
 export type WorkerMessage =
   | ({ readonly kind: "progress" } & JobProgress)
-  | { readonly kind: "result"; readonly results: readonly SizeResult[] };
+  | { readonly kind: "result"; readonly results: readonly ClusterSizeResult[] };
 
 export interface JobProgress {
   /** Completed fraction of the job, from 0 to 1. */

@@ -1,5 +1,5 @@
 import type { PercentileCurve } from "../engine/scenario/quantiles.js";
-import type { SizeResult } from "./job.js";
+import type { ClusterSizeResult } from "./job.js";
 import { formatCount } from "./units.js";
 
 /**
@@ -9,20 +9,20 @@ import { formatCount } from "./units.js";
 export interface Plot {
   readonly title: string;
   readonly note: string;
-  readonly x: Axis;
-  readonly y: Axis;
+  readonly x: PlotAxis;
+  readonly y: PlotAxis;
   readonly xs: readonly number[];
-  readonly series: readonly Series[];
+  readonly series: readonly PlotSeries[];
 }
 
-export interface Axis {
+export interface PlotAxis {
   readonly label: string;
   /** Unit suffix for displayed values, such as `s`, `%` or `B/s`. */
   readonly unit: string;
   readonly log: boolean;
 }
 
-export interface Series {
+export interface PlotSeries {
   readonly label: string;
   /** Palette index. Related series share a colour. */
   readonly colour: number;
@@ -35,11 +35,11 @@ export interface Series {
 /** Number of samples in a plot over time. */
 const sampleCount = 400;
 
-const secondsAxis = (label: string): Axis => ({ label, unit: "s", log: false });
-const percentAxis = (label: string): Axis => ({ label, unit: "%", log: false });
+const secondsAxis = (label: string): PlotAxis => ({ label, unit: "s", log: false });
+const percentAxis = (label: string): PlotAxis => ({ label, unit: "%", log: false });
 
 /** Builds all plots for which the results have data. */
-export function buildPlots(results: readonly SizeResult[]): Plot[] {
+export function buildPlots(results: readonly ClusterSizeResult[]): Plot[] {
   return [
     joinPlot(results),
     ...crashPlots(results),
@@ -49,7 +49,7 @@ export function buildPlots(results: readonly SizeResult[]): Plot[] {
   ].filter(({ series }) => series.length > 0);
 }
 
-function joinPlot(results: readonly SizeResult[]): Plot {
+function joinPlot(results: readonly ClusterSizeResult[]): Plot {
   return createTimePlot(
     "Join convergence",
     "Share of members with a complete member list.",
@@ -61,7 +61,7 @@ function joinPlot(results: readonly SizeResult[]): Plot {
   );
 }
 
-function crashPlots(results: readonly SizeResult[]): Plot[] {
+function crashPlots(results: readonly ClusterSizeResult[]): Plot[] {
   const crashes = results
     .flatMap(({ hostsLost, killed, nodes }, colour) => [
       { label: `${formatCount(nodes)}, process killed`, colour, dashed: false, ends: killed },
@@ -89,7 +89,7 @@ function crashPlots(results: readonly SizeResult[]): Plot[] {
   ];
 }
 
-function disseminationPlot(results: readonly SizeResult[]): Plot {
+function disseminationPlot(results: readonly ClusterSizeResult[]): Plot {
   const [single] = results.length === 1 ? results : [];
   const lines =
     single === undefined
@@ -111,7 +111,7 @@ function disseminationPlot(results: readonly SizeResult[]): Plot {
 }
 
 /** Plots traffic over time. Runs differ in length, so each series ends where its run did. */
-function trafficPlot(results: readonly SizeResult[]): Plot {
+function trafficPlot(results: readonly ClusterSizeResult[]): Plot {
   const end = Math.max(...results.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
   const xs = Array.from(
     { length: sampleCount + 1 },
@@ -140,15 +140,15 @@ function trafficPlot(results: readonly SizeResult[]): Plot {
   };
 }
 
-type Measure = (result: SizeResult) => { readonly median: number | undefined } | undefined;
+type Measure = (result: ClusterSizeResult) => { readonly median: number | undefined } | undefined;
 
 /** Plots metrics against cluster size. Returns no plots if there is only one size. */
-function sizePlots(results: readonly SizeResult[]): Plot[] {
+function sizePlots(results: readonly ClusterSizeResult[]): Plot[] {
   const sorted = results.toSorted((a, b) => a.nodes - b.nodes);
   const xs = sorted.map(({ nodes }) => nodes);
   if (new Set(xs).size < 2) return [];
-  const x: Axis = { label: "members", unit: "members", log: true };
-  const medians = (unit: number, lines: Readonly<Record<string, Measure>>): Series[] =>
+  const x: PlotAxis = { label: "members", unit: "members", log: true };
+  const medians = (unit: number, lines: Readonly<Record<string, Measure>>): PlotSeries[] =>
     Object.entries(lines).flatMap(([label, measure], colour) => {
       const ys = sorted
         .map(measure)
@@ -187,7 +187,7 @@ function sizePlots(results: readonly SizeResult[]): Plot[] {
 }
 
 /** A step line. Each point is a time in seconds and the value from then on. */
-interface Line extends Pick<Series, "label" | "colour" | "dashed"> {
+interface Line extends Pick<PlotSeries, "label" | "colour" | "dashed"> {
   readonly points: readonly (readonly [number, number])[];
 }
 
@@ -202,8 +202,8 @@ function toLine(label: string, colour: number, curve: PercentileCurve, dashed = 
 function createTimePlot(
   title: string,
   note: string,
-  x: Axis,
-  y: Axis,
+  x: PlotAxis,
+  y: PlotAxis,
   lines: readonly Line[],
 ): Plot {
   const last = Math.max(0, ...lines.flatMap(({ points }) => points.at(-1)?.[0] ?? 0));

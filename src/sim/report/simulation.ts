@@ -1,7 +1,7 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
-import type { JobProgress, SimulationJob, SizeResult, WorkerMessage } from "./job.js";
+import type { ClusterSizeResult, JobProgress, SimulationJob, WorkerMessage } from "./job.js";
 import { formatMemory } from "./units.js";
 
 const bytesPerMiB = 2 ** 20;
@@ -27,13 +27,13 @@ const nurseryFraction = 0.25;
  * worker.ts. Rejects with {@link OperatorError} if the worker runs out of memory, and resolves with
  * undefined as soon as `interrupted` resolves.
  */
-export async function simulate(
+export async function runSimulationJob(
   workerFile: URL,
   job: SimulationJob,
   interrupted: Promise<void>,
   onProgress: (progress: JobProgress) => void,
   freeBytes = process.availableMemory(),
-): Promise<readonly SizeResult[] | undefined> {
+): Promise<readonly ClusterSizeResult[] | undefined> {
   const heapMiB = Math.floor((freeBytes * heapFraction) / bytesPerMiB);
   const nurseryMiB = Math.min(maxNurseryMiB, Math.ceil(heapMiB * nurseryFraction));
   const worker = new Worker(workerFile, {

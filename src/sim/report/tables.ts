@@ -1,13 +1,13 @@
 import type { DetectionSummary, DisseminationSummary } from "../engine/scenario/summary.js";
-import type { SizeResult } from "./job.js";
+import type { ClusterSizeResult } from "./job.js";
 import {
   formatCount,
+  formatMedianRange,
   formatMemory,
-  formatRange,
   formatSignificant,
   formatSimTime,
   formatTrafficBytes,
-  missingValue,
+  missingValuePlaceholder,
 } from "./units.js";
 
 /** A table of results with one row per cluster size. */
@@ -20,7 +20,10 @@ export interface ReportTable {
 }
 
 /** Builds all tables for which the results have data. */
-export function buildTables(results: readonly SizeResult[], compression: boolean): ReportTable[] {
+export function buildTables(
+  results: readonly ClusterSizeResult[],
+  compression: boolean,
+): ReportTable[] {
   return [
     joinTable(results),
     crashTable(results),
@@ -31,7 +34,7 @@ export function buildTables(results: readonly SizeResult[], compression: boolean
   ].filter(({ rows }) => rows.length > 0);
 }
 
-function joinTable(results: readonly SizeResult[]): ReportTable {
+function joinTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Join convergence (all members join through one seed)",
     note: "Time until the given share of members has a complete member list.",
@@ -42,7 +45,7 @@ function joinTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-function disseminationTable(results: readonly SizeResult[]): ReportTable {
+function disseminationTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Dissemination time",
     note: "Time for a user event, a tag change and graceful leaves to reach the given share of members.",
@@ -57,7 +60,7 @@ function disseminationTable(results: readonly SizeResult[]): ReportTable {
 
 function disseminationCells({ all, half, missed, most }: DisseminationSummary): string[] {
   return [
-    ...[half, most, all].map((value) => formatRange(value, formatSimTime)),
+    ...[half, most, all].map((value) => formatMedianRange(value, formatSimTime)),
     formatCount(missed),
   ];
 }
@@ -69,7 +72,7 @@ function leaveCells({ curve, missed }: DetectionSummary): string[] {
 
 const quantiles = ["median", "p90", "p99", "max"] as const;
 
-function crashTable(results: readonly SizeResult[]): ReportTable {
+function crashTable(results: readonly ClusterSizeResult[]): ReportTable {
   const headers = (until: string) => [`${until}: median`, ...quantiles.slice(1)];
   const row = (
     nodes: number,
@@ -95,7 +98,7 @@ function crashTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-function trafficTable(results: readonly SizeResult[], compression: boolean): ReportTable {
+function trafficTable(results: readonly ClusterSizeResult[], compression: boolean): ReportTable {
   return {
     title: "Outgoing traffic per member, per second",
     note:
@@ -104,18 +107,18 @@ function trafficTable(results: readonly SizeResult[], compression: boolean): Rep
     columns: ["members", "steady: packets", "UDP", "TCP", "overall: packets", "UDP", "TCP"],
     rows: results.map(({ nodes, overall, steady }) => {
       const cells = [steady, overall].flatMap(({ packets, tcpBytes, udpBytes }) => [
-        formatRange(packets, (value) =>
-          value === undefined ? missingValue : formatSignificant(value),
+        formatMedianRange(packets, (value) =>
+          value === undefined ? missingValuePlaceholder : formatSignificant(value),
         ),
-        formatRange(udpBytes, formatTrafficBytes),
-        formatRange(tcpBytes, formatTrafficBytes),
+        formatMedianRange(udpBytes, formatTrafficBytes),
+        formatMedianRange(tcpBytes, formatTrafficBytes),
       ]);
       return [formatCount(nodes), ...cells];
     }),
   };
 }
 
-function falsePositiveTable(results: readonly SizeResult[]): ReportTable {
+function falsePositiveTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "False positives",
     note:
@@ -124,29 +127,30 @@ function falsePositiveTable(results: readonly SizeResult[]): ReportTable {
     ...buildRows(results, ({ excusedAlarms, falseAlarms: { believedFor, members, views } }) => ({
       "declared failed": formatCount(members),
       notified: formatCount(views),
-      "refuted after": believedFor.count === 0 ? missingValue : formatSimTime(believedFor.median),
-      max: believedFor.count === 0 ? missingValue : formatSimTime(believedFor.max),
+      "refuted after":
+        believedFor.count === 0 ? missingValuePlaceholder : formatSimTime(believedFor.median),
+      max: believedFor.count === 0 ? missingValuePlaceholder : formatSimTime(believedFor.max),
       never: formatCount(believedFor.missing),
-      stalled: formatExcused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
-      leaving: formatExcused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
+      stalled: formatFalsePositives(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
+      leaving: formatFalsePositives(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
     })),
   };
 }
 
 /** Formats how many members were declared failed, and how many nodes were notified of it. */
-function formatExcused(members: number, views: number): string {
+function formatFalsePositives(members: number, views: number): string {
   return members === 0
     ? formatCount(0)
     : `${formatCount(members)} (${formatCount(views)} notified)`;
 }
 
-function costTable(results: readonly SizeResult[]): ReportTable {
+function costTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Simulation cost",
     note: "Virtual time is per run. CPU time and memory cover all runs of that cluster size.",
     ...buildRows(results, ({ cost, seeds, virtualTime }) => ({
       runs: formatCount(seeds.length),
-      "virtual time": formatRange(virtualTime, formatSimTime),
+      "virtual time": formatMedianRange(virtualTime, formatSimTime),
       "CPU time": formatSimTime(cost.cpu),
       memory: formatMemory(cost.memoryBytes),
     })),
@@ -158,8 +162,8 @@ function costTable(results: readonly SizeResult[]): ReportTable {
  * column headers.
  */
 function buildRows(
-  results: readonly SizeResult[],
-  cells: (result: SizeResult) => Record<string, string>,
+  results: readonly ClusterSizeResult[],
+  cells: (result: ClusterSizeResult) => Record<string, string>,
 ) {
   const records = results.map((result) => ({
     members: formatCount(result.nodes),

@@ -2,7 +2,7 @@ import type { Millis } from "../../base/units.js";
 import type { MedianRange } from "../engine/scenario/quantiles.js";
 
 /** Placeholder for a missing value. */
-export const missingValue = "–";
+export const missingValuePlaceholder = "–";
 
 /**
  * Formats a duration with two or three significant digits: `87 ms`, `5.59 s`, `48.1 s`, `111 s`.
@@ -15,7 +15,7 @@ export function formatSimTime(value: Millis | undefined): string {
 
 /** Formats a byte count in decimal units, as is usual for network traffic. */
 export function formatTrafficBytes(value: number | undefined): string {
-  if (value === undefined) return missingValue;
+  if (value === undefined) return missingValuePlaceholder;
   if (value < 9_999.5) return `${formatCount(Math.round(value))} B`;
   return value < 999_500
     ? `${formatSignificant(value / 1_000)} kB`
@@ -46,7 +46,7 @@ export function formatSignificant(value: number): string {
 }
 
 /** Formats the median, plus the range if the runs differ: `168 ms (108–258 ms)`. */
-export function formatRange(
+export function formatMedianRange(
   { least, median, most }: MedianRange,
   format: (value: number | undefined) => string,
 ): string {

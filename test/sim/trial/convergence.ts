@@ -1,6 +1,6 @@
 import { type Address, formatAddress, isSameAddress } from "#base/address.js";
 import type { SimProcess } from "#sim/process.js";
-import type { WorldNode } from "#sim/world.js";
+import type { SimNode } from "#sim/world.js";
 import type { Member } from "../../../src/base/member.js";
 import { getEventKey } from "./checkers.js";
 import type { InvariantMonitor } from "./invariant-monitor.js";
@@ -10,7 +10,7 @@ import type { SentEvent } from "./operator.js";
 interface ActualState {
   /** The processes that are up and not leaving. */
   readonly live: readonly SimProcess[];
-  readonly nodes: readonly WorldNode[];
+  readonly nodes: readonly SimNode[];
   readonly tags: ReadonlyMap<SimProcess, ReadonlyMap<string, string>>;
 }
 

@@ -1,5 +1,5 @@
 import type { Instant } from "#base/units.js";
-import type { DiskOutcome } from "#sim/disk.js";
+import type { DiskStateAfterCrash } from "#sim/disk.js";
 import type { NetworkFault } from "#sim/network.js";
 
 /** Whether and where a stopped process is restarted. */
@@ -7,7 +7,7 @@ export type RestartMode = "never" | "same" | "elsewhere";
 
 /** A fault that affects one process. With `hostEnds`, peers do not see their connections reset. */
 type ProcessFault = (
-  | Readonly<{ kind: "crash"; disk: DiskOutcome; hostEnds: boolean; comeback: RestartMode }>
+  | Readonly<{ kind: "crash"; disk: DiskStateAfterCrash; hostEnds: boolean; comeback: RestartMode }>
   | Readonly<{ kind: "leave"; comeback: RestartMode }>
   /** The event loop is paused: nothing is read and no timers run, but the kernel buffers input. */
   | Readonly<{ kind: "pause" }>

@@ -2,7 +2,7 @@ import { isSameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { SimProcess } from "#sim/process.js";
-import type { World, WorldObserver } from "#sim/world.js";
+import type { ClusterSimulator, SimulationObserver } from "#sim/world.js";
 import type { TimingProfile } from "#swim/config.js";
 import {
   type ClusterTotals,
@@ -52,8 +52,8 @@ function createProcessChecks(process: SimProcess, timing: TimingProfile) {
  * Checks the safety invariants after every step of every process. Throws {@link Violation} if one
  * fails.
  */
-export class InvariantMonitor implements WorldObserver {
-  readonly #world: World;
+export class InvariantMonitor implements SimulationObserver {
+  readonly #world: ClusterSimulator;
   readonly #timing: TimingProfile;
   readonly #bounds: ClusterTotals;
   readonly faults = new FaultTracker();
@@ -66,7 +66,7 @@ export class InvariantMonitor implements WorldObserver {
    */
   falseAlarms = 0;
 
-  constructor(world: World, timing: TimingProfile, bounds: ClusterTotals) {
+  constructor(world: ClusterSimulator, timing: TimingProfile, bounds: ClusterTotals) {
     this.#world = world;
     this.#timing = timing;
     this.#bounds = bounds;

@@ -3,7 +3,7 @@ import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
 import type { KeyChangeOperation } from "#serf/key-query-handler.js";
 import type { SimProcess } from "#sim/process.js";
-import type { World } from "#sim/world.js";
+import type { ClusterSimulator } from "#sim/world.js";
 import { Keyring } from "#wire/keyring.js";
 import type { Operator } from "./operator.js";
 
@@ -41,7 +41,7 @@ const isApplied: Readonly<Record<KeyChangeOperation, (keys: Keys, key: number) =
  * an outdated keyring on disk gets a valid one before it starts.
  */
 export class KeyRotator {
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #operator: Operator;
   /** For each node, the keys on its disk and the keyring of its latest process. */
   readonly #files = new Map<number, Keys>();
@@ -53,7 +53,7 @@ export class KeyRotator {
   /** The only key that should remain once all stages are done. */
   #targetKey = 0;
 
-  constructor(world: World, operator: Operator) {
+  constructor(world: ClusterSimulator, operator: Operator) {
     this.#world = world;
     this.#operator = operator;
   }

@@ -4,7 +4,7 @@ import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
 import type { KeyChangeOperation } from "#serf/key-query-handler.js";
 import { createDefaultQueryParams } from "#serf/queries.js";
 import type { SimProcess } from "#sim/process.js";
-import type { World, WorldNode } from "#sim/world.js";
+import type { ClusterSimulator, SimNode } from "#sim/world.js";
 import type { JoinResult } from "#swim/join.js";
 import type { LamportTime } from "#wire/serf-messages.js";
 import { encodeText } from "#wire/text.js";
@@ -42,7 +42,7 @@ export class Operator {
   /** The tags that were set on each process. */
   readonly tags = new Map<SimProcess, ReadonlyMap<string, string>>();
   readonly sentEvents: SentEvent[] = [];
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #random: RandomSource;
   /** Commands that have not completed. */
   readonly #pending = new Set<{ what: string; by: SimProcess; since: Instant }>();
@@ -53,7 +53,7 @@ export class Operator {
   readonly #joined = new Map<SimProcess, LamportTime>();
   readonly leaving = new Set<SimProcess>();
 
-  constructor(world: World, random: RandomSource) {
+  constructor(world: ClusterSimulator, random: RandomSource) {
     this.#world = world;
     this.#random = random;
   }
@@ -71,7 +71,7 @@ export class Operator {
     if (introduced || !remembers) this.#join(process);
   }
 
-  leave(node: WorldNode): void {
+  leave(node: SimNode): void {
     const { process } = node;
     if (process?.isRunning !== true || this.leaving.has(process)) return;
     this.leaving.add(process);

@@ -1,6 +1,6 @@
 import { type RandomSource, randomIntBelow, SeededRandom } from "#base/random.js";
 import { hours, type Instant, type Millis, seconds } from "#base/units.js";
-import type { DiskOutcome } from "#sim/disk.js";
+import type { DiskStateAfterCrash } from "#sim/disk.js";
 import type { LinkSet, NetworkConditions } from "#sim/network.js";
 import type { Fault, TrialStep } from "./faults.js";
 
@@ -176,7 +176,7 @@ function drawFault(random: RandomSource, kind: Kind, index: number, size: number
       return { kind, node, comeback: pick(random, restartModes) };
     case "crash": {
       const comeback = pick(random, restartModes);
-      const disk = pick<DiskOutcome>(random, ["kept", "torn", "lost"]);
+      const disk = pick<DiskStateAfterCrash>(random, ["kept", "torn", "lost"]);
       return { kind, node, comeback, disk, hostEnds: randomBool(random, 0.3) };
     }
     case "partition": {

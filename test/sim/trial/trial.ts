@@ -2,7 +2,7 @@ import { assert, getErrorMessage } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
-import { type StartOptions, World, type WorldNode } from "#sim/world.js";
+import { ClusterSimulator, type NodeStartOptions, type SimNode } from "#sim/world.js";
 import { timingProfiles } from "#swim/config.js";
 import { Violation } from "./checkers.js";
 import {
@@ -54,26 +54,29 @@ const pairsInterval: Millis = seconds(5);
 const introduceInterval: Millis = seconds(60);
 
 /** Runs a plan: injects its faults, heals them all, and requires the cluster to converge. */
-export function runTrial(plan: TrialPlan, createSerf?: StartOptions["createSerf"]): TrialOutcome {
+export function runTrial(
+  plan: TrialPlan,
+  createSerf?: NodeStartOptions["createSerf"],
+): TrialOutcome {
   return new Trial(plan, createSerf).run();
 }
 
 class Trial {
   readonly #plan: TrialPlan;
-  readonly #createSerf: StartOptions["createSerf"];
+  readonly #createSerf: NodeStartOptions["createSerf"];
   readonly #trace = new Trace();
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #monitor: InvariantMonitor;
   readonly #operator: Operator;
   readonly #keys: KeyRotator | undefined;
 
-  constructor(plan: TrialPlan, createSerf: StartOptions["createSerf"]) {
+  constructor(plan: TrialPlan, createSerf: NodeStartOptions["createSerf"]) {
     this.#plan = plan;
     this.#createSerf = createSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = timingProfiles[profile];
     const config = { timing, ...settings };
-    const world = new World({ seed, conditions, config, history: this.#trace });
+    const world = new ClusterSimulator({ seed, conditions, config, history: this.#trace });
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
     if (encrypted) this.#keys = new KeyRotator(world, this.#operator);
@@ -168,7 +171,7 @@ class Trial {
     }
   }
 
-  #start(node: WorldNode, elsewhere = false): void {
+  #start(node: SimNode, elsewhere = false): void {
     if (node.process?.up === true) return;
     // Name conflicts are resolved by a vote, so allow at most one conflicting name at a time.
     const names = this.#world.processes().map(({ name }) => name);

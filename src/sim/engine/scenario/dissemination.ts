@@ -1,5 +1,5 @@
 import type { Instant } from "../../../base/units.js";
-import { quantile, sumBy, toPercentileCurve } from "./quantiles.js";
+import { computeQuantile, sumBy, toPercentileCurve } from "./quantiles.js";
 
 export type DisseminationReport = ReturnType<DisseminationTracker["report"]>;
 export type CombinedDisseminationReport = ReturnType<typeof combineDisseminations>;
@@ -50,9 +50,9 @@ export class DisseminationTracker {
       audience,
       missed: audience - this.#reached,
       first: times[0],
-      half: quantile(times, 0.5, audience),
-      most: quantile(times, 0.99, audience),
-      all: quantile(times, 1, audience),
+      half: computeQuantile(times, 0.5, audience),
+      most: computeQuantile(times, 0.99, audience),
+      all: computeQuantile(times, 1, audience),
       curve: toPercentileCurve(times, audience),
     };
   }

@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../../../base/units.js";
 import type { SerfEvent } from "../../../serf/events.js";
 import type { SimProcess } from "../process.js";
-import type { World, WorldObserver } from "../world.js";
+import type { ClusterSimulator, SimulationObserver } from "../world.js";
 import { DisseminationTracker } from "./dissemination.js";
 
 /**
@@ -22,27 +22,27 @@ class FalsePositives {
  * Collects a scenario's metrics from member events as they are emitted. The cost per event does not
  * depend on the cluster size.
  */
-export class ScenarioMetrics implements WorldObserver {
+export class ScenarioMetrics implements SimulationObserver {
   /** Tracks when each node first saw the complete cluster. */
   readonly join: DisseminationTracker;
   /**
    * The disseminations in progress, keyed by the member that they concern or come from. See {@link
    * track}.
    */
-  readonly news = {
+  readonly trackers = {
     event: new Map<number, DisseminationTracker>(),
     tags: new Map<number, DisseminationTracker>(),
     leave: new Map<number, DisseminationTracker>(),
     end: new Map<number, DisseminationTracker>(),
   };
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #indices: ReadonlyMap<string, number>;
   /** 1 for each node that stays in the cluster and should receive every update. */
   readonly #audience: Uint8Array;
   readonly #stalled: ReadonlySet<number>;
   /** Number of members that each node considers alive. */
   readonly #aliveCounts: Uint32Array;
-  readonly #alarms = {
+  readonly #falsePositives = {
     well: new FalsePositives(),
     stalled: new FalsePositives(),
     leaving: new FalsePositives(),
@@ -52,7 +52,7 @@ export class ScenarioMetrics implements WorldObserver {
   /** Durations of the false positives that have been refuted. */
   readonly #refutationTimes: Millis[] = [];
 
-  constructor(world: World, staying: readonly number[], stalled: readonly number[]) {
+  constructor(world: ClusterSimulator, staying: readonly number[], stalled: readonly number[]) {
     this.#world = world;
     this.#indices = new Map(world.nodes.map(({ index, name }) => [name, index]));
     this.#audience = new Uint8Array(world.nodes.length);
@@ -63,16 +63,16 @@ export class ScenarioMetrics implements WorldObserver {
   }
 
   /** Starts tracking the dissemination of an update about `member`. */
-  track(kind: keyof ScenarioMetrics["news"], member: number): DisseminationTracker {
+  track(kind: keyof ScenarioMetrics["trackers"], member: number): DisseminationTracker {
     const tracker = new DisseminationTracker(this.#world.now, this.#audience, member);
-    this.news[kind].set(member, tracker);
+    this.trackers[kind].set(member, tracker);
     return tracker;
   }
 
   onEvent({ node: observer }: SimProcess, event: SerfEvent): void {
     const { now } = this.#world;
     if (event.kind === "user")
-      for (const tracker of this.news.event.values()) tracker.recordReceipt(now, observer);
+      for (const tracker of this.trackers.event.values()) tracker.recordReceipt(now, observer);
     if (!("members" in event)) return;
     for (const { name } of event.members) {
       const member = this.#indices.get(name);
@@ -80,10 +80,10 @@ export class ScenarioMetrics implements WorldObserver {
       if (event.kind === "member-join") this.#onJoin(now, observer, member);
       else if (event.kind === "member-failed") this.#onFailed(now, observer, member);
       else if (event.kind === "member-update")
-        this.news.tags.get(member)?.recordReceipt(now, observer);
+        this.trackers.tags.get(member)?.recordReceipt(now, observer);
       else if (event.kind === "member-leave") {
         this.#decrementAlive(observer);
-        this.news.leave.get(member)?.recordReceipt(now, observer);
+        this.trackers.leave.get(member)?.recordReceipt(now, observer);
       }
     }
   }
@@ -93,7 +93,7 @@ export class ScenarioMetrics implements WorldObserver {
    * because that member was not fully healthy.
    */
   reportFalsePositives() {
-    const { leaving, stalled, well } = this.#alarms;
+    const { leaving, stalled, well } = this.#falsePositives;
     // Undefined for a false positive that was never refuted.
     const believedFor = Array.from(
       { length: well.views },
@@ -126,12 +126,12 @@ export class ScenarioMetrics implements WorldObserver {
 
   #onFailed(now: Instant, observer: number, member: number): void {
     this.#decrementAlive(observer);
-    const end = this.news.end.get(member);
+    const end = this.trackers.end.get(member);
     if (end !== undefined) end.recordReceipt(now, observer);
-    else if (this.news.leave.has(member)) this.#alarms.leaving.record(member);
-    else if (this.#stalled.has(member)) this.#alarms.stalled.record(member);
+    else if (this.trackers.leave.has(member)) this.#falsePositives.leaving.record(member);
+    else if (this.#stalled.has(member)) this.#falsePositives.stalled.record(member);
     else {
-      this.#alarms.well.record(member);
+      this.#falsePositives.well.record(member);
       this.#failedSince.set(
         observer,
         (this.#failedSince.get(observer) ?? new Map()).set(member, now),

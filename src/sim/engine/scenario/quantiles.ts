@@ -2,7 +2,7 @@
  * Returns the nearest-rank quantile of `total` values, of which `sorted` holds those that were
  * observed. Returns undefined if the rank falls among the missing values.
  */
-export function quantile(
+export function computeQuantile(
   sorted: ArrayLike<number>,
   fraction: number,
   total = sorted.length,
@@ -22,7 +22,7 @@ export function toPercentileCurve(
   sorted: ArrayLike<number>,
   total = sorted.length,
 ): PercentileCurve {
-  return Array.from({ length: 101 }, (_, percent) => quantile(sorted, percent / 100, total));
+  return Array.from({ length: 101 }, (_, percent) => computeQuantile(sorted, percent / 100, total));
 }
 
 export type MedianRange = ReturnType<typeof computeMedianRange>;
@@ -32,30 +32,30 @@ export type MedianRange = ReturnType<typeof computeMedianRange>;
  * large.
  */
 export function computeMedianRange(values: readonly (number | undefined)[]) {
-  const sorted = sortedTimes(values);
+  const sorted = sortDefinedValues(values);
   return {
-    median: quantile(sorted, 0.5, values.length),
+    median: computeQuantile(sorted, 0.5, values.length),
     least: sorted[0],
-    most: quantile(sorted, 1, values.length),
+    most: computeQuantile(sorted, 1, values.length),
   };
 }
 
 /** Returns the main percentiles of `values`. Missing values count as infinitely large. */
 export function computeDistribution(values: readonly (number | undefined)[]) {
-  const sorted = sortedTimes(values);
+  const sorted = sortDefinedValues(values);
   const count = values.length;
   return {
     count,
     missing: count - sorted.length,
-    median: quantile(sorted, 0.5, count),
-    p90: quantile(sorted, 0.9, count),
-    p99: quantile(sorted, 0.99, count),
-    max: quantile(sorted, 1, count),
+    median: computeQuantile(sorted, 0.5, count),
+    p90: computeQuantile(sorted, 0.9, count),
+    p99: computeQuantile(sorted, 0.99, count),
+    max: computeQuantile(sorted, 1, count),
   };
 }
 
 /** Returns the defined values in ascending order. */
-export function sortedTimes(values: readonly (number | undefined)[]): number[] {
+export function sortDefinedValues(values: readonly (number | undefined)[]): number[] {
   return values.filter((value) => value !== undefined).sort((a, b) => a - b);
 }
 

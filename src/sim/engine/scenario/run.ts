@@ -7,7 +7,7 @@ import { computeMinSuspicionTimeout } from "../../../swim/scaling.js";
 import { encodeText } from "../../../wire/text.js";
 import type { NetworkConditions } from "../network.js";
 import type { SimProcess } from "../process.js";
-import { World, type WorldNode } from "../world.js";
+import { ClusterSimulator, type SimNode } from "../world.js";
 import { combineDisseminations, type DisseminationTracker } from "./dissemination.js";
 import { ScenarioMetrics } from "./metrics.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
@@ -83,7 +83,7 @@ const falsePositiveGrace = seconds(5);
 class ScenarioRun {
   readonly #scenario: Scenario;
   readonly #progress: ProgressListener;
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   readonly #random: SeededRandom;
   readonly #roles;
   readonly #metrics: ScenarioMetrics;
@@ -101,7 +101,7 @@ class ScenarioRun {
     // Disable coalescing, so that events are measured when a member learns of them rather than when
     // handlers would.
     const config = { timing, compression, refusals, coalescePeriod: 0, userCoalescePeriod: 0 };
-    this.#world = new World({ seed, conditions, config });
+    this.#world = new ClusterSimulator({ seed, conditions, config });
     const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
     if (start === "settled") this.#world.populate(names);
     else for (const name of names) this.#world.add(name);
@@ -134,7 +134,7 @@ class ScenarioRun {
     this.#observeFaults();
     this.#progress(1);
     const reportCrashes = (members: readonly number[]) =>
-      combineDisseminations(members.flatMap((member) => metrics.news.end.get(member) ?? []));
+      combineDisseminations(members.flatMap((member) => metrics.trackers.end.get(member) ?? []));
     return {
       nodes,
       seed,
@@ -142,7 +142,7 @@ class ScenarioRun {
       join: start === "cold" ? metrics.join.report() : undefined,
       userEvent: userEvent.report(),
       tags: tags.report(),
-      leaves: combineDisseminations([...metrics.news.leave.values()]),
+      leaves: combineDisseminations([...metrics.trackers.leave.values()]),
       killed: reportCrashes(this.#roles.killed),
       hostsLost: reportCrashes(this.#roles.hostsLost),
       ...metrics.reportFalsePositives(),
@@ -209,7 +209,7 @@ class ScenarioRun {
         process.serf.leave(now, () => world.at(world.now, () => this.#stopNode(node, false))),
       );
     }
-    this.#advance(maxDisseminationTime, () => areComplete(this.#metrics.news.leave));
+    this.#advance(maxDisseminationTime, () => areComplete(this.#metrics.trackers.leave));
   }
 
   /** Kills processes, takes hosts down and pauses the stalled members. */
@@ -242,7 +242,7 @@ class ScenarioRun {
     }
     const { hostsLost, killed, stalled } = this.#roles;
     const until = this.#world.now + Math.max(killSpread, stalled.length > 0 ? stallTime : 0);
-    const crashes = this.#metrics.news.end;
+    const crashes = this.#metrics.trackers.end;
     const total = killed.length + hostsLost.length;
     const isDetected = () =>
       this.#world.now >= until && crashes.size >= total && areComplete(crashes);
@@ -250,7 +250,7 @@ class ScenarioRun {
     this.#advance(falsePositiveGrace);
   }
 
-  #stopNode(node: WorldNode, hostDown: boolean): void {
+  #stopNode(node: SimNode, hostDown: boolean): void {
     if (node.process?.up !== true) return;
     this.#meter.addMembers(-1);
     this.#world.crash(node, "kept", hostDown);

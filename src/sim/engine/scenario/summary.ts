@@ -3,13 +3,13 @@ import {
   computeDistribution,
   computeMedianRange,
   type PercentileCurve,
-  sortedTimes,
+  sortDefinedValues,
   sumBy,
 } from "./quantiles.js";
 import type { ScenarioReport } from "./run.js";
 import { mapTrafficMetrics } from "./traffic.js";
 
-export type SizeSummary = ReturnType<typeof summariseRuns>;
+export type ClusterSizeSummary = ReturnType<typeof summariseRuns>;
 export type DisseminationSummary = ReturnType<typeof summariseDissemination>;
 export type DetectionSummary = ReturnType<typeof summariseDetection>;
 
@@ -77,8 +77,8 @@ function summariseDetection(reports: readonly CombinedDisseminationReport[]) {
     first: computeDistribution(first),
     all: computeDistribution(all),
     missed: sumBy(reports, ({ missed }) => missed),
-    firstTimes: sortedTimes(first),
-    allTimes: sortedTimes(all),
+    firstTimes: sortDefinedValues(first),
+    allTimes: sortDefinedValues(all),
     curve: medianCurve(reports.map(({ curve }) => curve)),
   };
 }

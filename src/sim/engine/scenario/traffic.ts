@@ -1,5 +1,5 @@
 import type { Instant, Millis } from "../../../base/units.js";
-import type { World } from "../world.js";
+import type { ClusterSimulator } from "../world.js";
 
 /** Combined size of the IPv4 and UDP headers. */
 const packetHeaderBytes = 28;
@@ -20,12 +20,12 @@ export interface TrafficRate {
  * taken rarely.
  */
 export class TrafficMeter {
-  readonly #world: World;
+  readonly #world: ClusterSimulator;
   #up = 0;
   #memberTime: Millis = 0;
   #since: Instant = 0;
 
-  constructor(world: World) {
+  constructor(world: ClusterSimulator) {
     this.#world = world;
   }
 
