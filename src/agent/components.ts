@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { stateTag } from "../base/member.js";
-import { whyQuery } from "../observe/why/member-report.js";
+import { whyQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
 import { registerHandlerTopics } from "./api/handler-topics.js";
@@ -87,5 +87,5 @@ function registerTopics(context: AgentContext, selfStatus: SelfStatus): void {
     responseLimit,
   });
   const whyDeps = { history, wallClock: Date.now, self, responseLimit };
-  peerQueries.set(whyQuery, (payload, from) => handleWhyQuery(whyDeps, payload, from));
+  peerQueries.set(whyQueryName, (payload, from) => handleWhyQuery(whyDeps, payload, from));
 }

@@ -4,8 +4,8 @@ import { balancerTag, type Member } from "../base/member.js";
 import { formatTruncatedList, pluralize } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
-import type { SelfInfo } from "../observe/member-info.js";
-import type { DigestResponse } from "../observe/view/view-query.js";
+import type { LocalAgentInfo } from "../observe/member-info.js";
+import type { ViewDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { createViewDigest, queryDigests } from "./members/agreement.js";
@@ -77,7 +77,7 @@ export function createSettledCondition(now: () => number): WaitCondition {
   };
 }
 
-function toSettledState({ isolated, joined, members, settled }: SelfInfo): ConditionState {
+function toSettledState({ isolated, joined, members, settled }: LocalAgentInfo): ConditionState {
   if (settled) return { isMet: true, description: "settled" };
   let reason = "membership changed recently";
   if (!joined) reason = "the agent has not joined a cluster yet";
@@ -106,7 +106,7 @@ export async function checkViewsAgree(agent: RpcClient): Promise<ConditionState>
  */
 function findDisagreement(
   members: readonly Member[],
-  digests: ReadonlyMap<string, DigestResponse>,
+  digests: ReadonlyMap<string, ViewDigestResponse>,
 ) {
   const { present } = createViewDigest(members);
   const names = sortEntriesByKey(digests).flatMap(([name, digest]) =>

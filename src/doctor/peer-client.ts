@@ -4,12 +4,12 @@ import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
 import {
   type PortState,
   type Reachability,
-  type ReachRequest,
-  type ReachResponse,
-  reachQuery,
+  type ReachabilityRequest,
+  type ReachabilityResponse,
+  reachabilityQueryName,
 } from "../observe/reachability.js";
 import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
-import type { TopicName, Topics } from "../observe/topics.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectResponses, queryMembers } from "../rpc/query-members.js";
 import type { Finding } from "./finding.js";
@@ -17,7 +17,7 @@ import { FindingCollector, onHost } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedResponse {
-  readonly response: ReachResponse;
+  readonly response: ReachabilityResponse;
   readonly sentAt: number;
   readonly receivedAt: number;
 }
@@ -118,7 +118,10 @@ export class PeerClient {
   }
 
   /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
-  async #request<Name extends TopicName>(topic: Name, params: Topics[Name]["ask"]) {
+  async #request<Name extends IntrospectionTopicName>(
+    topic: Name,
+    params: IntrospectionTopics[Name]["ask"],
+  ) {
     // Use a separate connection, because the agent handles the requests on one connection serially
     // and some take seconds.
     const agent = await this.#connect?.().catch(ignoreOperatorError);
@@ -126,9 +129,15 @@ export class PeerClient {
     return response?.catch(ignoreOperatorError);
   }
 
-  async #queryReach(request: ReachRequest, names: readonly string[]): Promise<ReachResponses> {
+  async #queryReach(
+    request: ReachabilityRequest,
+    names: readonly string[],
+  ): Promise<ReachResponses> {
     const responses = new Map<string, TimedResponse>();
-    const query = { ...createQuery(names, reachQuery), payload: JSON.stringify(request) };
+    const query = {
+      ...createQuery(names, reachabilityQueryName),
+      payload: JSON.stringify(request),
+    };
     const sentAt = Date.now();
     await queryMembers(this.#agent, query, (reply) => {
       const response = reply.kind === "response" ? parseReachResponse(reply.payload) : undefined;
@@ -195,7 +204,7 @@ const listenStates = ["yes", "loopback", "no", "unknown"] as const;
  * Parses a reachability response. Every field is validated, because any query handler on the member
  * could have sent it.
  */
-function parseReachResponse(payload: Uint8Array): ReachResponse | undefined {
+function parseReachResponse(payload: Uint8Array): ReachabilityResponse | undefined {
   const { alive, now, ...rest } = tryParseJsonObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   const application = parseApplicationReport(rest.application);

@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
 import type { AgentEvent } from "../observe/agent-event.js";
-import type { HistoryEntry } from "../observe/event-history.js";
-import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
+import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { HistoryEntryJson, ServerSentEvents } from "../observe/topics.js";
 import type { StreamRecord } from "../rpc/api.js";
 import type { HttpHost } from "./host.js";
 
@@ -33,7 +33,7 @@ interface BufferedEvent {
 export interface ResumePoint {
   /** Sequence number of the next event to send. */
   readonly seq: number;
-  readonly reset: StreamEvents["reset"] | undefined;
+  readonly reset: ServerSentEvents["reset"] | undefined;
 }
 
 /** A bounded buffer of recent events, serialised once in SSE format and shared by all streams. */
@@ -57,7 +57,7 @@ export class EventLog {
   }
 
   /** Appends an event history entry. */
-  appendEntry(entry: HistoryEntry): void {
+  appendEntry(entry: EventHistoryEntry): void {
     const data = toHistoryEntryJson(entry);
     this.append(streamEventNames[entry.deed.kind] ?? "deed", data.at, data);
   }
@@ -78,7 +78,11 @@ export class EventLog {
     }
   }
 
-  append<Name extends keyof StreamEvents>(name: Name, at: string, data: StreamEvents[Name]): void {
+  append<Name extends keyof ServerSentEvents>(
+    name: Name,
+    at: string,
+    data: ServerSentEvents[Name],
+  ): void {
     const id = this.idBefore(this.#nextSeq + 1);
     const text = `id: ${id}\nevent: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
     this.#events.push({ text, at });
@@ -148,7 +152,7 @@ export class EventLog {
   }
 }
 
-export function toHistoryEntryJson({ at, deed, seq }: HistoryEntry): HistoryEntryJson {
+export function toHistoryEntryJson({ at, deed, seq }: EventHistoryEntry): HistoryEntryJson {
   return { seq, at: new Date(at).toISOString(), deed };
 }
 

@@ -2,7 +2,7 @@ import type { StructuredLogger } from "../base/log.js";
 import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/event-history.js";
+import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 
@@ -60,7 +60,7 @@ export interface HttpHost {
   /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;
   /** Calls `listener` for every new event history entry. */
-  subscribeToHistory(listener: (entry: HistoryEntry) => void): Unsubscribe;
+  subscribeToHistory(listener: (entry: EventHistoryEntry) => void): Unsubscribe;
   /** Returns the current state and measurements of the given members. */
   describe(members: readonly Member[]): readonly MemberInfo[];
   readiness(): { readonly joined: boolean; readonly settled: boolean; readonly leaving: boolean };

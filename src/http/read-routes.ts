@@ -2,7 +2,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerState } from "../observe/handler-run.js";
-import type { TopicName, Topics } from "../observe/topics.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import { type ResumePoint, toHistoryEntryJson } from "./event-log.js";
 import { streamHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
@@ -168,12 +168,12 @@ export const readRoutes: readonly Route[] = [
 /**
  * Sends an introspection request to the agent and returns the response with the type of that topic.
  */
-export function requestTopic<Name extends TopicName>(
+export function requestTopic<Name extends IntrospectionTopicName>(
   c: RouteContext,
   topic: Name,
-  request: Topics[Name]["ask"],
+  request: IntrospectionTopics[Name]["ask"],
 ) {
-  return c.env.site.host.api.ask(topic, request) as Promise<Topics[Name]["answer"]>;
+  return c.env.site.host.api.ask(topic, request) as Promise<IntrospectionTopics[Name]["answer"]>;
 }
 
 /** Returns the balancer status. Throws {@link HttpError} if no balancer is configured. */

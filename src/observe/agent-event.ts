@@ -9,7 +9,7 @@ import type { SwimObservation } from "../swim/observation.js";
  */
 export type AgentEvent =
   | Exclude<SwimObservation, { readonly kind: "acked" }>
-  | EventDispatched
+  | MemberEventDispatched
   | HandlerFinished
   | BalancerReconciled
   | ProcessStalled
@@ -20,7 +20,7 @@ export type AgentEvent =
  * A member event was dispatched to handlers and event streams. `nodes` holds at most {@link
  * maxListedNodes} names; `count` is the total.
  */
-export interface EventDispatched {
+export interface MemberEventDispatched {
   readonly kind: "told";
   readonly event: MemberEventKind;
   readonly nodes: readonly string[];

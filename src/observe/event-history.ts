@@ -12,7 +12,7 @@ export function formatIsoTime(at: WallTime): string {
 }
 
 /** An agent event with its sequence number and timestamp. */
-export interface HistoryEntry {
+export interface EventHistoryEntry {
   /** Sequence number. Starts at 1 and increases by one per event. */
   readonly seq: number;
   readonly at: WallTime;
@@ -20,7 +20,7 @@ export interface HistoryEntry {
   readonly deed: AgentEvent;
 }
 
-export interface RoundTrip {
+export interface RttSample {
   readonly at: WallTime;
   readonly rtt: Millis;
 }
@@ -34,14 +34,14 @@ const maxEntries = 4_096;
  * Maximum number of RTT samples per member. With one probe per second in a five-node cluster, this
  * covers a few minutes.
  */
-const maxRoundTrips = 64;
+const maxRttSamples = 64;
 
 /**
  * Maximum number of members with RTT samples. The least recently probed member is evicted first.
  */
 const maxRttMembers = 2_048;
 
-type HistoryListener = (entry: HistoryEntry) => void;
+type HistoryListener = (entry: EventHistoryEntry) => void;
 
 /**
  * A bounded, ordered history of one agent's recent events. The oldest entries are evicted first.
@@ -53,9 +53,9 @@ export class EventHistory {
    * Grows to twice `#capacity` before it is trimmed. Only the last `#capacity` entries are visible
    * to readers.
    */
-  #entries: HistoryEntry[] = [];
+  #entries: EventHistoryEntry[] = [];
   #lastSeq = 0;
-  readonly #roundTrips = new Map<string, RoundTrip[]>();
+  readonly #rttSamples = new Map<string, RttSample[]>();
   readonly #listeners = new Set<HistoryListener>();
   readonly #rttListeners = new Set<(rtt: Millis) => void>();
 
@@ -69,7 +69,7 @@ export class EventHistory {
    * history entries.
    */
   observe(observation: SwimObservation): void {
-    if (observation.kind === "acked") this.#recordRoundTrip(observation);
+    if (observation.kind === "acked") this.#recordRttSample(observation);
     else this.record(observation);
   }
 
@@ -83,19 +83,19 @@ export class EventHistory {
   }
 
   /** Returns the entries recorded at or after `at`, oldest first. */
-  since(at: WallTime): readonly HistoryEntry[] {
+  since(at: WallTime): readonly EventHistoryEntry[] {
     const retained = this.#entries.slice(-this.#capacity);
     const first = retained.findIndex((entry) => entry.at >= at);
     return first < 0 ? [] : retained.slice(first);
   }
 
   /** Returns the RTT samples for `node`, oldest first. */
-  roundTrips(node: string): readonly RoundTrip[] {
-    return [...(this.#roundTrips.get(node) ?? [])];
+  getRttSamples(node: string): readonly RttSample[] {
+    return [...(this.#rttSamples.get(node) ?? [])];
   }
 
-  lastRoundTrip(node: string): RoundTrip | undefined {
-    return this.#roundTrips.get(node)?.at(-1);
+  getLastRttSample(node: string): RttSample | undefined {
+    return this.#rttSamples.get(node)?.at(-1);
   }
 
   /** Calls `listener` for every new entry. Returns a function that unsubscribes it. */
@@ -105,16 +105,16 @@ export class EventHistory {
   }
 
   /** Calls `listener` with the RTT of every subsequent acked ping. */
-  subscribeToRoundTrips(listener: (rtt: Millis) => void): void {
+  subscribeToRtt(listener: (rtt: Millis) => void): void {
     this.#rttListeners.add(listener);
   }
 
-  #recordRoundTrip({ node, rtt }: ProbeAckedObservation): void {
+  #recordRttSample({ node, rtt }: ProbeAckedObservation): void {
     for (const listener of this.#rttListeners) listener(rtt);
-    const samples = this.#roundTrips.get(node) ?? [];
+    const samples = this.#rttSamples.get(node) ?? [];
     samples.push({ at: this.#wallClock(), rtt });
-    if (samples.length > maxRoundTrips) samples.shift();
-    setLruEntry(this.#roundTrips, node, samples, maxRttMembers);
+    if (samples.length > maxRttSamples) samples.shift();
+    setLruEntry(this.#rttSamples, node, samples, maxRttMembers);
   }
 }
 
@@ -133,11 +133,13 @@ function isTransient(event: AgentEvent): boolean {
  * Returns the entries that concern `node`. Entries whose member list was truncated are included,
  * because they may concern it.
  */
-export function filterEntriesByNode(
-  entries: readonly HistoryEntry[],
+export function filterHistoryByNode(
+  entries: readonly EventHistoryEntry[],
   node: string,
-): readonly HistoryEntry[] {
-  return entries.filter(({ deed }) =>
-    "node" in deed ? deed.node === node : deed.count > maxListedNodes || deed.nodes.includes(node),
+): readonly EventHistoryEntry[] {
+  return entries.filter(({ deed: event }) =>
+    "node" in event
+      ? event.node === node
+      : event.count > maxListedNodes || event.nodes.includes(node),
   );
 }

@@ -8,13 +8,19 @@ export const maxRunOutputBytes = 2_048;
  * `handler_timeout`), `stopped` (the agent shut down) or `interrupted` (the agent crashed during
  * the run, and its successor found the unfinished run in the journal).
  */
-export type RunResult = "running" | "ok" | "failed" | "timed out" | "stopped" | "interrupted";
+export type HandlerRunResult =
+  | "running"
+  | "ok"
+  | "failed"
+  | "timed out"
+  | "stopped"
+  | "interrupted";
 
 /**
  * Trigger of a handler run: an event or state change, a retry after a failure, a manual rerun, or
  * recovery after an agent restart.
  */
-export type RunCause = "event" | "retry" | "rerun" | "recovery";
+export type HandlerRunTrigger = "event" | "retry" | "rerun" | "recovery";
 
 /**
  * The record of one handler run. It contains no payloads and none of the agent's keys or tokens.
@@ -41,8 +47,8 @@ export interface HandlerRun {
   readonly tookMillis: Millis | null;
   /** Attempt number for this event, starting at 1. */
   readonly attempt: number;
-  readonly cause: RunCause;
-  readonly result: RunResult;
+  readonly cause: HandlerRunTrigger;
+  readonly result: HandlerRunResult;
   /**
    * One-line error such as `exit status 3` or `signal: killed`, or null if the run did not fail.
    */
@@ -78,7 +84,7 @@ export interface HandlerState {
     /** End of the backoff, as ISO 8601 in UTC. */
     readonly until: string;
   } | null;
-  readonly counts: HandlerCounts;
+  readonly counts: HandlerCounters;
   /** Durations of the runs that finished since the agent started. */
   readonly times: RunDurationHistogram;
   readonly lastRun: HandlerRun | null;
@@ -89,7 +95,7 @@ export interface HandlerState {
 }
 
 /** Handler counters since the agent started. */
-export interface HandlerCounts {
+export interface HandlerCounters {
   readonly runs: number;
   /** Number of runs whose result was not `ok`. */
   readonly failures: number;
@@ -111,7 +117,7 @@ export interface RunDurationHistogram {
 }
 
 /** Upper bounds of the {@link RunDurationHistogram} buckets, in milliseconds. */
-export const runDurationBounds: readonly Millis[] = [
+export const runDurationBucketBounds: readonly Millis[] = [
   10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000,
 ];
 
@@ -132,7 +138,7 @@ export interface HandlerMemberView {
 }
 
 /** The result of rerunning a handler. */
-export interface RerunResult {
+export interface HandlerRerunResult {
   readonly script: string;
   readonly event: string;
   /** Members passed to the script. At most `maxListedNodes`. */

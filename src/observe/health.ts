@@ -1,27 +1,27 @@
 import { escapeControls } from "../base/escape-controls.js";
 import { pluralize } from "../base/phrases.js";
-import type { SelfInfo } from "./member-info.js";
+import type { LocalAgentInfo } from "./member-info.js";
 
 /** The inputs of an agent health check. */
-export interface HealthInput {
+export interface AgentHealthInput {
   readonly name: string;
   /** Value of the agent's `state` tag, or an empty string if it has none. */
   readonly state: string;
   /** The agent's own status, or undefined for a Serf agent, which does not report it. */
-  readonly self: Pick<SelfInfo, "joined" | "isolated" | "members"> | undefined;
+  readonly self: Pick<LocalAgentInfo, "joined" | "isolated" | "members"> | undefined;
 }
 
 /**
  * Returns an exit code and a one-line summary of an agent's health. With `requireReady`, the agent
  * must also be ready for traffic.
  */
-export function evaluateHealth(
-  facts: HealthInput,
+export function evaluateAgentHealth(
+  input: AgentHealthInput,
   requireReady: boolean,
 ): { code: 0 | 1; text: string } {
-  const problem = findHealthProblem(facts, requireReady);
-  const description = problem === undefined ? `healthy: ${describeHealth(facts)}` : problem;
-  const text = `${escapeControls(facts.name)} is ${escapeControls(description)}`;
+  const problem = findHealthProblem(input, requireReady);
+  const description = problem === undefined ? `healthy: ${describeHealth(input)}` : problem;
+  const text = `${escapeControls(input.name)} is ${escapeControls(description)}`;
   return { code: problem === undefined ? 0 : 1, text };
 }
 
@@ -30,7 +30,7 @@ export function evaluateHealth(
  * text is printed after "NAME is".
  */
 function findHealthProblem(
-  { self, state }: HealthInput,
+  { self, state }: AgentHealthInput,
   requireReady: boolean,
 ): string | undefined {
   if (self?.joined === false) return "unhealthy: not joined to the cluster";
@@ -45,7 +45,7 @@ function findHealthProblem(
   return undefined;
 }
 
-function describeHealth({ self, state }: HealthInput): string {
+function describeHealth({ self, state }: AgentHealthInput): string {
   const membership =
     self === undefined ? "responding to RPC" : `${pluralize(self.members.alive, "member")} alive`;
   const isolation = self?.isolated === true ? ", but no peer is reachable" : "";

@@ -34,14 +34,14 @@ export interface MemberInfo {
 }
 
 /** Event loop delay percentiles over the last minute. */
-export interface LoopDelays {
+export interface EventLoopDelays {
   readonly p50: Millis;
   readonly p99: Millis;
   readonly max: Millis;
 }
 
 /** The JSON representation of an agent's own status. */
-export interface SelfInfo {
+export interface LocalAgentInfo {
   readonly name: string;
   /** Advertised address, as `ip:port`. */
   readonly address: string;
@@ -63,7 +63,7 @@ export interface SelfInfo {
   readonly health: number;
   /** Whether the agent expects peers but receives nothing from any of them. */
   readonly isolated: boolean;
-  readonly loopDelayMillis: LoopDelays;
+  readonly loopDelayMillis: EventLoopDelays;
   readonly rssBytes: number;
   readonly members: MemberCounts;
   /** Names of the balancers that this agent runs. */

@@ -41,13 +41,13 @@ export interface PortState {
 }
 
 /** Name of the query that members use to check each other's reachability. */
-export const reachQuery = "gossipd-reach";
+export const reachabilityQueryName = "gossipd-reach";
 
 /**
  * JSON payload of the reachability query. A responder only ever connects to addresses of known
  * members.
  */
-export interface ReachRequest {
+export interface ReachabilityRequest {
   /** Name of the member whose gossip address should be checked. */
   readonly node?: string;
   /** TCP port to check on the responder's host. */
@@ -57,7 +57,7 @@ export interface ReachRequest {
 }
 
 /** JSON response to a {@link ReachabilityRequest}. */
-export interface ReachResponse {
+export interface ReachabilityResponse {
   /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: number;
   /** Number of members that the responder considers alive, including itself. */

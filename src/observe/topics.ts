@@ -1,16 +1,21 @@
-import type { HistoryEntry } from "./event-history.js";
-import type { HandlerRun, HandlerState, RerunResult, RunResult } from "./handler-run.js";
-import type { MemberInfo, SelfInfo } from "./member-info.js";
+import type { EventHistoryEntry } from "./event-history.js";
+import type {
+  HandlerRerunResult,
+  HandlerRun,
+  HandlerRunResult,
+  HandlerState,
+} from "./handler-run.js";
+import type { LocalAgentInfo, MemberInfo } from "./member-info.js";
 import type { Reachability } from "./reachability.js";
 import type { Resolution } from "./resolution.js";
 import type { AgentSetup, ApplicationState } from "./setup.js";
-import type { DigestResponse } from "./view/view-query.js";
+import type { ViewDigestResponse } from "./view/view-query.js";
 
 /**
  * gossipd's extensions to the Serf RPC API, served by the `ask` RPC command and over HTTP. Each
  * topic declares its JSON request (`ask`) and response (`answer`).
  */
-export interface Topics {
+export interface IntrospectionTopics {
   /** Returns the status of the supervised application. */
   readonly application: {
     readonly ask: Record<never, never>;
@@ -25,7 +30,7 @@ export interface Topics {
       /** Maximum age of the events, in milliseconds. */
       readonly within?: number;
     };
-    readonly answer: { readonly entries: readonly HistoryEntry[] };
+    readonly answer: { readonly entries: readonly EventHistoryEntry[] };
   };
   /** Returns the status of each handler, in configuration order. */
   readonly handlers: {
@@ -43,7 +48,7 @@ export interface Topics {
       readonly script?: string;
       /** Matches runs that received this member. Long member lists are truncated in the record. */
       readonly node?: string;
-      readonly results?: readonly RunResult[];
+      readonly results?: readonly HandlerRunResult[];
       /** Maximum time since the run started, in milliseconds. */
       readonly within?: number;
       /** Maximum number of runs to return; the most recent are kept. */
@@ -63,7 +68,7 @@ export interface Topics {
       /** Maximum time to wait for the run to finish, in milliseconds (default 0). */
       readonly wait?: number;
     };
-    readonly answer: RerunResult;
+    readonly answer: HandlerRerunResult;
   };
   /** Returns all known members, sorted by name. */
   readonly members: {
@@ -80,7 +85,7 @@ export interface Topics {
    * to it.
    */
   readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
-  readonly self: { readonly ask: Record<never, never>; readonly answer: SelfInfo };
+  readonly self: { readonly ask: Record<never, never>; readonly answer: LocalAgentInfo };
   /** Returns the configuration that `gossipd doctor` checks. */
   readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentSetup };
   /** Checks whether the agent can reach a member right now. */
@@ -90,15 +95,15 @@ export interface Topics {
     readonly answer: { readonly reach: Reachability | null };
   };
   /** Returns a digest of the member list, which is equal on all agents that have the same view. */
-  readonly view: { readonly ask: object; readonly answer: DigestResponse };
+  readonly view: { readonly ask: object; readonly answer: ViewDigestResponse };
 }
 
-export type TopicName = keyof Topics;
+export type IntrospectionTopicName = keyof IntrospectionTopics;
 
 /**
  * Payloads of the server-sent events of `GET /v1/events`, by event name. Times are ISO 8601 in UTC.
  */
-export interface StreamEvents {
+export interface ServerSentEvents {
   /**
    * Members joined, left, failed, were updated or were reaped. More than fifty members are split
    * across several events.
@@ -141,4 +146,4 @@ export interface StreamEvents {
 }
 
 /** A history entry as served over HTTP, with an ISO 8601 timestamp. */
-export type HistoryEntryJson = Omit<HistoryEntry, "at"> & { readonly at: string };
+export type HistoryEntryJson = Omit<EventHistoryEntry, "at"> & { readonly at: string };

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
-import type { SelfInfo } from "../observe/member-info.js";
+import type { LocalAgentInfo } from "../observe/member-info.js";
 
 /** A command to copy, with where to run it and any prerequisites. */
 export interface SuggestedCommand {
@@ -10,7 +10,10 @@ export interface SuggestedCommand {
   readonly hints: readonly string[];
 }
 
-type AgentInfo = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
+type AgentInfo = Pick<
+  LocalAgentInfo,
+  "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth"
+>;
 
 /**
  * Returns the `gossipd why` command for a member, or undefined if the agent has RPC disabled or the

@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson } from "../observe/topics.js";
 import {
   applyHistory,
@@ -169,7 +169,7 @@ export class PageFeed {
 
   /** Loads the current state and any history entries that the page does not have yet. */
   async #loadSnapshot(stream: AbortController): Promise<void> {
-    const self = await this.#get<SelfInfo>("v1/self", stream);
+    const self = await this.#get<LocalAgentInfo>("v1/self", stream);
     const known = this.#historyEpoch === self.startedAt ? this.#state.history : [];
     const after = known.at(-1)?.seq ?? 0;
     const [history] = await Promise.all([
@@ -187,8 +187,8 @@ export class PageFeed {
    * Fetches the current state. Pass `knownSelf` to reuse a `/v1/self` response that was just
    * fetched.
    */
-  async #refresh(stream: AbortController, knownSelf?: SelfInfo): Promise<void> {
-    const self = knownSelf ?? (await this.#get<SelfInfo>("v1/self", stream));
+  async #refresh(stream: AbortController, knownSelf?: LocalAgentInfo): Promise<void> {
+    const self = knownSelf ?? (await this.#get<LocalAgentInfo>("v1/self", stream));
     // The agent was restarted with a different version, so load that version's page.
     if ((this.#state.self ?? self).version !== self.version) location.reload();
     const [members, lb] = await Promise.all([

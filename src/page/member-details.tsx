@@ -1,6 +1,6 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useContext } from "preact/hooks";
-import type { SelfInfo } from "../observe/member-info.js";
+import type { LocalAgentInfo } from "../observe/member-info.js";
 import { CopyableCommand, suggestWhyCommand } from "./commands.js";
 import type { SentencePart } from "./descriptions.js";
 import {
@@ -21,7 +21,7 @@ const [width, height] = [120, 28];
 export function MemberDetails(props: {
   member: WatchedMember;
   status: DisplayStatus;
-  self: SelfInfo;
+  self: LocalAgentInfo;
 }): JSX.Element {
   const { self, status } = props;
   const { change, info: member, rttSamples } = props.member;

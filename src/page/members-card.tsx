@@ -1,6 +1,6 @@
 import type { JSX, RefObject } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import { Board } from "./board.js";
 import { CopyableCommand, suggestJoinCommand } from "./commands.js";
 import { formatNumber, pluralize, sanitizeText } from "./format.js";
@@ -20,7 +20,7 @@ import {
 
 interface MembersProps {
   readonly members: readonly MemberInfo[];
-  readonly self: SelfInfo;
+  readonly self: LocalAgentInfo;
   readonly selected: string | undefined;
   readonly search: MemberSearch;
   /** Ref of the search input. */

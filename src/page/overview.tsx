@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/event-history.js";
-import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import {
   formatMemberList,
   formatMemberNames,
@@ -24,7 +24,7 @@ import type { PageState } from "./state.js";
 
 interface OverviewProps {
   readonly state: PageState;
-  readonly self: SelfInfo;
+  readonly self: LocalAgentInfo;
   readonly members: readonly MemberInfo[];
 }
 
@@ -173,7 +173,7 @@ interface Failure {
 /** Returns the time and cause of each failure, most recent first. */
 function collectFailures(
   failed: readonly MemberInfo[],
-  history: readonly HistoryEntry[],
+  history: readonly EventHistoryEntry[],
 ): Failure[] {
   const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
   for (const { at, deed } of history) {
@@ -196,7 +196,7 @@ function describeDrift({ desired, node, served }: ServerStatus): readonly Senten
 }
 
 /** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */
-function findFailedHandlers(history: readonly HistoryEntry[], now: number | undefined) {
+function findFailedHandlers(history: readonly EventHistoryEntry[], now: number | undefined) {
   const since = (now ?? history.at(-1)?.at ?? 0) - handlerFailureWindow;
   const last = new Map<string, { at: number; script: string; failure: string }>();
   for (const { at, deed } of history) {

@@ -1,7 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
-import type { HistoryEntry } from "../observe/event-history.js";
-import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
+import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
+import type { HistoryEntryJson, ServerSentEvents } from "../observe/topics.js";
 import { getTag } from "./members.js";
 
 export type ConnectionState =
@@ -22,10 +22,10 @@ export type ConnectionState =
 export interface PageState {
   readonly connection: ConnectionState;
   /** Undefined until the agent's first response. */
-  readonly self: SelfInfo | undefined;
+  readonly self: LocalAgentInfo | undefined;
   readonly members: ReadonlyMap<string, WatchedMember>;
   /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
-  readonly history: readonly HistoryEntry[];
+  readonly history: readonly EventHistoryEntry[];
   /** Undefined if it is not loaded yet or the agent runs no balancer. */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
@@ -98,19 +98,19 @@ export function applyHistory(
  */
 export function applyStreamEvent(
   state: PageState,
-  event: StreamEvents[keyof StreamEvents],
+  event: ServerSentEvents[keyof ServerSentEvents],
 ): PageState {
   if ("deed" in event) return applyEntry(state, parseEntry(event));
   if (!("members" in event)) return state;
   return applyMembers(state, event.event === "member-reap" ? "reaped" : "some", event.members);
 }
 
-function parseEntry(entry: HistoryEntryJson): HistoryEntry {
+function parseEntry(entry: HistoryEntryJson): EventHistoryEntry {
   return { ...entry, at: Date.parse(entry.at) };
 }
 
 /** Appends a history entry and immediately updates the member that it concerns. */
-function applyEntry(state: PageState, entry: HistoryEntry): PageState {
+function applyEntry(state: PageState, entry: EventHistoryEntry): PageState {
   const last = state.history.at(-1);
   // The same entry can arrive both in the history snapshot and on the stream.
   if (last !== undefined && entry.seq <= last.seq) return state;
@@ -121,7 +121,7 @@ function applyEntry(state: PageState, entry: HistoryEntry): PageState {
   return changed === member ? next : applyMembers(next, "some", [changed]);
 }
 
-function applyEntryToMember(member: MemberInfo, { at, deed }: HistoryEntry): MemberInfo {
+function applyEntryToMember(member: MemberInfo, { at, deed }: EventHistoryEntry): MemberInfo {
   switch (deed.kind) {
     case "suspected":
     case "confirmed": {

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import { filterEntriesByNode, type HistoryEntry } from "../observe/event-history.js";
+import { type EventHistoryEntry, filterHistoryByNode } from "../observe/event-history.js";
 import {
   describeAgentEvent,
   type EventDescription,
@@ -23,7 +23,7 @@ import { Sentence, Toggle } from "./inline.js";
 import type { PageState } from "./state.js";
 
 interface TimelineProps {
-  readonly history: readonly HistoryEntry[];
+  readonly history: readonly EventHistoryEntry[];
   readonly members: PageState["members"];
   readonly self: string;
   /** Limits the timeline to entries about this member. */
@@ -107,13 +107,13 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
 });
 
 function filterByMember(
-  history: readonly HistoryEntry[],
+  history: readonly EventHistoryEntry[],
   memberName: string | undefined,
-): readonly HistoryEntry[] {
+): readonly EventHistoryEntry[] {
   if (memberName === undefined) return history;
   // A newer agent may send event kinds that name no member.
   const known = history.filter(({ deed }) => "node" in deed || "nodes" in deed);
-  return filterEntriesByNode(known, memberName);
+  return filterHistoryByNode(known, memberName);
 }
 
 /**
@@ -121,7 +121,7 @@ function filterByMember(
  * details.
  */
 function describeMemberUpdate(
-  { at, deed }: HistoryEntry,
+  { at, deed }: EventHistoryEntry,
   members: PageState["members"],
   clockAhead: number,
 ): string {
@@ -135,13 +135,13 @@ function describeMemberUpdate(
  * Returns the date to show above an entry if it differs from that of the newer entry, or an empty
  * string.
  */
-function getDaySeparator(newer: HistoryEntry | undefined, { at }: HistoryEntry): string {
+function getDaySeparator(newer: EventHistoryEntry | undefined, { at }: EventHistoryEntry): string {
   const day = formatDay(at);
   return newer !== undefined && formatDay(newer.at) !== day ? day : "";
 }
 
 interface TimelineItemProps {
-  readonly entry: HistoryEntry;
+  readonly entry: EventHistoryEntry;
   readonly description: EventDescription;
   readonly note: string;
   readonly day: string;
@@ -181,14 +181,14 @@ const timeRanges = [5, 15, 60, 360, 1_440].map((minutes) => minutes * 60_000);
 /**
  * Returns the shortest time range that covers the whole history, or the longest range if none does.
  */
-export function chooseTimeRange(history: readonly HistoryEntry[], now: number): number {
+export function chooseTimeRange(history: readonly EventHistoryEntry[], now: number): number {
   const age = now - (history[0]?.at ?? now);
   return timeRanges.find((range) => range >= age) ?? (timeRanges.at(-1) as number);
 }
 
 /** Counts the entries of the last `range` milliseconds in `count` equal buckets, oldest first. */
 export function bucketByTime(
-  history: readonly HistoryEntry[],
+  history: readonly EventHistoryEntry[],
   now: number,
   range: number,
   count: number,
@@ -216,7 +216,7 @@ const height = 34;
 const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
 
 /** A histogram of event activity, newest on the right. `now` is on the agent's clock. */
-const ActivityStrip = memo((props: { history: readonly HistoryEntry[]; now: number }) => {
+const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now: number }) => {
   const { history, now } = props;
   const range = chooseTimeRange(history, now);
   const slots = bucketByTime(history, now, range, slotCount);

@@ -3,7 +3,7 @@ import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
-import type { TopicName, Topics } from "../observe/topics.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import type {
   MemberFilter,
   RpcCoordinate,
@@ -178,25 +178,25 @@ export class RpcClient {
    * UnknownTopicError} for a Serf agent without sending the request, because Serf would close the
    * connection.
    */
-  async ask<Name extends TopicName>(
+  async ask<Name extends IntrospectionTopicName>(
     topic: Name,
-    request: Topics[Name]["ask"],
+    request: IntrospectionTopics[Name]["ask"],
     timeout: Millis = this.#connection.timeouts.answer,
-  ): Promise<Topics[Name]["answer"]> {
+  ): Promise<IntrospectionTopics[Name]["answer"]> {
     this.#isSerf ??= isSerf(await this.stats());
     if (this.#isSerf) throw new UnknownTopicError(topic);
     const body = { body: JSON.stringify(request), topic };
     const { body: response, error } = await this.#connection.sendRequest("ask", body, timeout);
     if (error === rpcErrors.command) throw new UnknownTopicError(topic);
     if (error !== "" || response === undefined) throw toRpcError(error);
-    return JSON.parse(response) as Topics[Name]["answer"];
+    return JSON.parse(response) as IntrospectionTopics[Name]["answer"];
   }
 
   /** Like {@link ask}, but resolves with undefined if the agent does not support the topic. */
-  async askIfSupported<Name extends TopicName>(
+  async askIfSupported<Name extends IntrospectionTopicName>(
     topic: Name,
-    request: Topics[Name]["ask"],
-  ): Promise<Topics[Name]["answer"] | undefined> {
+    request: IntrospectionTopics[Name]["ask"],
+  ): Promise<IntrospectionTopics[Name]["answer"] | undefined> {
     try {
       return await this.ask(topic, request);
     } catch (error) {

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { HistoryEntry } from "../../src/observe/event-history.js";
+import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
@@ -44,7 +44,7 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
   await start(["-profile=local", `-join=${first.ip}`], { name: "c" });
   const [clientA, clientB] = await Promise.all([connectClient(first), connectClient(second)]);
-  const entries = async (): Promise<readonly HistoryEntry[]> =>
+  const entries = async (): Promise<readonly EventHistoryEntry[]> =>
     (await clientB.ask("chronicle", { node: "b" })).entries;
   await eventually(
     "they are there",

@@ -3,7 +3,7 @@ import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { handleViewRequest, viewQuery } from "../../src/observe/view/view-query.js";
+import { handleViewRequest, viewQueryName } from "../../src/observe/view/view-query.js";
 import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
@@ -26,7 +26,7 @@ function createReplies(
   { filterNodes, name, payload }: RpcQueryParams,
 ): QueryRecord[] {
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
-  if (view === "serf" || name !== viewQuery) return [{ kind: "ack", from }];
+  if (view === "serf" || name !== viewQueryName) return [{ kind: "ack", from }];
   const digest = new ViewDigest(
     view.map((entry) => ({ ...entry, address: formatAddress(entry.address) })),
   );

@@ -1,7 +1,11 @@
 import { expect, test } from "vitest";
 import { formatHandlerStates } from "../../src/cli/handlers/format.js";
 import { formatTimestamp } from "../../src/cli/output.js";
-import type { HandlerRun, HandlerState, RerunResult } from "../../src/observe/handler-run.js";
+import type {
+  HandlerRerunResult,
+  HandlerRun,
+  HandlerState,
+} from "../../src/observe/handler-run.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
 
@@ -158,7 +162,7 @@ test.for([
   "handlers rerun $args sends the request and exits according to the result",
   async ({ args, code, request, run }) => {
     const fakeAgent = await TestRpcServer.start();
-    const response: RerunResult = {
+    const response: HandlerRerunResult = {
       script: "a b",
       event: "member-join",
       nodes: ["x"],

@@ -2,12 +2,14 @@ import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import type { SelfInfo } from "../../src/observe/member-info.js";
+import type { LocalAgentInfo } from "../../src/observe/member-info.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { failureResult, runCliCommand, successResult } from "./run-command.js";
 
-type SelfOverrides = Partial<Pick<SelfInfo, "joined" | "isolated">> & { readonly alive?: number };
+type SelfOverrides = Partial<Pick<LocalAgentInfo, "joined" | "isolated">> & {
+  readonly alive?: number;
+};
 
 /** Starts a fake agent named `web` with the given `state` tag and self status. */
 async function startFakeAgent(

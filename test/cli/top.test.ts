@@ -8,7 +8,7 @@ import { runCommandLine } from "../../src/cli/main.js";
 import { renderMemberTable } from "../../src/cli/top/render.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
-import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -40,7 +40,7 @@ function createMemberInfo(name: string, overrides: Partial<MemberInfo> = {}): Me
 
 const ago = (seconds: number): string => new Date(Date.now() - seconds * 1_000).toISOString();
 
-const self: SelfInfo = {
+const self: LocalAgentInfo = {
   name: "n1",
   address: "10.0.0.1:7946",
   version: "0.1.0",

@@ -7,7 +7,7 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { createSettledCondition } from "../../src/cli/wait-conditions.js";
-import type { SelfInfo } from "../../src/observe/member-info.js";
+import type { LocalAgentInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest } from "../../src/observe/view/view-query.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
@@ -21,7 +21,7 @@ import { runCliCommand, startCommand } from "./run-command.js";
 const web = (name: string, status: Member["status"] = "alive"): Member =>
   member(name, { tags: { role: "web" }, status });
 
-function createSelfInfo(overrides: Partial<SelfInfo>): Partial<SelfInfo> {
+function createSelfInfo(overrides: Partial<LocalAgentInfo>): Partial<LocalAgentInfo> {
   const members = { alive: 1, leaving: 0, left: 0, failed: 0, suspected: 0 };
   return { joined: true, settled: false, isolated: false, members, ...overrides };
 }

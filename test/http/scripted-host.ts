@@ -6,10 +6,10 @@ import type { HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { createBalancerCounters, type LbStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { HistoryEntry } from "../../src/observe/event-history.js";
+import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import type { TopicName, Topics } from "../../src/observe/topics.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../../src/observe/topics.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { member, ScriptedApi } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -38,7 +38,7 @@ const run: HandlerRun = {
   output: "no\n",
 };
 
-const handler: Topics["handlers"]["answer"]["handlers"][number] = {
+const handler: IntrospectionTopics["handlers"]["answer"]["handlers"][number] = {
   script,
   filters: ["member-join"],
   kind: "event",
@@ -65,7 +65,9 @@ const suspected: MemberInfo = {
 
 const target = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.gossipd" };
 
-const topicResponses: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
+const topicResponses: {
+  readonly [Name in IntrospectionTopicName]?: IntrospectionTopics[Name]["answer"];
+} = {
   members: { members: [toBasicMemberInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
   self: {
     name: "web1",
@@ -186,7 +188,7 @@ const sampleLbStatus: LbStatus = {
 
 /** Serves canned topic responses, or rejects with `error` if it is set. */
 class TopicApi extends ScriptedApi {
-  history: HistoryEntry[] = [];
+  history: EventHistoryEntry[] = [];
   error: Error | undefined;
   /** The last request body for each topic. */
   readonly lastRequests = new Map<string, object>();
@@ -195,7 +197,7 @@ class TopicApi extends ScriptedApi {
     this.lastRequests.set(topic, body);
     if (this.error !== undefined) return Promise.reject(this.error);
     if (topic === "chronicle") return Promise.resolve({ entries: this.history });
-    const response: unknown = topicResponses[topic as TopicName];
+    const response: unknown = topicResponses[topic as IntrospectionTopicName];
     if (response === undefined) return Promise.reject(new OperatorError(`no topic ${topic}`));
     return Promise.resolve(response);
   }
@@ -209,14 +211,14 @@ export class ScriptedHost implements HttpHost {
   token = "right";
   lb: LbStatus | undefined = sampleLbStatus;
   ready = { joined: true, settled: true, leaving: false };
-  readonly #listeners = new Set<(entry: HistoryEntry) => void>();
+  readonly #listeners = new Set<(entry: EventHistoryEntry) => void>();
   #seq = 0;
 
   wallClock(): string {
     return fixedTime;
   }
 
-  subscribeToHistory(listener: (entry: HistoryEntry) => void): () => void {
+  subscribeToHistory(listener: (entry: EventHistoryEntry) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }

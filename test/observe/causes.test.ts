@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { Diagnosis } from "../../src/observe/why/diagnosis.js";
-import { explainMember } from "../../src/observe/why/explain.js";
-import type { MemberReport, PeerLoss } from "../../src/observe/why/member-report.js";
+import { explainMemberHistory } from "../../src/observe/why/explain.js";
+import type { MemberReport, PeerFailure } from "../../src/observe/why/member-report.js";
 import type { ProbeReport } from "../../src/swim/observation.js";
 import { plainFormatter } from "./reporting-cluster.js";
 
@@ -13,23 +13,23 @@ import { plainFormatter } from "./reporting-cluster.js";
 function report(
   from: string,
   events: readonly AgentEvent[],
-  { acks = [], losses = [] }: { acks?: readonly number[]; losses?: readonly PeerLoss[] } = {},
+  { acks = [], losses = [] }: { acks?: readonly number[]; losses?: readonly PeerFailure[] } = {},
 ): MemberReport {
   return {
     from,
-    reach: 0,
-    facts: events.map((deed, index) => {
+    historyStart: 0,
+    events: events.map((deed, index) => {
       const at = 100_000 + 1_000 * index;
       return { seq: index + 1, at, until: at, times: 1, deed };
     }),
     roundTrips: acks.map((at) => ({ at, rtt: 1 })),
-    losses,
-    whole: true,
+    peerFailures: losses,
+    isComplete: true,
   };
 }
 
 function diagnose(...reports: readonly MemberReport[]): Diagnosis | undefined {
-  return explainMember("web", reports, plainFormatter).incidents[0]?.verdict;
+  return explainMemberHistory("web", reports, plainFormatter).incidents[0]?.diagnosis;
 }
 
 const probe = (overrides: Partial<ProbeReport>): AgentEvent => ({
@@ -76,10 +76,10 @@ const strayed: AgentEvent = {
   seen: "10.0.0.2:7946",
 };
 
-const loss = (node: string, how: PeerLoss["how"], unheard = false): PeerLoss => ({
+const loss = (node: string, how: PeerFailure["outcome"], unheard = false): PeerFailure => ({
   node,
-  how,
-  unheard,
+  outcome: how,
+  wasIsolated: unheard,
   at: 100_500,
 });
 
@@ -222,12 +222,12 @@ test("finds no incident without facts or with only two late acks", () => {
 test("diagnoses events ten minutes apart as separate incidents", () => {
   const before = report("a", [suspected("a"), cleared]);
   const tenMinutes = 600_000;
-  const [first] = report("a", [probe({ tcp: "refused" })]).facts;
+  const [first] = report("a", [probe({ tcp: "refused" })]).events;
   if (first === undefined) throw new Error("no fact");
   const later = { ...first, seq: 9, at: first.at + tenMinutes, until: first.at + tenMinutes };
-  const reports = [{ ...before, facts: [...before.facts, later] }];
-  const causes = explainMember("web", reports, plainFormatter).incidents.map(
-    ({ verdict }) => verdict.cause,
+  const reports = [{ ...before, events: [...before.events, later] }];
+  const causes = explainMemberHistory("web", reports, plainFormatter).incidents.map(
+    ({ diagnosis }) => diagnosis.cause,
   );
   expect(causes).toEqual(["process-gone", "path"]);
 });

@@ -3,23 +3,26 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { EventHistory } from "../../src/observe/event-history.js";
-import { type Diagnosis, PhraseFormatter } from "../../src/observe/why/diagnosis.js";
-import { type Explanation, explainMember } from "../../src/observe/why/explain.js";
+import { type Diagnosis, ExplanationFormatter } from "../../src/observe/why/diagnosis.js";
+import { explainMemberHistory, type MemberExplanation } from "../../src/observe/why/explain.js";
 import type { MemberReport } from "../../src/observe/why/member-report.js";
 import {
   buildMemberReport,
   parseWhyResponse,
-  whyDictionary,
+  whyCompressionDictionary,
 } from "../../src/observe/why/response.js";
-import type { ReportItem } from "../../src/observe/why/select-facts.js";
+import type { WhyReportItem } from "../../src/observe/why/select-facts.js";
 import { decompressJson } from "../../src/rpc/compressed-json.js";
 import { encodeText } from "../../src/wire/text.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-const dictionary = encodeText(whyDictionary);
+const dictionary = encodeText(whyCompressionDictionary);
 
 /** A formatter with a constant time, so that messages can be compared. */
-export const plainFormatter = new PhraseFormatter({ name: (name) => name, clock: () => "then" });
+export const plainFormatter = new ExplanationFormatter({
+  name: (name) => name,
+  clock: () => "then",
+});
 
 /** A simulated cluster in which each member keeps an event history with a skewed clock. */
 export class ReportingCluster {
@@ -88,7 +91,7 @@ export class ReportingCluster {
       const history = this.#histories.get(name) ?? new EventHistory(() => 0);
       const wallClock = this.#clocks.get(name) ?? (() => 0);
       const deps = { history, wallClock, self: name, responseLimit: 1_024 };
-      const items: ReportItem[] = [];
+      const items: WhyReportItem[] = [];
       let reach = 0;
       for (let page = 0; ; page += 1) {
         const request = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
@@ -107,15 +110,15 @@ export class ReportingCluster {
     });
   }
 
-  explain(node: string, reporters: Iterable<string>): Explanation {
-    return explainMember(node, this.collectReports(node, reporters), plainFormatter);
+  explain(node: string, reporters: Iterable<string>): MemberExplanation {
+    return explainMemberHistory(node, this.collectReports(node, reporters), plainFormatter);
   }
 
   /**
    * Returns the diagnosis of the latest incident of `node`, based on the reports of `reporters`.
    */
   diagnose(node: string, reporters: Iterable<string> = this.nodes.keys()): Diagnosis | undefined {
-    return this.explain(node, reporters).incidents[0]?.verdict;
+    return this.explain(node, reporters).incidents[0]?.diagnosis;
   }
 
   #getHostNumber(name: string): number {

@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { bucketCount, ViewDigest, type ViewEntry } from "../../src/observe/view/view-digest.js";
+import { ViewDigest, type ViewEntry, viewBucketCount } from "../../src/observe/view/view-digest.js";
 import {
   diffViews,
   encodeViewRequest,
   handleViewRequest,
-  parseBucketsResponse,
-  parseDigestResponse,
-  parseListResponse,
+  parseViewBucketsResponse,
+  parseViewDigestResponse,
+  parseViewListResponse,
 } from "../../src/observe/view/view-query.js";
 import { anyCharacter } from "../support/seed.js";
 
@@ -75,8 +75,8 @@ test("ignores a digest response with a newer version", () => {
   const response =
     handleViewRequest(encodeViewRequest({ ask: "digest" }), new ViewDigest(threeMembers), 900) ??
     "";
-  expect(parseDigestResponse(response)).toBeDefined();
-  expect(parseDigestResponse(response.replace("{", '{"v":2,'))).toBeUndefined();
+  expect(parseViewDigestResponse(response)).toBeDefined();
+  expect(parseViewDigestResponse(response.replace("{", '{"v":2,'))).toBeUndefined();
 });
 
 const entries = fc.uniqueArray(
@@ -104,7 +104,7 @@ function fetchAllPages(view: ViewDigest, buckets: readonly number[], maxBytes: n
       view,
       maxBytes,
     );
-    const response = parseListResponse(text ?? "");
+    const response = parseViewListResponse(text ?? "");
     if (response === undefined) throw new Error(`no answer: ${text}`);
     listed.push(...response.entries);
     if (!response.more) return listed;
@@ -114,7 +114,7 @@ function fetchAllPages(view: ViewDigest, buckets: readonly number[], maxBytes: n
 }
 
 describe("view query", () => {
-  const allBuckets = Array.from({ length: bucketCount }, (_, index) => index);
+  const allBuckets = Array.from({ length: viewBucketCount }, (_, index) => index);
 
   test("pagination returns every member exactly once", () => {
     fc.assert(
@@ -135,7 +135,7 @@ describe("view query", () => {
       fc.property(entries, fc.string({ maxLength: 5 }), (members, after) => {
         const request = encodeViewRequest({ ask: "list", buckets: allBuckets, after });
         const text = handleViewRequest(request, new ViewDigest(members), 850) ?? "";
-        const isSingleEntry = parseListResponse(text)?.entries.length === 1;
+        const isSingleEntry = parseViewListResponse(text)?.entries.length === 1;
         expect(Buffer.byteLength(text) <= 850 || isSingleEntry).toBe(true);
       }),
       { numRuns: 50 },
@@ -146,7 +146,7 @@ describe("view query", () => {
     const many = Array.from({ length: 1_000 }, (_, index) => entry(`web-${index}`));
     const view = new ViewDigest(many);
     const changedView = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
-    const buckets = parseBucketsResponse(
+    const buckets = parseViewBucketsResponse(
       handleViewRequest(encodeViewRequest({ ask: "buckets" }), changedView, 850) ?? "",
     );
     expect(buckets).toEqual(changedView.buckets);
@@ -175,14 +175,14 @@ describe("view query", () => {
     fc.assert(
       fc.property(junk, (text) => {
         handleViewRequest(text, view, 850);
-        parseDigestResponse(text);
-        parseBucketsResponse(text);
-        parseListResponse(text);
+        parseViewDigestResponse(text);
+        parseViewBucketsResponse(text);
+        parseViewListResponse(text);
       }),
     );
     expect(handleViewRequest('{"ask":"everything"}', view, 850)).toBeUndefined();
     expect(
-      parseListResponse('{"entries":[1,["a"],["a","b","c","d",7]],"more":0}')?.entries,
+      parseViewListResponse('{"entries":[1,["a"],["a","b","c","d",7]],"more":0}')?.entries,
     ).toEqual([{ name: "a", address: "b", status: "c", tagsDigest: "d", tags: undefined }]);
   });
 });

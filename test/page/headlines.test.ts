@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
 import { toPlainText } from "../../src/page/descriptions.js";
 import { buildHeadlines } from "../../src/page/overview.js";
 import { initialPageState, type PageState } from "../../src/page/state.js";
@@ -9,7 +9,7 @@ import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 const now = 10_000_000;
-const self = { joined: true, isolated: false } as SelfInfo;
+const self = { joined: true, isolated: false } as LocalAgentInfo;
 const [a, b, c] = [memberInfo("a"), memberInfo("b"), memberInfo("c")];
 const failed = (member: MemberInfo): MemberInfo => ({ ...member, status: "failed" });
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
-import type { HistoryEntry } from "../../src/observe/event-history.js";
+import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { formatAgo, formatElapsed, sanitizeText, truncateMiddle } from "../../src/page/format.js";
@@ -135,7 +135,7 @@ test("formats ages and name lists, truncates long names and replaces control cha
 });
 
 test("the activity chart picks a range that covers the history and buckets every entry", () => {
-  const entryAt = (age: number, seq: number): HistoryEntry => ({
+  const entryAt = (age: number, seq: number): EventHistoryEntry => ({
     seq,
     at: 10_000_000 - age,
     deed: { kind: "leaving", node: "n" },

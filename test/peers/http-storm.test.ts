@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import { eventually, pause } from "#harness/waiting.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { HistoryEntry } from "../../src/observe/event-history.js";
+import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { agentTest } from "../agent/agent-process.js";
 import { httpUrl, openEventStream, startHttpAgent } from "../agent/http-client.js";
 import { formatGetRequest, RawHttpClient } from "../http/raw-client.js";
@@ -71,9 +71,12 @@ async function readStreamCount(agent: Agent): Promise<number> {
 }
 
 /** Returns the entries of the given kinds from the agent's event history. */
-async function readHistory(agent: Agent, ...kinds: AgentEvent["kind"][]): Promise<HistoryEntry[]> {
+async function readHistory(
+  agent: Agent,
+  ...kinds: AgentEvent["kind"][]
+): Promise<EventHistoryEntry[]> {
   const response = await fetch(`${httpUrl(agent)}/v1/chronicle`);
-  const { entries } = (await response.json()) as { entries: HistoryEntry[] };
+  const { entries } = (await response.json()) as { entries: EventHistoryEntry[] };
   return entries.filter(({ deed }) => kinds.includes(deed.kind));
 }
 

@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
 
 const pageFile = new URL("../../dist/bundle/page/page.html", import.meta.url);
 
@@ -17,14 +17,14 @@ export class ScriptedAgent {
   readonly #members = new Map<string, MemberInfo>();
   #entries: { seq: number; at: string; deed: AgentEvent }[] = [];
   #port = 0;
-  self: SelfInfo;
+  self: LocalAgentInfo;
   lb: LbStatus | undefined;
   /** Offset of the agent's clock from the browser's, in milliseconds. */
   clockSkew = 0;
   /** If set, event stream requests are rejected with this message. */
   streamError: string | undefined;
 
-  constructor(members: readonly MemberInfo[], self: Partial<SelfInfo> = {}) {
+  constructor(members: readonly MemberInfo[], self: Partial<LocalAgentInfo> = {}) {
     for (const member of members) this.#members.set(member.name, member);
     this.self = { ...makeSelfInfo(members[0]?.name ?? "n1"), ...self };
     this.#server = createServer((request, response) => this.#handleRequest(request, response));
@@ -146,7 +146,7 @@ export class ScriptedAgent {
   }
 }
 
-function makeSelfInfo(name: string): SelfInfo {
+function makeSelfInfo(name: string): LocalAgentInfo {
   return {
     name,
     address: "10.0.0.1:7946",

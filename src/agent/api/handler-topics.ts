@@ -8,15 +8,19 @@ import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
 import { eventForRerun, type RunRecord, toHandlerRun } from "../../handlers/journal/run-record.js";
 import { maxListedNodes } from "../../observe/agent-event.js";
 import { formatIsoTime } from "../../observe/event-history.js";
-import type { HandlerState, RerunResult, RunResult } from "../../observe/handler-run.js";
-import type { Topics } from "../../observe/topics.js";
+import type {
+  HandlerRerunResult,
+  HandlerRunResult,
+  HandlerState,
+} from "../../observe/handler-run.js";
+import type { IntrospectionTopics } from "../../observe/topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
 import type { TopicRouter } from "../queries/introspection.js";
 
 type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
-type LogParams = Partial<Topics["handlers-log"]["ask"]>;
-type RerunParams = Partial<Topics["handlers-rerun"]["ask"]>;
+type LogParams = Partial<IntrospectionTopics["handlers-log"]["ask"]>;
+type RerunParams = Partial<IntrospectionTopics["handlers-rerun"]["ask"]>;
 
 /** Maximum time for which a rerun request waits for the run to finish. */
 const maxRerunWait: Millis = 60_000;
@@ -81,7 +85,7 @@ function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRec
   ensure(script === undefined || typeof script === "string", '"script" must be a string');
   ensure(results === undefined || Array.isArray(results), '"results" must be an array');
   const since = Date.now() - age;
-  const wanted = results === undefined ? undefined : new Set<RunResult>(results);
+  const wanted = results === undefined ? undefined : new Set<HandlerRunResult>(results);
   const matching = findRunsByScript(journal, script).filter(
     (run) =>
       (id === undefined || run.id === id) &&
@@ -95,7 +99,7 @@ function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRec
 async function rerun(
   { hub, members }: HandlerTopicDeps,
   params: RerunParams,
-): Promise<RerunResult> {
+): Promise<HandlerRerunResult> {
   const { wait = 0 } = params;
   ensure(
     typeof wait === "number" && wait >= 0,

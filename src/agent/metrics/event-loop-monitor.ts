@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { ProcessStalled } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
-import type { LoopDelays } from "../../observe/member-info.js";
+import type { EventLoopDelays } from "../../observe/member-info.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
 
@@ -70,7 +70,7 @@ export class EventLoopMonitor {
   }
 
   /** Returns the delay percentiles of the last minute, or zeros before the first sample. */
-  delays(): LoopDelays {
+  delays(): EventLoopDelays {
     const sorted = this.#delays.toSorted((a, b) => a - b);
     const percentile = (fraction: number): Millis => {
       const delay = sorted[Math.ceil(fraction * sorted.length) - 1] ?? 0;

@@ -3,7 +3,7 @@ import { getErrorMessage } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
-import type { EventHistory, HistoryEntry, WallTime } from "../../observe/event-history.js";
+import type { EventHistory, EventHistoryEntry, WallTime } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Component } from "../component.js";
@@ -28,7 +28,7 @@ const maxDiagnoses = 8;
 interface PathContext {
   readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "member">;
-  readonly history: Pick<EventHistory, "subscribe" | "lastRoundTrip">;
+  readonly history: Pick<EventHistory, "subscribe" | "getLastRttSample">;
   readonly files: { readonly keyring: Keyring | undefined };
 }
 
@@ -57,7 +57,7 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
   const stop = history.subscribe(onEntry);
   return { stop };
 
-  function onEntry({ at, deed }: HistoryEntry): void {
+  function onEntry({ at, deed }: EventHistoryEntry): void {
     if (deed.kind !== "probe" || deed.outcome !== "tcp" || isDiagnosing) return;
     const streak = getOrCreateStreak(deed.node, at);
     streak.count += 1;
@@ -71,7 +71,7 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
 
   function getOrCreateStreak(node: string, at: WallTime): TcpOnlyStreak {
     const existing = streaks.get(node);
-    const lastAckAt = history.lastRoundTrip(node)?.at ?? 0;
+    const lastAckAt = history.getLastRttSample(node)?.at ?? 0;
     if (existing !== undefined && existing.since > lastAckAt) return existing;
     const streak = { since: at, count: 0, receivedUdp: false };
     if (streaks.size >= maxTrackedMembers) streaks.clear();

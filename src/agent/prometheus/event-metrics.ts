@@ -98,5 +98,5 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
   };
   for (const { deed: event } of history.since(Number.NEGATIVE_INFINITY)) count(event);
   history.subscribe(({ deed: event }) => count(event));
-  history.subscribeToRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
+  history.subscribeToRtt((rtt) => roundTrips.observe(rtt / 1_000));
 }

@@ -4,7 +4,7 @@ import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { EventHistory } from "../../observe/event-history.js";
 import type { HandlerState } from "../../observe/handler-run.js";
-import type { LoopDelays } from "../../observe/member-info.js";
+import type { EventLoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
 import type { DnsStats } from "../net/dns-server.js";
@@ -83,14 +83,14 @@ export interface MetricSource {
   readonly now: () => Instant;
   readonly serf: Serf;
   readonly joinState: { readonly hasJoined: boolean; readonly isSettled: boolean };
-  readonly history: Pick<EventHistory, "subscribe" | "subscribeToRoundTrips" | "since">;
+  readonly history: Pick<EventHistory, "subscribe" | "subscribeToRtt" | "since">;
   readonly driver: { readonly sendErrors: number };
   readonly hub: { readonly counters: QueueCounts };
   /** Returns the handler states in configuration order. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly lbComponent: { readonly status: LbStatus | undefined };
-  readonly loop: { delays(): LoopDelays };
+  readonly loop: { delays(): EventLoopDelays };
   readonly http: Pick<HttpServer, "stats"> | undefined;
   readonly dns: { readonly figures: DnsStats | undefined };
 }

@@ -1,7 +1,7 @@
 import type { Bytes } from "../../base/units.js";
 import { checkApplication } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { ReachResponse } from "../../observe/reachability.js";
+import type { ReachabilityResponse } from "../../observe/reachability.js";
 import type { ApplicationProblem, ApplicationState } from "../../observe/setup.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
@@ -28,7 +28,7 @@ export function diagnoseApplication(state: ApplicationState, portTag: string | u
  * shortened by dropping its cause, then its remedies.
  */
 export function encodeApplicationReport(
-  response: ReachResponse,
+  response: ReachabilityResponse,
   findings: readonly Finding[],
   skip: number,
   maxBytes: number,

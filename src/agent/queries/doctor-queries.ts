@@ -7,8 +7,8 @@ import type { Finding } from "../../doctor/finding.js";
 import {
   type PortState,
   type Reachability,
-  type ReachResponse,
-  reachQuery,
+  type ReachabilityResponse,
+  reachabilityQueryName,
 } from "../../observe/reachability.js";
 import type { AgentSetup, ApplicationState } from "../../observe/setup.js";
 import type { Keyring } from "../../wire/keyring.js";
@@ -60,7 +60,7 @@ export function registerDoctorQueries(
     if (typeof node !== "string") throw new OperatorError('"node" must be a string');
     return { reach: await probeMember(node) };
   });
-  peerQueries.set(reachQuery, async (payload, from) => {
+  peerQueries.set(reachabilityQueryName, async (payload, from) => {
     const request = parseReachRequest(payload);
     if (request === undefined || inFlight >= maxConcurrentQueries) return undefined;
     inFlight += 1;
@@ -71,7 +71,7 @@ export function registerDoctorQueries(
         port === undefined ? null : checkPort(port),
       ]);
       const alive = members().filter(({ status }) => status === "alive").length;
-      const response: ReachResponse = { now: Date.now(), alive, reach, port: state };
+      const response: ReachabilityResponse = { now: Date.now(), alive, reach, port: state };
       if (skip === undefined) return encodeText(JSON.stringify(response));
       return await encodeWithApplication(response, skip, maxResponsePayloadBytes(from, deps));
     } finally {
@@ -85,7 +85,7 @@ export function registerDoctorQueries(
   }
 
   async function encodeWithApplication(
-    response: ReachResponse,
+    response: ReachabilityResponse,
     skip: number,
     maxBytes: number,
   ): Promise<Bytes> {

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { EventHistory, filterEntriesByNode } from "../../observe/event-history.js";
-import type { TopicName, Topics } from "../../observe/topics.js";
+import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../../observe/topics.js";
 import { unsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 
@@ -28,9 +28,9 @@ export type PeerQueryHandler = (
   from: string,
 ) => Bytes | undefined | Promise<Bytes | undefined>;
 
-type TopicHandler<Name extends TopicName> = (
-  params: Partial<Topics[Name]["ask"]>,
-) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
+type TopicHandler<Name extends IntrospectionTopicName> = (
+  params: Partial<IntrospectionTopics[Name]["ask"]>,
+) => IntrospectionTopics[Name]["answer"] | Promise<IntrospectionTopics[Name]["answer"]>;
 
 /**
  * Routes introspection requests from the CLI and HTTP clients to the handler registered for their
@@ -43,7 +43,7 @@ export class TopicRouter {
    * Registers the handler for a topic. Its parameters come from a client, so it must validate them
    * and throw {@link OperatorError} if they are invalid.
    */
-  on<Name extends TopicName>(topic: Name, handler: TopicHandler<Name>): void {
+  on<Name extends IntrospectionTopicName>(topic: Name, handler: TopicHandler<Name>): void {
     this.#handlers.set(topic, handler);
   }
 
@@ -67,7 +67,7 @@ export function createIntrospection(): Introspection {
     if (typeof within !== "number")
       throw new OperatorError('"within" must be a number of milliseconds');
     const entries = history.since(Date.now() - within);
-    return { entries: node === undefined ? entries : filterEntriesByNode(entries, node) };
+    return { entries: node === undefined ? entries : filterHistoryByNode(entries, node) };
   });
   return { history, topics, peerQueries: new Map() };
 }

@@ -2,7 +2,11 @@ import { formatAddress } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
-import { handleViewRequest, toDigestResponse, viewQuery } from "../../observe/view/view-query.js";
+import {
+  handleViewRequest,
+  toViewDigestResponse,
+  viewQueryName,
+} from "../../observe/view/view-query.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
 import type { Introspection } from "./introspection.js";
@@ -25,8 +29,8 @@ export function registerViewQueries(
     return { name, address: formatAddress(address), status, tags };
   });
   const view = (): ViewDigest => new ViewDigest(serf.members().map(toViewEntry));
-  introspection.topics.on("view", () => toDigestResponse(view()));
-  introspection.peerQueries.set(viewQuery, (payload) => {
+  introspection.topics.on("view", () => toViewDigestResponse(view()));
+  introspection.peerQueries.set(viewQueryName, (payload) => {
     const maxBytes = responseSizeLimit - responseOverheadBytes - encodeText(serf.local.name).length;
     const response = handleViewRequest(new TextDecoder().decode(payload), view(), maxBytes);
     return response === undefined ? undefined : encodeText(response);

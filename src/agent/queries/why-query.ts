@@ -2,8 +2,12 @@ import { binarySearch } from "../../base/collections.js";
 import { tryParseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
-import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe/why/response.js";
-import { type ReportItem, selectFacts } from "../../observe/why/select-facts.js";
+import {
+  encodeWhyResponse,
+  parseWhyRequest,
+  whyCompressionDictionary,
+} from "../../observe/why/response.js";
+import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-facts.js";
 import { compressJson } from "../../rpc/compressed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { maxResponsePayloadBytes, type Responder } from "./introspection.js";
@@ -13,7 +17,7 @@ export interface WhyQueryDeps extends Responder {
   readonly wallClock: () => WallTime;
 }
 
-const dictionary = encodeText(whyDictionary);
+const dictionary = encodeText(whyCompressionDictionary);
 
 /**
  * Maximum number of items considered for one page. A 1,024-byte response always holds fewer than
@@ -37,11 +41,11 @@ export function handleWhyQuery(
   const now = wallClock();
   const maxBytes = maxResponsePayloadBytes(from, deps);
   const reach = Math.min(within, now - (history.since(0)[0]?.at ?? now));
-  const pack = (items: readonly ReportItem[], more: boolean): Bytes =>
+  const pack = (items: readonly WhyReportItem[], more: boolean): Bytes =>
     compressJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
-  const fits = (subset: readonly ReportItem[]): boolean => pack(subset, true).length <= maxBytes;
+  const fits = (subset: readonly WhyReportItem[]): boolean => pack(subset, true).length <= maxBytes;
   if (!fits([])) return undefined;
-  let remaining = selectFacts(node, self, history, now - within);
+  let remaining = selectWhyReportItems(node, self, history, now - within);
   for (let skipped = 0; skipped < page; skipped += 1)
     remaining = remaining.slice(countPageItems(remaining, fits));
   const count = countPageItems(remaining, fits);
@@ -54,8 +58,8 @@ export function handleWhyQuery(
  * oversized item is skipped instead of blocking later pages.
  */
 function countPageItems(
-  items: readonly ReportItem[],
-  fits: (subset: readonly ReportItem[]) => boolean,
+  items: readonly WhyReportItem[],
+  fits: (subset: readonly WhyReportItem[]) => boolean,
 ): number {
   const maxCount = Math.min(items.length, maxItems);
   const omitted = binarySearch(0, maxCount, (count) => fits(items.slice(0, maxCount - count)));

@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
-import { evaluateHealth, type HealthInput } from "../../observe/health.js";
+import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import type { Component } from "../component.js";
@@ -35,7 +35,7 @@ type ListenAddresses = { readonly rpc: string };
 export function createHealthFile(
   env: NodeJS.ProcessEnv,
   listeners: ListenAddresses,
-  getHealth: () => HealthInput,
+  getHealth: () => AgentHealthInput,
 ) {
   const path = env[healthFileVariable];
   // Keep handlers and the supervised application from inheriting the variable and overwriting the
@@ -58,7 +58,7 @@ export function createHealthFile(
     writtenAt = performance.now();
     scheduleWrite(refreshInterval);
     const facts = getHealth();
-    const verdicts = [false, true].map((mustBeReady) => evaluateHealth(facts, mustBeReady));
+    const verdicts = [false, true].map((mustBeReady) => evaluateAgentHealth(facts, mustBeReady));
     const header = `${Math.floor(uptime()) + validitySeconds} ${process.pid} ${stat[21]} ${stat[27]}`;
     const lines = [header, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to

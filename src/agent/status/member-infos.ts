@@ -7,13 +7,13 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";
 import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
-import type { Topics } from "../../observe/topics.js";
+import type { IntrospectionTopics } from "../../observe/topics.js";
 import type { Serf } from "../../serf/serf.js";
 import { compileMemberFilter } from "../member/member-list.js";
 
 interface MemberInfoDeps {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
-  readonly history: Pick<EventHistory, "lastRoundTrip" | "since">;
+  readonly history: Pick<EventHistory, "getLastRttSample" | "since">;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
   /**
@@ -37,7 +37,7 @@ export function createMemberInfoProvider({
    * Returns the members that match the filter, sorted by name. Throws {@link OperatorError} if the
    * filter is invalid.
    */
-  function matching(filter: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
+  function matching(filter: Partial<IntrospectionTopics["members"]["ask"]>): readonly MemberInfo[] {
     const matchesFilter = compileMemberFilter({
       name: parsePattern("name", filter.name),
       status: parsePattern("status", filter.status),
@@ -63,7 +63,7 @@ export function createMemberInfoProvider({
       if (member === undefined) return toBasicMemberInfo(original);
       const suspicion = suspicions.get(name);
       const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
-      const last = history.lastRoundTrip(name);
+      const last = history.getLastRttSample(name);
       const since = suspicion && wallClock() - (now() - suspicion.since);
       return {
         ...toBasicMemberInfo(member),

@@ -2,7 +2,7 @@ import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";
-import type { SelfInfo } from "../../observe/member-info.js";
+import type { LocalAgentInfo } from "../../observe/member-info.js";
 import { type AgentSetup, reportedEnvVars } from "../../observe/setup.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Component } from "../component.js";
@@ -22,7 +22,7 @@ import { packageVersion } from "./package-version.js";
 
 export interface SelfStatusDeps {
   readonly serf: Serf;
-  readonly history: Pick<EventHistory, "lastRoundTrip" | "record" | "since">;
+  readonly history: Pick<EventHistory, "getLastRttSample" | "record" | "since">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly plan: Pick<AgentPlan, "config">;
@@ -61,7 +61,7 @@ export class SelfStatus implements Component {
     this.loop.start();
   }
 
-  info(): SelfInfo {
+  info(): LocalAgentInfo {
     const { joinState, lbComponent, files, hub, liveSettings, dns, serf, listeners } =
       this.#context;
     const { awareness: health, isolated } = serf.health(now());

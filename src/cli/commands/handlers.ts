@@ -1,6 +1,6 @@
 import { type Millis, seconds } from "../../base/units.js";
-import type { RunResult } from "../../observe/handler-run.js";
-import type { Topics } from "../../observe/topics.js";
+import type { HandlerRunResult } from "../../observe/handler-run.js";
+import type { IntrospectionTopics } from "../../observe/topics.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { Command, ParsedArgs } from "../command.js";
 import {
@@ -16,7 +16,12 @@ import { callAgent, defineClientFlags, rpcOptions } from "../rpc-options.js";
 /** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;
 
-const unsuccessfulResults: readonly RunResult[] = ["failed", "timed out", "stopped", "interrupted"];
+const unsuccessfulResults: readonly HandlerRunResult[] = [
+  "failed",
+  "timed out",
+  "stopped",
+  "interrupted",
+];
 
 const logCommand: Command = {
   name: "handlers log",
@@ -44,7 +49,7 @@ const logCommand: Command = {
   },
 };
 
-function parseLogFilter(args: ParsedArgs): Topics["handlers-log"]["ask"] {
+function parseLogFilter(args: ParsedArgs): IntrospectionTopics["handlers-log"]["ask"] {
   const [script, node, within] = [
     args.string("script"),
     args.string("node"),

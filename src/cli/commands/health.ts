@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { evaluateHealth, type HealthInput } from "../../observe/health.js";
+import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
@@ -32,13 +32,13 @@ export const healthCommand: Command = {
       connect: timeout,
       answer: timeout,
     });
-    const { code, text } = evaluateHealth(input, args.isEnabled("ready"));
+    const { code, text } = evaluateAgentHealth(input, args.isEnabled("ready"));
     terminal.out(`${text}\n`);
     return code;
   },
 };
 
-async function fetchHealthInput(agent: RpcClient): Promise<HealthInput> {
+async function fetchHealthInput(agent: RpcClient): Promise<AgentHealthInput> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";

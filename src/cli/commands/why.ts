@@ -70,6 +70,6 @@ async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Pr
   return { node, status: member?.status, address, since, now: Date.now(), collected: responses };
 }
 
-function mentionsNode({ facts }: MemberReport, node: string): boolean {
+function mentionsNode({ events: facts }: MemberReport, node: string): boolean {
   return facts.some(({ deed }) => "node" in deed && deed.node === node);
 }

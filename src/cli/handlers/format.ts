@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
-import type { HandlerRun, HandlerState, RerunResult } from "../../observe/handler-run.js";
-import type { Topics } from "../../observe/topics.js";
+import type { HandlerRerunResult, HandlerRun, HandlerState } from "../../observe/handler-run.js";
+import type { IntrospectionTopics } from "../../observe/topics.js";
 import {
   escapeControls,
   escapeField,
@@ -16,7 +16,7 @@ export function didLastRunSucceed({ lastRun }: HandlerState): boolean {
 
 /** Renders the status of each handler. `now` is a Unix time in milliseconds. */
 export function formatHandlerStates(
-  { handlers, journal }: Topics["handlers"]["answer"],
+  { handlers, journal }: IntrospectionTopics["handlers"]["answer"],
   now: number,
 ): string {
   if (handlers.length === 0) return "This agent has no event handlers.\n";
@@ -58,7 +58,7 @@ export function formatHandlerLog(
 }
 
 /** Renders the result of `handlers rerun`. */
-export function formatRerun(rerun: RerunResult): string {
+export function formatRerun(rerun: HandlerRerunResult): string {
   const { leftOut, run, script } = rerun;
   let text = `Reran '${escapeControls(script)}' for ${formatEvent(rerun)}\n`;
   if (leftOut.length > 0) {
@@ -135,7 +135,7 @@ function formatResultWithDuration(run: HandlerRun): string {
 }
 
 /** Formats the event with the first few of its members. */
-function formatEvent({ count, event, nodes }: HandlerRun | RerunResult): string {
+function formatEvent({ count, event, nodes }: HandlerRun | HandlerRerunResult): string {
   if (count === 0) return escapeControls(event);
   const named = nodes.slice(0, 3).map(escapeField);
   const omitted = count - named.length;

@@ -4,16 +4,16 @@ import { compareStrings } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
-  type DigestResponse,
   diffViews,
   encodeViewRequest,
-  type ListedEntry,
-  parseBucketsResponse,
-  parseDigestResponse,
-  parseListResponse,
+  parseViewBucketsResponse,
+  parseViewDigestResponse,
+  parseViewListResponse,
   type ViewDifference,
+  type ViewDigestResponse,
+  type ViewListEntry,
   type ViewRequest,
-  viewQuery,
+  viewQueryName,
 } from "../../observe/view/view-query.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
@@ -83,15 +83,15 @@ export function createViewDigest(members: readonly Member[]): ViewDigest {
 export async function queryDigests(
   agent: RpcClient,
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,
-): Promise<Map<string, DigestResponse>> {
+): Promise<Map<string, ViewDigestResponse>> {
   const payload = encodeViewRequest({ ask: "digest" });
-  const digests = new Map<string, DigestResponse>();
+  const digests = new Map<string, ViewDigestResponse>();
   for (const [name, bytes] of await queryPeers(agent, {
-    name: viewQuery,
+    name: viewQueryName,
     payload,
     ...recipients,
   })) {
-    const response = parseDigestResponse(new TextDecoder().decode(bytes));
+    const response = parseViewDigestResponse(new TextDecoder().decode(bytes));
     if (response !== undefined) digests.set(name, response);
   }
   return digests;
@@ -139,7 +139,7 @@ async function compareOnce(agent: RpcClient, node: string) {
  */
 async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
-    const buckets = parseBucketsResponse(await queryNode(agent, node, { ask: "buckets" }));
+    const buckets = parseViewBucketsResponse(await queryNode(agent, node, { ask: "buckets" }));
     if (buckets === undefined) continue;
     const differing = [...buckets.keys()].filter((index) => buckets[index] !== view.buckets[index]);
     const listed = await listBuckets(agent, node, differing);
@@ -157,10 +157,10 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
  * the page limit was reached.
  */
 async function listBuckets(agent: RpcClient, node: string, buckets: readonly number[]) {
-  const entries: ListedEntry[] = [];
+  const entries: ViewListEntry[] = [];
   for (let page = 0; page < maxPages; page += 1) {
     const after = entries.at(-1)?.name;
-    const response = parseListResponse(
+    const response = parseViewListResponse(
       await queryNode(agent, node, { ask: "list", buckets, after }),
     );
     if (response === undefined) return undefined;
@@ -173,7 +173,7 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
 
 /** Sends a view query to one node. Returns an empty string if it does not respond. */
 async function queryNode(agent: RpcClient, node: string, request: ViewRequest): Promise<string> {
-  const query = { name: viewQuery, payload: encodeViewRequest(request) };
+  const query = { name: viewQueryName, payload: encodeViewRequest(request) };
   const responses = await queryPeers(agent, { ...query, filterNodes: [node], awaited: [node] });
   return new TextDecoder().decode(responses.get(node));
 }

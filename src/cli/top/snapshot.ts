@@ -11,7 +11,7 @@ import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
-import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
+import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
 import type { MemberFilter, Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { toSortedObject } from "../output.js";
@@ -25,7 +25,7 @@ export interface TopSnapshot {
   /** Time of the snapshot, as an ISO 8601 timestamp. */
   readonly at: string;
   readonly node: string;
-  readonly self: SelfInfo | null;
+  readonly self: LocalAgentInfo | null;
   /** Lifeguard awareness score, or null if the agent does not report it. */
   readonly health: number | null;
   readonly encrypted: boolean;

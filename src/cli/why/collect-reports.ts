@@ -1,9 +1,13 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
-import { type MemberReport, maxWhyPages, whyQuery } from "../../observe/why/member-report.js";
-import { buildMemberReport, parseWhyResponse, whyDictionary } from "../../observe/why/response.js";
-import type { ReportItem } from "../../observe/why/select-facts.js";
+import { type MemberReport, maxWhyPages, whyQueryName } from "../../observe/why/member-report.js";
+import {
+  buildMemberReport,
+  parseWhyResponse,
+  whyCompressionDictionary,
+} from "../../observe/why/response.js";
+import type { WhyReportItem } from "../../observe/why/select-facts.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { decompressJson } from "../../rpc/compressed-json.js";
 import { queryMembers } from "../../rpc/query-members.js";
@@ -35,11 +39,11 @@ const maxRelayedClusterSize = 50;
  */
 const maxPaginatedMembers = 40;
 
-const dictionary = Buffer.from(whyDictionary);
+const dictionary = Buffer.from(whyCompressionDictionary);
 
 /** The pages received so far from one member. */
 interface PartialReport {
-  readonly items: ReportItem[];
+  readonly items: WhyReportItem[];
   /** Start of the member's event history, according to its first page. */
   readonly historyStart: WallTime;
   hasMore: boolean;
@@ -81,7 +85,7 @@ export async function collectWhyReports(
     // Keep the start of the time window fixed across requests, or the page boundaries would shift.
     const within = since + (Date.now() - startedAt);
     const request = {
-      name: whyQuery,
+      name: whyQueryName,
       payload: JSON.stringify({ node, within, page }),
       filterNodes: page === 0 ? [] : awaited,
       relayFactor: awaited.length > 2 && awaited.length <= maxRelayedClusterSize ? 2 : 0,

@@ -3,11 +3,11 @@ import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";
-import { PhraseFormatter } from "../../observe/why/diagnosis.js";
+import { ExplanationFormatter } from "../../observe/why/diagnosis.js";
 import {
   type ExplainedIncident,
-  type Explanation,
-  explainMember,
+  explainMemberHistory,
+  type MemberExplanation,
 } from "../../observe/why/explain.js";
 import { formatTimelineRow } from "../../observe/why/timeline.js";
 import { escapeControls, escapeField, formatColumns, formatTimestamp, toJson } from "../output.js";
@@ -40,21 +40,21 @@ export function formatWhyReport(report: WhyReport, format: "text" | "json", all:
   const { collected, node, now } = report;
   const formatter =
     format === "json"
-      ? new PhraseFormatter({ name: (name) => name, clock: formatIsoTime })
-      : new PhraseFormatter({ name: escapeField, clock: (at) => formatTimestamp(at, now) });
-  const explanation = explainMember(node, collected.reports, formatter);
+      ? new ExplanationFormatter({ name: (name) => name, clock: formatIsoTime })
+      : new ExplanationFormatter({ name: escapeField, clock: (at) => formatTimestamp(at, now) });
+  const explanation = explainMemberHistory(node, collected.reports, formatter);
   const [newest] = explanation.incidents;
   const render = format === "json" ? formatJsonReport : formatTextReport;
   return {
     text: render(report, explanation, formatter, all),
-    isExplained: collected.reports.length > 0 && newest?.verdict.cause !== "unknown",
+    isExplained: collected.reports.length > 0 && newest?.diagnosis.cause !== "unknown",
   };
 }
 
 function formatTextReport(
   report: WhyReport,
-  explanation: Explanation,
-  formatter: PhraseFormatter,
+  explanation: MemberExplanation,
+  formatter: ExplanationFormatter,
   all: boolean,
 ) {
   const sections = [
@@ -67,8 +67,8 @@ function formatTextReport(
 
 function formatJsonReport(
   report: WhyReport,
-  { incidents, rows }: Explanation,
-  formatter: PhraseFormatter,
+  { incidents, rows }: MemberExplanation,
+  formatter: ExplanationFormatter,
 ): string {
   const { address, collected, node, now, since, status } = report;
   const { reports, recordless, silent } = collected;
@@ -78,11 +78,11 @@ function formatJsonReport(
     address: address ?? null,
     now: formatIsoTime(now),
     since: formatIsoTime(now - since),
-    causes: incidents.map(({ incident, verdict }) => ({
-      ...verdict,
-      advice: verdict.advice ?? null,
+    causes: incidents.map(({ incident, diagnosis }) => ({
+      ...diagnosis,
+      advice: diagnosis.advice ?? null,
       begin: formatIsoTime(incident.begin),
-      end: incident.over ? formatIsoTime(incident.end) : null,
+      end: incident.isResolved ? formatIsoTime(incident.end) : null,
     })),
     timeline: rows.map((row) => ({
       at: formatIsoTime(row.at),
@@ -92,7 +92,7 @@ function formatJsonReport(
       text: formatTimelineRow(row, formatter),
       deed: row.deed,
     })),
-    answered: reports.map(({ from, reach, whole }) => ({
+    answered: reports.map(({ from, historyStart: reach, isComplete: whole }) => ({
       name: from,
       reach: formatIsoTime(reach),
       whole,
@@ -103,7 +103,10 @@ function formatJsonReport(
   return `${toJson(json)}\n`;
 }
 
-function formatHeadline({ address, node, status }: WhyReport, formatter: PhraseFormatter): string {
+function formatHeadline(
+  { address, node, status }: WhyReport,
+  formatter: ExplanationFormatter,
+): string {
   const name = formatter.name(node);
   if (status === undefined) return `${name} is not in the agent's member list.`;
   return `${name} (${address ?? "an unknown address"}): ${escapeControls(status)}`;
@@ -111,12 +114,12 @@ function formatHeadline({ address, node, status }: WhyReport, formatter: PhraseF
 
 function formatCauses(
   report: WhyReport,
-  { incidents }: Explanation,
-  formatter: PhraseFormatter,
+  { incidents }: MemberExplanation,
+  formatter: ExplanationFormatter,
 ): string {
   const [newest, ...earlier] = incidents;
   if (newest === undefined) return formatNoIncidents(report);
-  const { advice, because, confidence, summary } = newest.verdict;
+  const { advice, because, confidence, summary } = newest.diagnosis;
   const lines = [
     `Cause: ${summary} (${confidence})`,
     `  ${formatIncidentPeriod(newest, formatter)}`,
@@ -126,7 +129,7 @@ function formatCauses(
   if (earlier.length > 0) {
     lines.push("", "Earlier incidents:");
     for (const incident of earlier.slice(0, 10)) {
-      const { confidence: earlierConfidence, summary: earlierSummary } = incident.verdict;
+      const { confidence: earlierConfidence, summary: earlierSummary } = incident.diagnosis;
       lines.push(
         `  ${formatIncidentPeriod(incident, formatter)}: ${earlierSummary} (${earlierConfidence})`,
       );
@@ -143,14 +146,21 @@ function formatNoIncidents({ collected, since, status }: WhyReport): string {
   return "No incidents were recorded: the status changed before the start of the available event history.";
 }
 
-function formatIncidentPeriod({ incident }: ExplainedIncident, formatter: PhraseFormatter): string {
+function formatIncidentPeriod(
+  { incident }: ExplainedIncident,
+  formatter: ExplanationFormatter,
+): string {
   const begin = formatter.clock(incident.begin);
-  if (!incident.over) return `ongoing since ${begin}`;
+  if (!incident.isResolved) return `ongoing since ${begin}`;
   if (incident.end - incident.begin < 1_000) return `at ${begin}`;
   return `${begin} to ${formatter.clock(incident.end)} (${formatter.duration(incident.end - incident.begin)})`;
 }
 
-function formatTimeline({ rows }: Explanation, formatter: PhraseFormatter, all: boolean): string {
+function formatTimeline(
+  { rows }: MemberExplanation,
+  formatter: ExplanationFormatter,
+  all: boolean,
+): string {
   const shown = all ? rows : rows.slice(-maxTimelineRows);
   const omitted = rows.length - shown.length;
   const cells = shown.map((row) => [
@@ -169,7 +179,7 @@ function formatTimeline({ rows }: Explanation, formatter: PhraseFormatter, all: 
  * Formats the reporters of a row. Shows the first name and as many others as fit, to leave room for
  * the description.
  */
-function formatReporters(reporters: readonly string[], formatter: PhraseFormatter): string {
+function formatReporters(reporters: readonly string[], formatter: ExplanationFormatter): string {
   const names = reporters.map((name) => formatter.name(name));
   const shown = reporters.length <= maxNamesPerRow ? names : names.slice(0, maxNamesPerRow - 1);
   while (shown.length > 1 && shown.join(",").length > maxNamesLength) shown.pop();
@@ -177,7 +187,10 @@ function formatReporters(reporters: readonly string[], formatter: PhraseFormatte
   return [...shown, ...(omitted === 0 ? [] : [`+${omitted}`])].join(",");
 }
 
-function formatResponders({ collected, since }: WhyReport, formatter: PhraseFormatter): string {
+function formatResponders(
+  { collected, since }: WhyReport,
+  formatter: ExplanationFormatter,
+): string {
   const { reports, recordless, silent } = collected;
   const formatNames = (names: readonly string[]): string => formatter.names(names);
   const responders = formatNames(reports.map(({ from }) => from));
@@ -186,7 +199,7 @@ function formatResponders({ collected, since }: WhyReport, formatter: PhraseForm
     lines.push(`No event history (Serf or an older gossipd): ${formatNames(recordless)}.`);
   }
   if (silent.length > 0) lines.push(`No response from: ${formatNames(silent)}.`);
-  const partial = reports.filter(({ whole }) => !whole).map(({ from }) => from);
+  const partial = reports.filter(({ isComplete: whole }) => !whole).map(({ from }) => from);
   if (partial.length > 0) lines.push(`Truncated reports from: ${formatNames(partial)}.`);
   return lines.join("\n");
 }

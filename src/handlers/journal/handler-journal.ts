@@ -6,11 +6,11 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type HandlerFinished, maxListedNodes } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import {
-  type HandlerCounts,
+  type HandlerCounters,
   type HandlerMemberView,
   maxRunOutputBytes,
   type RunDurationHistogram,
-  runDurationBounds,
+  runDurationBucketBounds,
 } from "../../observe/handler-run.js";
 import type { HandlerEvent } from "../script/handler-input.js";
 import type { ScriptResult } from "../script/handler-runner.js";
@@ -56,14 +56,14 @@ interface RunOutcome extends ScriptResult {
   readonly took: Millis;
 }
 
-const zeroCounts: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
+const zeroCounts: HandlerCounters = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
 
 /** Statistics for one handler since the agent started. */
 class HandlerStats {
   readonly counts = { ...zeroCounts };
   readonly times = {
     sumMillis: 0,
-    buckets: [...runDurationBounds, 0].fill(0),
+    buckets: [...runDurationBucketBounds, 0].fill(0),
   } satisfies RunDurationHistogram;
   lastSuccess: WallTime | undefined;
 
@@ -74,7 +74,7 @@ class HandlerStats {
     else counts.failures += 1;
     if (result === "timed out") counts.timeouts += 1;
     if (cause === "retry") counts.retries += 1;
-    const bucket = runDurationBounds.filter((bound) => took > bound).length;
+    const bucket = runDurationBucketBounds.filter((bound) => took > bound).length;
     times.sumMillis += took;
     times.buckets[bucket] = (times.buckets[bucket] ?? 0) + 1;
   }

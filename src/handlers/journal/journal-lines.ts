@@ -7,7 +7,7 @@ import {
 } from "../../base/json-object.js";
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import type { RunCause } from "../../observe/handler-run.js";
+import type { HandlerRunTrigger } from "../../observe/handler-run.js";
 import { maxRecordedDepartures, type RunEnd, type RunRecord } from "./run-record.js";
 
 /** A parsed line of the journal file. */
@@ -29,7 +29,7 @@ export type JournalLine =
  */
 const formatVersion = 1;
 
-const runCauses: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
+const runCauses: readonly HandlerRunTrigger[] = ["event", "retry", "rerun", "recovery"];
 const runResults: readonly RunEnd["result"][] = [
   "ok",
   "failed",

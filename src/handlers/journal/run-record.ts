@@ -1,7 +1,7 @@
 import type { Member } from "../../base/member.js";
 import { maxListedNodes } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
-import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
+import type { HandlerRun, HandlerRunResult, HandlerState } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Maximum number of member names stored per run. A rerun only covers the stored names. */
@@ -68,7 +68,7 @@ export interface RunRecord
 /** The outcome of a finished run. */
 export interface RunEnd
   extends Pick<HandlerRun, "tookMillis" | "failure" | "exitStatus" | "output"> {
-  readonly result: Exclude<RunResult, "running">;
+  readonly result: Exclude<HandlerRunResult, "running">;
 }
 
 /** The outcome recorded for a run that was in progress when the agent crashed. */

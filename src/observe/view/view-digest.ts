@@ -13,7 +13,7 @@ export interface ViewEntry {
 }
 
 /** Returns true for alive and leaving members, as opposed to tombstones that wait to be reaped. */
-export function isPresent(status: string): boolean {
+export function isPresentStatus(status: string): boolean {
   return status === "alive" || status === "leaving";
 }
 
@@ -21,7 +21,7 @@ export function isPresent(status: string): boolean {
  * Number of hash buckets. The members of a bucket are compared individually only if the bucket
  * digests differ.
  */
-export const bucketCount = 64;
+export const viewBucketCount = 64;
 
 /**
  * Length of a bucket digest in characters, chosen so that all buckets fit in one query response.
@@ -48,14 +48,14 @@ export class ViewDigest {
   readonly #entries: readonly (readonly ViewEntry[])[];
 
   constructor(entries: Iterable<ViewEntry>) {
-    const sorted: Fingerprint[][] = Array.from({ length: bucketCount }, () => []);
+    const sorted: Fingerprint[][] = Array.from({ length: viewBucketCount }, () => []);
     for (const entry of entries) {
       const fingerprint = getFingerprint(entry);
       sorted[fingerprint.bucket]?.push(fingerprint);
     }
     for (const bucket of sorted) bucket.sort((a, b) => compareByName(a.entry, b.entry));
     const digests = sorted.map((bucket) => hashStrings(bucket.map(({ digest }) => digest)));
-    const present = sorted.flat().filter(({ entry }) => isPresent(entry.status));
+    const present = sorted.flat().filter(({ entry }) => isPresentStatus(entry.status));
     this.#entries = sorted.map((bucket) => bucket.map(({ entry }) => entry));
     this.members = sorted.reduce((sum, bucket) => sum + bucket.length, 0);
     this.digest = hashStrings(digests);
@@ -72,7 +72,7 @@ export class ViewDigest {
 }
 
 /** Returns a digest of the tags, for responses in which the tags themselves do not fit. */
-export function tagsDigest(tags: ReadonlyMap<string, string>): string {
+export function computeTagsDigest(tags: ReadonlyMap<string, string>): string {
   return hashStrings(sortEntriesByKey(tags).flat());
 }
 
@@ -87,8 +87,8 @@ interface Fingerprint {
 const getFingerprint = weakMemoize((raw: ViewEntry): Fingerprint => {
   const entry = normalizeEntry(raw);
   const { name, address, status, tags } = entry;
-  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % bucketCount;
-  return { entry, bucket, digest: hashStrings([name, address, status, tagsDigest(tags)]) };
+  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % viewBucketCount;
+  return { entry, bucket, digest: hashStrings([name, address, status, computeTagsDigest(tags)]) };
 });
 
 /** Normalises invalid UTF-8, which the gossip and RPC decoders represent differently. */

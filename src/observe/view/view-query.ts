@@ -1,11 +1,11 @@
 import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
 import { tryParseJsonObject } from "../../base/json-object.js";
 import {
-  bucketCount,
-  isPresent,
-  tagsDigest,
+  computeTagsDigest,
+  isPresentStatus,
   type ViewDigest,
   type ViewEntry,
+  viewBucketCount,
 } from "./view-digest.js";
 
 /**
@@ -13,7 +13,7 @@ import {
  * respond to it. A response without `v` is version 1; digests of other versions are not comparable
  * (docs/formats.md).
  */
-export const viewQuery = "gossipd-view";
+export const viewQueryName = "gossipd-view";
 
 /**
  * A request of the view query. The client first requests the digest from all members. From a member
@@ -30,16 +30,16 @@ export type ViewRequest =
       readonly after?: string | undefined;
     };
 
-export type DigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
+export type ViewDigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
 
 /** A member in a list response. Its tags are omitted if they do not fit. */
-export interface ListedEntry extends Omit<ViewEntry, "tags"> {
+export interface ViewListEntry extends Omit<ViewEntry, "tags"> {
   readonly tags: ReadonlyMap<string, string> | undefined;
   readonly tagsDigest: string;
 }
 
-export interface ListResponse {
-  readonly entries: readonly ListedEntry[];
+export interface ViewListResponse {
+  readonly entries: readonly ViewListEntry[];
   /** Whether another page follows. */
   readonly more: boolean;
 }
@@ -57,20 +57,20 @@ export function handleViewRequest(
   view: ViewDigest,
   maxBytes: number,
 ): string | undefined {
-  const { after, ask, buckets } = tryParseJsonObject(text) ?? {};
-  if (ask === "digest") return JSON.stringify(toDigestResponse(view));
-  if (ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
-  if (ask !== "list" || !Array.isArray(buckets)) return undefined;
+  const { after, ask: requestType, buckets } = tryParseJsonObject(text) ?? {};
+  if (requestType === "digest") return JSON.stringify(toViewDigestResponse(view));
+  if (requestType === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
+  if (requestType !== "list" || !Array.isArray(buckets)) return undefined;
   const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
   const rest = entries.filter(({ name }) => typeof after !== "string" || name > after);
   return encodeListPage(rest, maxBytes);
 }
 
-export function toDigestResponse({ digest, members, present }: ViewDigest): DigestResponse {
+export function toViewDigestResponse({ digest, members, present }: ViewDigest): ViewDigestResponse {
   return { digest, present, members };
 }
 
-export function parseDigestResponse(text: string): DigestResponse | undefined {
+export function parseViewDigestResponse(text: string): ViewDigestResponse | undefined {
   const { digest, members, present } = parseResponse(text) ?? {};
   if (!isDigest(digest) || !isDigest(present)) return undefined;
   return { digest, present, members: Number.isSafeInteger(members) ? Number(members) : 0 };
@@ -81,21 +81,21 @@ function isDigest(value: unknown): value is string {
 }
 
 /** Returns the digest of each bucket, or undefined if the response is malformed. */
-export function parseBucketsResponse(text: string): readonly string[] | undefined {
+export function parseViewBucketsResponse(text: string): readonly string[] | undefined {
   const { buckets } = parseResponse(text) ?? {};
   if (typeof buckets !== "string") return undefined;
   const digests = buckets.match(/[0-9a-f]{8}/g) ?? [];
-  return digests.length === bucketCount ? digests : undefined;
+  return digests.length === viewBucketCount ? digests : undefined;
 }
 
 /** Parses a list response, skipping malformed entries. */
-export function parseListResponse(text: string): ListResponse | undefined {
+export function parseViewListResponse(text: string): ViewListResponse | undefined {
   const { entries, more } = parseResponse(text) ?? {};
   if (!Array.isArray(entries)) return undefined;
   return { entries: entries.flatMap(parseEntry), more: more === true };
 }
 
-function parseEntry(entry: unknown): ListedEntry[] {
+function parseEntry(entry: unknown): ViewListEntry[] {
   if (!Array.isArray(entry)) return [];
   const [name, address, status, digest, tags] = entry as readonly unknown[];
   if (typeof name !== "string" || typeof address !== "string") return [];
@@ -122,7 +122,7 @@ function encodeListPage(rest: readonly ViewEntry[], maxBytes: number): string {
 }
 
 function encodeEntry({ name, address, status, tags }: ViewEntry, maxBytes: number): string {
-  const head = [name, address, status, tagsDigest(tags)];
+  const head = [name, address, status, computeTagsDigest(tags)];
   const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
   return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
 }
@@ -162,7 +162,7 @@ export interface ViewDifference {
 /** Returns the differences between the local and remote member lists, sorted by member name. */
 export function diffViews(
   local: readonly ViewEntry[],
-  remote: readonly ListedEntry[],
+  remote: readonly ViewListEntry[],
 ): ViewDifference[] {
   const localByName = new Map(local.map((entry) => [entry.name, entry]));
   const remoteByName = new Map(remote.map((entry) => [entry.name, entry]));
@@ -173,12 +173,12 @@ export function diffViews(
 function diffMember(
   member: string,
   local: ViewEntry | undefined,
-  remote: ListedEntry | undefined,
+  remote: ViewListEntry | undefined,
 ): ViewDifference[] {
   if (local === undefined || remote === undefined) {
     const statuses = { here: local?.status ?? null, there: remote?.status ?? null };
-    const remembered = !isPresent(statuses.here ?? statuses.there ?? "");
-    return [{ member, what: "status", ...statuses, remembered }];
+    const isTombstoneOnly = !isPresentStatus(statuses.here ?? statuses.there ?? "");
+    return [{ member, what: "status", ...statuses, remembered: isTombstoneOnly }];
   }
   const differences: ViewDifference[] = [];
   const add = (
@@ -196,7 +196,7 @@ function diffMember(
   };
   if (local.status !== remote.status) add("status", local.status, remote.status);
   if (local.address !== remote.address) add("address", local.address, remote.address);
-  if (tagsDigest(local.tags) === remote.tagsDigest) return differences;
+  if (computeTagsDigest(local.tags) === remote.tagsDigest) return differences;
   if (remote.tags === undefined) add("tags", null, null);
   else add("tags", formatTagDiff(local.tags, remote.tags), formatTagDiff(remote.tags, local.tags));
   return differences;

@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../event-history.js";
-import type { Evidence } from "./evidence.js";
+import type { IncidentEvidence } from "./evidence.js";
 
 /** The diagnosed cause of an incident. */
 type CauseName =
@@ -48,7 +48,7 @@ export interface Diagnosis {
  * A diagnosis as returned by a rule. `members` defaults to empty, and `false` entries in `because`
  * are dropped.
  */
-export interface RuleResult extends Omit<Diagnosis, "because" | "members"> {
+export interface DiagnosisRuleResult extends Omit<Diagnosis, "because" | "members"> {
   readonly members?: readonly string[];
   readonly because: readonly (string | false)[];
 }
@@ -58,10 +58,10 @@ export interface RuleResult extends Omit<Diagnosis, "because" | "members"> {
  * subject's name, already formatted by `fmt`.
  */
 export type DiagnosisRule = (
-  evidence: Evidence,
-  fmt: PhraseFormatter,
+  evidence: IncidentEvidence,
+  fmt: ExplanationFormatter,
   name: string,
-) => RuleResult | undefined;
+) => DiagnosisRuleResult | undefined;
 
 /** Maximum number of names listed in a sentence. The rest are summarised as a count. */
 const maxNames = 5;
@@ -70,11 +70,11 @@ const maxNames = 5;
  * Formats names, counts and times for the sentences of a diagnosis. The caller supplies the `name`
  * and `clock` functions, which differ between text and JSON output.
  */
-export class PhraseFormatter {
+export class ExplanationFormatter {
   readonly name: (name: string) => string;
   readonly clock: (at: WallTime) => string;
 
-  constructor({ clock, name }: Pick<PhraseFormatter, "clock" | "name">) {
+  constructor({ clock, name }: Pick<ExplanationFormatter, "clock" | "name">) {
     this.name = name;
     this.clock = clock;
   }

@@ -2,8 +2,8 @@ import { isNonNegativeInteger as count } from "../../base/json-object.js";
 import { memberEventKinds } from "../../base/member.js";
 import { pluralize } from "../../base/phrases.js";
 import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
-import type { PhraseFormatter } from "./diagnosis.js";
-import { isAge as time } from "./member-report.js";
+import type { ExplanationFormatter } from "./diagnosis.js";
+import { isValidAge as time } from "./member-report.js";
 
 /** Maximum length of a string field. An event with a longer one is rejected. */
 const maxStringLength = 256;
@@ -17,7 +17,7 @@ type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D
 interface EventDescriptor<D> {
   /** Field validators. An event from another member is accepted only if all of them pass. */
   readonly fields: FieldChecks<D>;
-  describe(event: D, fmt: PhraseFormatter): string;
+  describe(event: D, fmt: ExplanationFormatter): string;
   /**
    * Relevance rank: 0 (the default) helps to identify a cause, 1 is a consequence, and 2 is
    * background.
@@ -79,15 +79,16 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       incarnation: count,
       unheard: isBoolean,
     },
-    describe({ by, exchanged, node, unheard }, fmt) {
+    describe({ by, exchanged: viaPushPull, node, unheard: wasIsolated }, fmt) {
       const name = fmt.name(node);
-      if (unheard)
+      if (wasIsolated)
         return `suspects ${name} locally (no peer is reachable, so this is not broadcast)`;
-      if (exchanged === true) return `suspects ${name} after a push/pull sync`;
+      if (viaPushPull === true) return `suspects ${name} after a push/pull sync`;
       return `${fmt.name(by)} suspects ${name}`;
     },
     // An isolated member does not broadcast its suspicion, so no other member can have seen it.
-    groupKey: ({ by, incarnation, unheard }) => (unheard ? undefined : `${incarnation} ${by}`),
+    groupKey: ({ by, incarnation, unheard: wasIsolated }) =>
+      wasIsolated ? undefined : `${incarnation} ${by}`,
   },
   confirmed: {
     fields: { node: isShortString, by: isShortString, confirmations: count },
@@ -102,11 +103,11 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       incarnation: count,
       after: time,
     },
-    describe: ({ after, node, why }, fmt) =>
-      why === "refuted"
+    describe: ({ after, node, why: reason }, fmt) =>
+      reason === "refuted"
         ? `${fmt.name(node)} refuted the suspicion after ${fmt.duration(after)}`
         : `dropped its suspicion of ${fmt.name(node)} after being isolated for ${fmt.duration(after)}`,
-    groupKey: ({ incarnation, why }) => `${why} ${incarnation}`,
+    groupKey: ({ incarnation, why: reason }) => `${reason} ${incarnation}`,
   },
   gone: {
     fields: {
@@ -142,15 +143,17 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   strayed: {
     fields: { node: isShortString, held: isShortString, seen: isShortString },
-    describe: ({ held, node, seen }, fmt) =>
-      `${fmt.name(node)} is at ${seen} but advertises ${held}`,
-    groupKey: ({ held, seen }) => `${held} ${seen}`,
+    describe: ({ held: knownAddress, node, seen: observedAddress }, fmt) =>
+      `${fmt.name(node)} is at ${observedAddress} but advertises ${knownAddress}`,
+    groupKey: ({ held: knownAddress, seen: observedAddress }) =>
+      `${knownAddress} ${observedAddress}`,
   },
   contested: {
     fields: { node: isShortString, held: isShortString, claimed: isShortString },
-    describe: ({ claimed, held, node }, fmt) =>
-      `name conflict: ${held} and ${claimed} both respond as ${fmt.name(node)}`,
-    groupKey: ({ claimed, held }) => `${held} ${claimed}`,
+    describe: ({ claimed: claimedAddress, held: knownAddress, node }, fmt) =>
+      `name conflict: ${knownAddress} and ${claimedAddress} both respond as ${fmt.name(node)}`,
+    groupKey: ({ claimed: claimedAddress, held: knownAddress }) =>
+      `${knownAddress} ${claimedAddress}`,
   },
   accused: {
     fields: {
@@ -211,8 +214,8 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   stalled: {
     fields: { node: isShortString, how: oneOf("paused", "busy", "clock"), took: time },
-    describe: ({ how, node, took }, fmt) =>
-      `${fmt.name(node)} resumed after ${stallLabels[how]} ${fmt.duration(took)}`,
+    describe: ({ how: stallKind, node, took: duration }, fmt) =>
+      `${fmt.name(node)} resumed after ${stallLabels[stallKind]} ${fmt.duration(duration)}`,
   },
   started: {
     fields: { node: isShortString, address: isShortString },
@@ -262,19 +265,18 @@ const stallLabels = {
   clock: "a suspend or clock jump lasting",
 } as const;
 
-function describeProbe(probe: AgentEventOfKind<"probe">, fmt: PhraseFormatter): string {
-  const { helpers, nacks, node, outcome, took } = probe;
-  if (outcome === "late") return `late ack from ${fmt.name(node)} after ${fmt.duration(took)}`;
+function describeProbe(probe: AgentEventOfKind<"probe">, fmt: ExplanationFormatter): string {
+  const { helpers: relays, nacks, node, outcome, took: duration } = probe;
+  if (outcome === "late") return `late ack from ${fmt.name(node)} after ${fmt.duration(duration)}`;
   const clauses = [`no ack from ${fmt.name(node)}`];
   // A refused connection ends the probe before the relays can respond.
-  if (helpers.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
-    const relayResult =
-      outcome === "helped" ? "ack received" : describeNacks(helpers.length, nacks);
-    clauses.push(`indirect probe via ${fmt.names(helpers)}: ${relayResult}`);
+  if (relays.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
+    const relayResult = outcome === "helped" ? "ack received" : describeNacks(relays.length, nacks);
+    clauses.push(`indirect probe via ${fmt.names(relays)}: ${relayResult}`);
   }
   if (probe.tcp !== "untried") clauses.push(`TCP: ${tcpOutcomeLabels[probe.tcp]}`);
   if (probe.unheard) clauses.push("no packets received from any member");
-  if ((probe.delay ?? 0) * 5 >= took)
+  if ((probe.delay ?? 0) * 5 >= duration)
     clauses.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
   if (probe.heard === true) clauses.push("other packets from it still arrived");
   return clauses.join("; ");
@@ -295,15 +297,16 @@ const tcpOutcomeLabels = {
 } as const;
 
 function describeGone(
-  { by, confirmations, node, state, why }: AgentEventOfKind<"gone">,
-  fmt: PhraseFormatter,
+  { by, confirmations, node, state, why: trigger }: AgentEventOfKind<"gone">,
+  fmt: ExplanationFormatter,
 ): string {
   const name = fmt.name(node);
   if (state === "left") return `${name} left${by === node ? " gracefully" : ""}`;
-  const agreed = confirmations === 0 ? "" : ` (${pluralize(confirmations, "confirmation")})`;
-  if (why === "told") return `${name} declared failed by ${fmt.name(by)}`;
-  const reason = why === "refused" ? "connection refused" : "suspicion timed out";
-  return `${name} declared failed: ${reason}${agreed}`;
+  const confirmationNote =
+    confirmations === 0 ? "" : ` (${pluralize(confirmations, "confirmation")})`;
+  if (trigger === "told") return `${name} declared failed by ${fmt.name(by)}`;
+  const reason = trigger === "refused" ? "connection refused" : "suspicion timed out";
+  return `${name} declared failed: ${reason}${confirmationNote}`;
 }
 
 function formatCountSuffix(count: number): string {

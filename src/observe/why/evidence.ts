@@ -2,13 +2,13 @@ import type { Millis } from "../../base/units.js";
 import type { ProbeReport } from "../../swim/observation.js";
 import type { AgentEvent } from "../agent-event.js";
 import type { WallTime } from "../event-history.js";
-import { getStartTime, type Incident } from "./incident.js";
+import { getEventStartTime, type Incident } from "./incident.js";
 import {
-  getReporters,
-  getSourcedFacts,
+  getReportedEvents,
+  getReporterNames,
   type MemberReport,
-  type PeerLoss,
-  type SourcedFact,
+  type PeerFailure,
+  type ReportedEvent,
 } from "./member-report.js";
 
 /**
@@ -27,7 +27,7 @@ const clockTolerance: Millis = 500;
  * A read-only view of everything that the members reported about one incident, with the lookups
  * that the diagnosis rules need. The "subject" is the member being explained.
  */
-export class Evidence {
+export class IncidentEvidence {
   readonly node: string;
   readonly incident: Incident;
   /** The subject's own report, if it responded. */
@@ -43,18 +43,18 @@ export class Evidence {
   }
 
   /** Returns the incident's events of one kind, oldest first. */
-  all<const K extends AgentEvent["kind"]>(kind: K): SourcedFact<K>[] {
-    return filterByKind(kind, this.incident.facts);
+  getEvents<const K extends AgentEvent["kind"]>(kind: K): ReportedEvent<K>[] {
+    return filterByKind(kind, this.incident.events);
   }
 
   /** Returns the probes of the subject that had the given outcome. */
-  probes(outcome: ProbeReport["outcome"]): SourcedFact<"probe">[] {
-    return this.all("probe").filter(({ deed }) => deed.outcome === outcome);
+  getProbes(outcome: ProbeReport["outcome"]): ReportedEvent<"probe">[] {
+    return this.getEvents("probe").filter(({ deed: event }) => event.outcome === outcome);
   }
 
   /** Returns the failed probes whose TCP fallback had one of the given outcomes. */
-  failedProbes(...tcp: readonly ProbeReport["tcp"][]): SourcedFact<"probe">[] {
-    return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
+  getFailedProbes(...tcp: readonly ProbeReport["tcp"][]): ReportedEvent<"probe">[] {
+    return this.getProbes("lost").filter(({ deed: event }) => tcp.includes(event.tcp));
   }
 
   /**
@@ -63,9 +63,10 @@ export class Evidence {
    */
   get accusers(): readonly string[] {
     const names = new Set<string>();
-    for (const { deed } of this.all("suspected")) if (deed.exchanged !== true) names.add(deed.by);
-    for (const { deed } of this.all("confirmed")) names.add(deed.by);
-    for (const { from } of this.probes("lost")) names.add(from);
+    for (const { deed: event } of this.getEvents("suspected"))
+      if (event.exchanged !== true) names.add(event.by);
+    for (const { deed: event } of this.getEvents("confirmed")) names.add(event.by);
+    for (const { from } of this.getProbes("lost")) names.add(from);
     names.delete(this.node);
     return [...names];
   }
@@ -74,9 +75,9 @@ export class Evidence {
    * The reports of members whose own probe of the subject failed or whose suspicion timer expired.
    */
   get detectorReports(): readonly MemberReport[] {
-    const names = new Set(getReporters(this.probes("lost")));
-    for (const { deed, from } of this.all("gone")) {
-      if (deed.by === from && deed.state === "failed") names.add(from);
+    const names = new Set(getReporterNames(this.getProbes("lost")));
+    for (const { deed: event, from } of this.getEvents("gone")) {
+      if (event.by === from && event.state === "failed") names.add(from);
     }
     return this.peerReports.filter(({ from }) => names.has(from));
   }
@@ -90,9 +91,9 @@ export class Evidence {
    * Returns the failures of other members that the author of `report` observed around the time of
    * this incident.
    */
-  getPeerLosses(report: MemberReport | undefined): readonly PeerLoss[] {
+  getPeerFailures(report: MemberReport | undefined): readonly PeerFailure[] {
     const { begin, end } = this.incident;
-    return (report?.losses ?? []).filter(
+    return (report?.peerFailures ?? []).filter(
       ({ at, node }) =>
         node !== this.node && at >= begin - correlationWindow && at <= end + correlationWindow,
     );
@@ -102,26 +103,31 @@ export class Evidence {
    * Returns the names of the members in {@link getPeerFailures} whose failure has one of the
    * outcomes in `kinds`, grouped in that order.
    */
-  getLostPeers(report: MemberReport | undefined, ...kinds: readonly PeerLoss["how"][]): string[] {
-    const losses = this.getPeerLosses(report);
-    return kinds.flatMap((how) =>
-      losses.filter((loss) => loss.how === how).map(({ node }) => node),
+  getFailedPeerNames(
+    report: MemberReport | undefined,
+    ...kinds: readonly PeerFailure["outcome"][]
+  ): string[] {
+    const failures = this.getPeerFailures(report);
+    return kinds.flatMap((outcome) =>
+      failures.filter((failure) => failure.outcome === outcome).map(({ node }) => node),
     );
   }
 
   /** Returns the members that received a timely ack from the subject in the given interval. */
-  getAckedPeers(from: WallTime, until: WallTime): readonly string[] {
+  getPeersAckedBySubject(from: WallTime, until: WallTime): readonly string[] {
     return this.peerReports
       .filter(({ roundTrips }) => roundTrips.some(({ at }) => at >= from && at <= until))
       .map((report) => report.from);
   }
 
   /** Returns the stalls of the author of `report` during or just before the incident. */
-  getStalls(report: MemberReport): SourcedFact<"stalled">[] {
+  getStalls(report: MemberReport): ReportedEvent<"stalled">[] {
     const { begin, end } = this.incident;
-    return filterByKind("stalled", getSourcedFacts(report)).filter(
+    return filterByKind("stalled", getReportedEvents(report)).filter(
       (stall) =>
-        stall.deed.node === report.from && stall.at >= begin - 2_000 && getStartTime(stall) <= end,
+        stall.deed.node === report.from &&
+        stall.at >= begin - 2_000 &&
+        getEventStartTime(stall) <= end,
     );
   }
 
@@ -131,8 +137,10 @@ export class Evidence {
    * subject, except through a push/pull.
    */
   get outage(): { readonly from: WallTime; readonly until: WallTime } | undefined {
-    const [first] = this.probes("lost");
-    const suspicion = this.all("suspected").find(({ deed }) => deed.exchanged !== true);
+    const [first] = this.getProbes("lost");
+    const suspicion = this.getEvents("suspected").find(
+      ({ deed: event }) => event.exchanged !== true,
+    );
     const startTimes = [first && first.at - first.deed.took, suspicion?.at];
     const at = Math.min(...startTimes.filter((begin) => begin !== undefined));
     if (at === Number.POSITIVE_INFINITY) return undefined;
@@ -148,16 +156,16 @@ export class Evidence {
   get peersSuspectedBySubject(): readonly string[] {
     const { incident, selfReport, outage } = this;
     if (outage === undefined) return [];
-    const lastLoss = Math.max(
-      ...this.getPeerLosses(selfReport).map(({ at }) => at),
+    const lastFailureAt = Math.max(
+      ...this.getPeerFailures(selfReport).map(({ at }) => at),
       Number.NEGATIVE_INFINITY,
     );
     const until =
-      selfReport === undefined && !incident.over
+      selfReport === undefined && !incident.isResolved
         ? Number.POSITIVE_INFINITY
-        : lastLoss - clockTolerance;
-    return filterByKind("accused", this.peerReports.flatMap(getSourcedFacts))
-      .filter(({ at, deed }) => deed.by === this.node && at >= outage.from && at <= until)
+        : lastFailureAt - clockTolerance;
+    return filterByKind("accused", this.peerReports.flatMap(getReportedEvents))
+      .filter(({ at, deed: event }) => event.by === this.node && at >= outage.from && at <= until)
       .map(({ from }) => from);
   }
 
@@ -165,11 +173,11 @@ export class Evidence {
    * The first suspicion that the subject refuted without any member receiving the refutation in
    * time. Undefined unless the subject was later marked failed or left.
    */
-  get lostRefutation(): SourcedFact<"accused"> | undefined {
+  get lostRefutation(): ReportedEvent<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;
-    return this.all("accused").find(({ at, deed }) => {
-      if (at > goneAt || deed.by === this.node) return false;
+    return this.getEvents("accused").find(({ at, deed: event }) => {
+      if (at > goneAt || event.by === this.node) return false;
       const recoveredAt = this.findRecoveryTime(at);
       return recoveredAt === undefined || recoveredAt - at > refutationTimeout;
     });
@@ -177,12 +185,12 @@ export class Evidence {
 
   /** Time at which the subject was first marked failed or left. */
   get goneAt(): WallTime | undefined {
-    return this.all("gone")[0]?.at;
+    return this.getEvents("gone")[0]?.at;
   }
 
   /** Returns the first time at or after `time` at which a member saw the subject recover. */
   findRecoveryTime(time: WallTime): WallTime | undefined {
-    return [...this.all("cleared"), ...this.all("appeared"), ...this.all("moved")]
+    return [...this.getEvents("cleared"), ...this.getEvents("appeared"), ...this.getEvents("moved")]
       .map(({ at }) => at)
       .filter((at) => at >= time)
       .sort((a, b) => a - b)[0];
@@ -191,7 +199,10 @@ export class Evidence {
 
 function filterByKind<K extends AgentEvent["kind"]>(
   kind: K,
-  facts: readonly SourcedFact[],
-): SourcedFact<K>[] {
-  return facts.filter((fact): fact is SourcedFact & SourcedFact<K> => fact.deed.kind === kind);
+  events: readonly ReportedEvent[],
+): ReportedEvent<K>[] {
+  return events.filter(
+    (reportedEvent): reportedEvent is ReportedEvent & ReportedEvent<K> =>
+      reportedEvent.deed.kind === kind,
+  );
 }

@@ -3,8 +3,8 @@ import {
   diagnoseJoin,
   diagnoseLeave,
   diagnoseNameConflict,
-  diagnoseRelocation,
   diagnoseRestart,
+  diagnoseRestartAtNewAddress,
 } from "./causes/lifecycle.js";
 import {
   diagnoseHostDown,
@@ -26,8 +26,13 @@ import {
   diagnoseSlowAcks,
   diagnoseStall,
 } from "./causes/process.js";
-import type { Diagnosis, DiagnosisRule, PhraseFormatter, RuleResult } from "./diagnosis.js";
-import { Evidence } from "./evidence.js";
+import type {
+  Diagnosis,
+  DiagnosisRule,
+  DiagnosisRuleResult,
+  ExplanationFormatter,
+} from "./diagnosis.js";
+import { IncidentEvidence } from "./evidence.js";
 import { findIncidents, type Incident } from "./incident.js";
 import type { MemberReport } from "./member-report.js";
 import { buildTimeline, type TimelineRow } from "./timeline.js";
@@ -63,10 +68,10 @@ const timelineMargin = 5_000;
 /** An incident with its diagnosis. */
 export interface ExplainedIncident {
   readonly incident: Incident;
-  readonly verdict: Diagnosis;
+  readonly diagnosis: Diagnosis;
 }
 
-export interface Explanation {
+export interface MemberExplanation {
   /** The incidents, newest first. */
   readonly incidents: readonly ExplainedIncident[];
   /** The timeline, oldest first. */
@@ -74,15 +79,15 @@ export interface Explanation {
 }
 
 /** Combines the members' reports into diagnosed incidents and a timeline for `node`. */
-export function explainMember(
+export function explainMemberHistory(
   node: string,
   reports: readonly MemberReport[],
-  fmt: PhraseFormatter,
-): Explanation {
+  fmt: ExplanationFormatter,
+): MemberExplanation {
   const incidents = findIncidents(node, reports)
     .map((incident) => ({
       incident,
-      verdict: diagnoseIncident(new Evidence(node, incident, reports), fmt),
+      diagnosis: diagnoseIncident(new IncidentEvidence(node, incident, reports), fmt),
     }))
     .reverse();
   return {
@@ -92,40 +97,45 @@ export function explainMember(
 }
 
 function isRelevant(
-  { at, deed, until }: TimelineRow,
+  { at, deed: event, until }: TimelineRow,
   node: string,
   incidents: readonly ExplainedIncident[],
 ): boolean {
-  const isTransient = deed.kind === "stalled" || deed.kind === "health";
-  if (!isTransient && (!("node" in deed) || deed.node === node)) return true;
+  const isTransient = event.kind === "stalled" || event.kind === "health";
+  if (!isTransient && (!("node" in event) || event.node === node)) return true;
   return incidents.some(
     ({ incident }) =>
       until >= incident.begin - timelineMargin && at <= incident.end + timelineMargin,
   );
 }
 
-function diagnoseIncident(evidence: Evidence, fmt: PhraseFormatter): Diagnosis {
+function diagnoseIncident(evidence: IncidentEvidence, fmt: ExplanationFormatter): Diagnosis {
   const name = fmt.name(evidence.node);
   const departure = diagnoseDeparture(evidence, fmt, name);
   const match =
     diagnoseNameConflict(evidence, fmt, name) ??
     diagnoseAddressChange(evidence, fmt, name) ??
-    diagnoseRelocation(evidence, fmt, name, departure) ??
+    diagnoseRestartAtNewAddress(evidence, fmt, name, departure) ??
     diagnoseRestart(evidence, fmt, name, departure) ??
     diagnoseJoin(evidence, fmt, name) ??
     departure;
   const summary = `The observations of ${name} do not match a known cause.`;
-  const unknown: RuleResult = { cause: "unknown", confidence: "possible", summary, because: [] };
+  const unknown: DiagnosisRuleResult = {
+    cause: "unknown",
+    confidence: "possible",
+    summary,
+    because: [],
+  };
   const { cause, confidence, members = [], ...details } = match ?? unknown;
-  const because = details.because.filter((reason) => reason !== false);
-  return { cause, confidence, members, ...details, because };
+  const reasons = details.because.filter((reason) => reason !== false);
+  return { cause, confidence, members, ...details, because: reasons };
 }
 
 function diagnoseDeparture(
-  evidence: Evidence,
-  fmt: PhraseFormatter,
+  evidence: IncidentEvidence,
+  fmt: ExplanationFormatter,
   name: string,
-): RuleResult | undefined {
+): DiagnosisRuleResult | undefined {
   for (const rule of departureRules) {
     const result = rule(evidence, fmt, name);
     if (result !== undefined) return result;

@@ -2,11 +2,11 @@ import type { Millis } from "../../base/units.js";
 import type { AgentEvent } from "../agent-event.js";
 import type { WallTime } from "../event-history.js";
 import {
-  countFacts,
-  type Fact,
-  getSourcedFacts,
+  countEventOccurrences,
+  getReportedEvents,
   type MemberReport,
-  type SourcedFact,
+  type MergedEvent,
+  type ReportedEvent,
 } from "./member-report.js";
 
 /** A period in which one member showed symptoms of failure, from the first symptom to the last. */
@@ -14,12 +14,12 @@ export interface Incident {
   readonly begin: WallTime;
   readonly end: WallTime;
   /** Events about the member, reported by itself and by others, oldest first. */
-  readonly facts: readonly SourcedFact[];
+  readonly events: readonly ReportedEvent[];
   /**
    * Whether no responding member still considers the member suspect, failed or left at the end of
    * the incident.
    */
-  readonly over: boolean;
+  readonly isResolved: boolean;
 }
 
 /**
@@ -49,31 +49,31 @@ const recoveryKinds: readonly AgentEvent["kind"][] = ["cleared", "appeared", "mo
 /** Groups the reported events about `node` into incidents, oldest first. */
 export function findIncidents(node: string, reports: readonly MemberReport[]): Incident[] {
   const symptoms = reports
-    .flatMap(getSourcedFacts)
-    .filter(({ deed }) => isSymptom(deed, node))
-    .sort((a, b) => getStartTime(a) - getStartTime(b));
+    .flatMap(getReportedEvents)
+    .filter(({ deed: event }) => isSymptom(event, node))
+    .sort((a, b) => getEventStartTime(a) - getEventStartTime(b));
   const incidents: Incident[] = [];
-  let facts: SourcedFact[] = [];
+  let events: ReportedEvent[] = [];
   let end = Number.NEGATIVE_INFINITY;
   /** The members that currently consider `node` suspect, failed or left. */
   const suspectingMembers = new Set<string>();
   const closeIncident = (): void => {
-    const [first] = facts;
-    if (first !== undefined && isSignificant(facts)) {
+    const [first] = events;
+    if (first !== undefined && isSignificant(events)) {
       incidents.push({
-        begin: getStartTime(first),
+        begin: getEventStartTime(first),
         end,
-        facts,
-        over: suspectingMembers.size === 0,
+        events,
+        isResolved: suspectingMembers.size === 0,
       });
     }
-    facts = [];
+    events = [];
   };
   for (const symptom of symptoms) {
-    const gap = getStartTime(symptom) - end;
-    if (suspectingMembers.size === 0 && gap > (facts.every(isJoinFact) ? joinGap : incidentGap))
+    const gap = getEventStartTime(symptom) - end;
+    if (suspectingMembers.size === 0 && gap > (events.every(isJoinEvent) ? joinGap : incidentGap))
       closeIncident();
-    facts.push(symptom);
+    events.push(symptom);
     end = Math.max(end, symptom.until);
     if (suspicionKinds.includes(symptom.deed.kind)) suspectingMembers.add(symptom.from);
     if (recoveryKinds.includes(symptom.deed.kind)) suspectingMembers.delete(symptom.from);
@@ -86,8 +86,8 @@ export function findIncidents(node: string, reports: readonly MemberReport[]): I
  * Returns the time at which an event began. A stall is recorded when it ends, so its duration is
  * subtracted.
  */
-export function getStartTime({ at, deed }: Fact): WallTime {
-  return deed.kind === "stalled" ? at - deed.took : at;
+export function getEventStartTime({ at, deed: event }: MergedEvent): WallTime {
+  return event.kind === "stalled" ? at - event.took : at;
 }
 
 function isSymptom(event: AgentEvent, node: string): boolean {
@@ -95,11 +95,13 @@ function isSymptom(event: AgentEvent, node: string): boolean {
   return event.kind !== "stalled" || event.took >= minStallDuration;
 }
 
-export function isJoinFact({ deed }: Fact): boolean {
-  return deed.kind === "started" || deed.kind === "appeared";
+export function isJoinEvent({ deed: event }: MergedEvent): boolean {
+  return event.kind === "started" || event.kind === "appeared";
 }
 
-function isSignificant(facts: readonly Fact[]): boolean {
-  const isOnlyLate = facts.every(({ deed }) => deed.kind === "probe" && deed.outcome === "late");
-  return !isOnlyLate || countFacts(facts) > maxIgnoredLateAcks;
+function isSignificant(events: readonly MergedEvent[]): boolean {
+  const isOnlyLate = events.every(
+    ({ deed: event }) => event.kind === "probe" && event.outcome === "late",
+  );
+  return !isOnlyLate || countEventOccurrences(events) > maxIgnoredLateAcks;
 }

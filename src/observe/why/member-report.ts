@@ -1,17 +1,17 @@
 import type { Millis } from "../../base/units.js";
 import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
-import type { HistoryEntry, RoundTrip, WallTime } from "../event-history.js";
+import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js";
 
 /**
  * Name of the query that collects every member's observations of one member. Serf agents pass it to
  * their handlers.
  */
-export const whyQuery = "gossipd-why";
+export const whyQueryName = "gossipd-why";
 
 /** Maximum valid age: longer than any agent's history, but small enough to yield a valid date. */
 const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
 
-export function isAge(value: unknown): value is Millis {
+export function isValidAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= maxAge;
 }
 
@@ -21,7 +21,7 @@ export function isAge(value: unknown): value is Millis {
 export const maxWhyPages = 8;
 
 /** A history entry, or several consecutive equivalent entries merged into one. */
-export interface Fact extends HistoryEntry {
+export interface MergedEvent extends EventHistoryEntry {
   /** Number of entries that were merged. */
   readonly times: number;
   /** Time of the last merged entry. Equals `at` if there is only one. */
@@ -32,7 +32,7 @@ export interface Fact extends HistoryEntry {
  * A failure of some other member that the reporter saw at about the same time. Used to detect
  * correlated failures.
  */
-export interface PeerLoss {
+export interface PeerFailure {
   readonly node: string;
   readonly at: WallTime;
   /**
@@ -40,9 +40,9 @@ export interface PeerLoss {
    * declared it dead, `tcp` if only the TCP ping succeeded, `helped` if only an indirect ping
    * succeeded, and `told` if it learned of the failure through gossip.
    */
-  readonly how: "lost" | "tcp" | "helped" | "told";
+  readonly outcome: "lost" | "tcp" | "helped" | "told";
   /** Whether the reporter was isolated at the time. */
-  readonly unheard: boolean;
+  readonly wasIsolated: boolean;
 }
 
 /**
@@ -52,35 +52,36 @@ export interface MemberReport {
   /** Name of the reporting member. */
   readonly from: string;
   /** Start of the reporter's history. */
-  readonly reach: WallTime;
+  readonly historyStart: WallTime;
   /** The reported events, oldest first. */
-  readonly facts: readonly Fact[];
+  readonly events: readonly MergedEvent[];
   /**
    * RTT samples of the subject from around the reported events, plus the most recent ones. Oldest
    * first.
    */
-  readonly roundTrips: readonly RoundTrip[];
-  readonly losses: readonly PeerLoss[];
+  readonly roundTrips: readonly RttSample[];
+  readonly peerFailures: readonly PeerFailure[];
   /** Whether all of the reporter's pages were fetched. */
-  readonly whole: boolean;
+  readonly isComplete: boolean;
 }
 
 /** An event together with the member that reported it. */
-export interface SourcedFact<Kind extends AgentEvent["kind"] = AgentEvent["kind"]> extends Fact {
+export interface ReportedEvent<Kind extends AgentEvent["kind"] = AgentEvent["kind"]>
+  extends MergedEvent {
   readonly from: string;
   readonly deed: AgentEventOfKind<Kind>;
 }
 
-export function getSourcedFacts({ facts, from }: MemberReport): SourcedFact[] {
-  return facts.map((fact) => ({ ...fact, from }));
+export function getReportedEvents({ events, from }: MemberReport): ReportedEvent[] {
+  return events.map((event) => ({ ...event, from }));
 }
 
 /** Returns the distinct members that reported these events. */
-export function getReporters(facts: readonly { readonly from: string }[]): string[] {
-  return [...new Set(facts.map(({ from }) => from))];
+export function getReporterNames(events: readonly { readonly from: string }[]): string[] {
+  return [...new Set(events.map(({ from }) => from))];
 }
 
 /** Returns the total number of events, counting each merged repetition. */
-export function countFacts(facts: readonly Fact[]): number {
-  return facts.reduce((count, { times }) => count + times, 0);
+export function countEventOccurrences(events: readonly MergedEvent[]): number {
+  return events.reduce((count, { times }) => count + times, 0);
 }

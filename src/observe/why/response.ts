@@ -1,15 +1,15 @@
 import { isNonNegativeInteger, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
-import type { RoundTrip, WallTime } from "../event-history.js";
+import type { RttSample, WallTime } from "../event-history.js";
 import { parseAgentEvent } from "./event-descriptors.js";
 import {
-  type Fact,
-  isAge,
+  isValidAge,
   type MemberReport,
+  type MergedEvent,
   maxWhyPages,
-  type PeerLoss,
+  type PeerFailure,
 } from "./member-report.js";
-import type { ReportItem } from "./select-facts.js";
+import type { WhyReportItem } from "./select-facts.js";
 
 /**
  * One page of a member's response to the why query. Times are sent as ages so that clocks need not
@@ -20,7 +20,7 @@ export interface WhyResponse {
   readonly reach: Millis;
   /** Whether another page follows. */
   readonly more: boolean;
-  readonly items: readonly ReportItem[];
+  readonly items: readonly WhyReportItem[];
 }
 
 /** Maximum number of items parsed from one response. */
@@ -34,21 +34,21 @@ const maxNameLength = 128;
 
 /** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
 export function encodeWhyResponse(response: WhyResponse, node: string, now: WallTime): string {
-  const { items, more, reach } = response;
+  const { items, more, reach: historyAge } = response;
   return JSON.stringify({
     v: 1,
     ...(more ? { more } : {}),
-    reach: Math.max(0, Math.round(reach)),
+    reach: Math.max(0, Math.round(historyAge)),
     items: items.map((item) => encodeItem(item, node, now)),
   });
 }
 
-function encodeItem(item: ReportItem, node: string, now: WallTime) {
+function encodeItem(item: WhyReportItem, node: string, now: WallTime) {
   const age = (at: WallTime): number => Math.max(0, Math.round(now - at));
   switch (item.kind) {
     case "fact": {
-      const { at, deed, seq, times, until } = item.fact;
-      const { kind, ...fields } = deed;
+      const { at, deed: event, seq, times, until } = item.fact;
+      const { kind, ...fields } = event;
       // Omit `node` when it is the subject of the query, which it nearly always is.
       const rest =
         "node" in fields && fields.node === node ? { ...fields, node: undefined } : fields;
@@ -56,8 +56,8 @@ function encodeItem(item: ReportItem, node: string, now: WallTime) {
       return [kind, seq, age(at), rest, ...repeated] as const;
     }
     case "loss": {
-      const { at, how, node: peer, unheard } = item.loss;
-      return ["-", peer, age(at), how, ...(unheard ? [1] : [])] as const;
+      const { at, outcome, node: peer, wasIsolated } = item.loss;
+      return ["-", peer, age(at), outcome, ...(wasIsolated ? [1] : [])] as const;
     }
     case "rtt": {
       const { at, rtt } = item.roundTrip;
@@ -75,7 +75,12 @@ export function parseWhyResponse(
   node: string,
   now: WallTime,
 ): WhyResponse | undefined {
-  if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
+  if (
+    !isObject(value) ||
+    value.v !== 1 ||
+    !isValidAge(value.reach) ||
+    !Array.isArray(value.items)
+  ) {
     return undefined;
   }
   const lists = value.items.slice(0, maxItems).filter(Array.isArray);
@@ -83,22 +88,31 @@ export function parseWhyResponse(
   return { reach: value.reach, more: value.more === true, items };
 }
 
-function parseItem(item: readonly unknown[], node: string, now: WallTime): ReportItem | undefined {
+function parseItem(
+  item: readonly unknown[],
+  node: string,
+  now: WallTime,
+): WhyReportItem | undefined {
   const [kind, first, second, third, fourth, fifth] = item;
   if (kind === "+") {
-    if (!isAge(first) || !isAge(second)) return undefined;
+    if (!isValidAge(first) || !isValidAge(second)) return undefined;
     return { kind: "rtt", roundTrip: { at: now - first, rtt: second } };
   }
   if (kind === "-") {
-    if (!isName(first) || !isAge(second) || !isLossKind(third)) return undefined;
-    const loss: PeerLoss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
-    return { kind: "loss", loss };
+    if (!isName(first) || !isValidAge(second) || !isPeerFailureOutcome(third)) return undefined;
+    const failure: PeerFailure = {
+      node: first,
+      at: now - second,
+      outcome: third,
+      wasIsolated: fourth === 1,
+    };
+    return { kind: "loss", loss: failure };
   }
-  if (!isNonNegativeInteger(first) || !isAge(second) || !isObject(third)) return undefined;
+  if (!isNonNegativeInteger(first) || !isValidAge(second) || !isObject(third)) return undefined;
   const event = parseAgentEvent({ node, ...third, kind });
   if (event === undefined) return undefined;
   const at = now - second;
-  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isAge(fifth);
+  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isValidAge(fifth);
   const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
   return { kind: "fact", fact: { seq: first, at, deed: event, times, until } };
 }
@@ -112,7 +126,7 @@ export function parseWhyRequest(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
   if (!isName(node) || !isNonNegativeInteger(page) || page >= maxWhyPages) return undefined;
-  if (!isAge(within) || within > maxLookback) return undefined;
+  if (!isValidAge(within) || within > maxLookback) return undefined;
   return { node, within, page };
 }
 
@@ -122,25 +136,25 @@ export function parseWhyRequest(value: unknown) {
  */
 export function buildMemberReport(
   from: string,
-  items: readonly ReportItem[],
-  reach: WallTime,
+  items: readonly WhyReportItem[],
+  historyStart: WallTime,
   isComplete: boolean,
 ): MemberReport {
-  const facts = new Map<number, Fact>();
-  const losses = new Map<string, PeerLoss>();
-  const roundTrips = new Map<number, RoundTrip>();
+  const events = new Map<number, MergedEvent>();
+  const peerFailures = new Map<string, PeerFailure>();
+  const roundTrips = new Map<number, RttSample>();
   for (const item of items) {
-    if (item.kind === "fact") facts.set(item.fact.seq, item.fact);
-    else if (item.kind === "loss") losses.set(item.loss.node, item.loss);
+    if (item.kind === "fact") events.set(item.fact.seq, item.fact);
+    else if (item.kind === "loss") peerFailures.set(item.loss.node, item.loss);
     else roundTrips.set(Math.round(item.roundTrip.at), item.roundTrip);
   }
   return {
     from,
-    reach,
-    facts: [...facts.values()].sort((a, b) => a.seq - b.seq),
+    historyStart,
+    events: [...events.values()].sort((a, b) => a.seq - b.seq),
     roundTrips: [...roundTrips.values()].sort((a, b) => a.at - b.at),
-    losses: [...losses.values()],
-    whole: isComplete,
+    peerFailures: [...peerFailures.values()],
+    isComplete,
   };
 }
 
@@ -148,7 +162,7 @@ function isName(value: unknown): value is string {
   return typeof value === "string" && value !== "" && value.length <= maxNameLength;
 }
 
-function isLossKind(value: unknown): value is PeerLoss["how"] {
+function isPeerFailureOutcome(value: unknown): value is PeerFailure["outcome"] {
   return value === "lost" || value === "tcp" || value === "helped" || value === "told";
 }
 
@@ -158,7 +172,7 @@ function isLossKind(value: unknown): value is PeerLoss["how"] {
  * use another dictionary must start with a byte that cannot start a deflate stream
  * (docs/formats.md).
  */
-export const whyDictionary = [
+export const whyCompressionDictionary = [
   '"clock""busy""stalled""leaving""started","address":"10.0.0.127.0.0.1:7946"',
   '"balancer":"version":"way":"runtime""reload""applied""cause":"handler""script":"failure":"run":',
   '"member-reap""member-update""member-leave""member-join""state"["told"',

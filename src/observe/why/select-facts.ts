@@ -3,25 +3,25 @@ import { compareStrings } from "../../base/compare-strings.js";
 import type { AgentEvent } from "../agent-event.js";
 import {
   type EventHistory,
-  filterEntriesByNode,
-  type HistoryEntry,
-  type RoundTrip,
+  type EventHistoryEntry,
+  filterHistoryByNode,
+  type RttSample,
   type WallTime,
 } from "../event-history.js";
 import { getEventDescriptor } from "./event-descriptors.js";
-import type { Fact, PeerLoss } from "./member-report.js";
+import type { MergedEvent, PeerFailure } from "./member-report.js";
 
 /** One item of a why response. A page holds as many items as fit. */
-export type ReportItem =
-  | { readonly kind: "fact"; readonly fact: Fact }
-  | { readonly kind: "loss"; readonly loss: PeerLoss }
-  | { readonly kind: "rtt"; readonly roundTrip: RoundTrip };
+export type WhyReportItem =
+  | { readonly kind: "fact"; readonly fact: MergedEvent }
+  | { readonly kind: "loss"; readonly loss: PeerFailure }
+  | { readonly kind: "rtt"; readonly roundTrip: RttSample };
 
 /**
  * Maximum number of other members' failures to report. This many are enough to show a correlated
  * failure.
  */
-const maxLosses = 24;
+const maxPeerFailures = 24;
 
 /** Maximum number of RTT samples to report. */
 const maxRoundTrips = 10;
@@ -37,20 +37,25 @@ const maxStringLength = 120;
 /**
  * Selects the items that `self` reports about `node`, ordered by relevance and then newest first.
  */
-export function selectFacts(node: string, self: string, history: EventHistory, since: WallTime) {
+export function selectWhyReportItems(
+  node: string,
+  self: string,
+  history: EventHistory,
+  since: WallTime,
+) {
   const entries = history.since(since);
-  const roundTrips = history.roundTrips(node).filter(({ at }) => at >= since);
-  const subjectEntries = new Set(filterEntriesByNode(entries, node));
+  const roundTrips = history.getRttSamples(node).filter(({ at }) => at >= since);
+  const subjectEntries = new Set(filterHistoryByNode(entries, node));
   const relevant = entries.filter(
     (entry) => subjectEntries.has(entry) || isSelfEvent(entry.deed, self),
   );
-  const facts = mergeRepeats(
+  const events = mergeRepeats(
     relevant.map((entry) => ({ ...entry, deed: redact(entry.deed, node) })),
   );
-  const keyTimes = facts.filter(({ deed }) => getWeight(deed) === 0).map(({ at }) => at);
-  const ranked = facts.toSorted((a, b) => getWeight(a.deed) - getWeight(b.deed) || b.seq - a.seq);
-  const items = ranked.map((fact): ReportItem => ({ kind: "fact", fact }));
-  const losses = collectPeerLosses(
+  const keyTimes = events.filter(({ deed: event }) => getWeight(event) === 0).map(({ at }) => at);
+  const ranked = events.toSorted((a, b) => getWeight(a.deed) - getWeight(b.deed) || b.seq - a.seq);
+  const items = ranked.map((mergedEvent): WhyReportItem => ({ kind: "fact", fact: mergedEvent }));
+  const peerFailures = collectPeerFailures(
     entries,
     node,
     self,
@@ -59,9 +64,9 @@ export function selectFacts(node: string, self: string, history: EventHistory, s
   return [
     ...items.slice(0, keyTimes.length),
     ...selectRoundTrips(roundTrips, keyTimes).map(
-      (roundTrip): ReportItem => ({ kind: "rtt", roundTrip }),
+      (roundTrip): WhyReportItem => ({ kind: "rtt", roundTrip }),
     ),
-    ...losses.map((loss): ReportItem => ({ kind: "loss", loss })),
+    ...peerFailures.map((failure): WhyReportItem => ({ kind: "loss", loss: failure })),
     ...items.slice(keyTimes.length),
   ];
 }
@@ -92,7 +97,7 @@ function redact(event: AgentEvent, node: string): AgentEvent {
   if (event.kind === "told") return { ...event, nodes };
   const failure = event.failure?.slice(0, maxStringLength);
   if (event.kind === "handler")
-    return { ...event, nodes, script: programName(event.script), failure };
+    return { ...event, nodes, script: getProgramName(event.script), failure };
   return { ...event, nodes, cause: event.cause.slice(0, maxStringLength), failure };
 }
 
@@ -106,34 +111,37 @@ const envAssignmentsPattern =
  * Returns only the program name. Variables and arguments may contain secrets, and the response is
  * sent over the network.
  */
-function programName(script: string): string {
+function getProgramName(script: string): string {
   const [word = ""] = script.replace(envAssignmentsPattern, "").split(/\s+/, 1);
   return word.slice(word.lastIndexOf("/") + 1).slice(0, maxStringLength);
 }
 
 /** Returns the latest failure of each member other than `node`, newest first. */
-function collectPeerLosses(
-  entries: readonly HistoryEntry[],
+function collectPeerFailures(
+  entries: readonly EventHistoryEntry[],
   node: string,
   self: string,
   isNear: (at: WallTime) => boolean,
-): PeerLoss[] {
-  const losses = new Map<string, PeerLoss>();
-  for (const { at, deed } of entries) {
-    const loss = toPeerLoss(deed, at, self);
-    if (loss === undefined || loss.node === node || !isNear(at)) continue;
-    const previous = losses.get(loss.node);
+): PeerFailure[] {
+  const peerFailures = new Map<string, PeerFailure>();
+  for (const { at, deed: event } of entries) {
+    const failure = toPeerFailure(event, at, self);
+    if (failure === undefined || failure.node === node || !isNear(at)) continue;
+    const previous = peerFailures.get(failure.node);
     // A total loss of contact is stronger evidence than a later partial one, so it takes
     // precedence.
-    const how =
-      previous?.how === "lost" && at - previous.at <= correlationWindow ? "lost" : loss.how;
-    const unheard =
-      loss.unheard || (previous?.unheard === true && at - previous.at <= correlationWindow);
-    losses.set(loss.node, { ...loss, how, unheard });
+    const outcome =
+      previous?.outcome === "lost" && at - previous.at <= correlationWindow
+        ? "lost"
+        : failure.outcome;
+    const wasIsolated =
+      failure.wasIsolated ||
+      (previous?.wasIsolated === true && at - previous.at <= correlationWindow);
+    peerFailures.set(failure.node, { ...failure, outcome, wasIsolated });
   }
-  return [...losses.values()]
+  return [...peerFailures.values()]
     .sort((a, b) => b.at - a.at || compareStrings(a.node, b.node))
-    .slice(0, maxLosses);
+    .slice(0, maxPeerFailures);
 }
 
 /**
@@ -152,17 +160,22 @@ function createProximityCheck(keyTimes: readonly WallTime[]): (at: WallTime) => 
   };
 }
 
-function toPeerLoss(event: AgentEvent, at: WallTime, self: string): PeerLoss | undefined {
+function toPeerFailure(event: AgentEvent, at: WallTime, self: string): PeerFailure | undefined {
   switch (event.kind) {
     case "probe":
       if (event.outcome === "late") return undefined;
-      return { node: event.node, at, how: event.outcome, unheard: event.unheard };
+      return { node: event.node, at, outcome: event.outcome, wasIsolated: event.unheard };
     case "suspected":
       if (event.by !== self || event.exchanged === true) return undefined;
-      return { node: event.node, at, how: "lost", unheard: event.unheard };
+      return { node: event.node, at, outcome: "lost", wasIsolated: event.unheard };
     case "gone":
       if (event.state === "left") return undefined;
-      return { node: event.node, at, how: event.by === self ? "lost" : "told", unheard: false };
+      return {
+        node: event.node,
+        at,
+        outcome: event.by === self ? "lost" : "told",
+        wasIsolated: false,
+      };
     default:
       return undefined;
   }
@@ -172,9 +185,9 @@ function toPeerLoss(event: AgentEvent, at: WallTime, self: string): PeerLoss | u
  * Returns the samples just before and after each key time, plus the most recent ones, oldest first.
  */
 function selectRoundTrips(
-  roundTrips: readonly RoundTrip[],
+  roundTrips: readonly RttSample[],
   keyTimes: readonly WallTime[],
-): RoundTrip[] {
+): RttSample[] {
   const selected = new Set(roundTrips.slice(-2));
   for (const keyTime of keyTimes.toReversed()) {
     if (selected.size >= maxRoundTrips) break;
@@ -190,27 +203,27 @@ function selectRoundTrips(
  * Merges consecutive equivalent entries about the same member into one event, preserving their
  * order.
  */
-function mergeRepeats(entries: readonly HistoryEntry[]): Fact[] {
-  const facts: Fact[] = [];
+function mergeRepeats(entries: readonly EventHistoryEntry[]): MergedEvent[] {
+  const events: MergedEvent[] = [];
   /**
    * The latest merged event for each repeat key. An event without a repeat key clears the map, so
    * that nothing is merged across it.
    */
   const open = new Map<string | undefined, { times: number; until: WallTime }>();
   for (const entry of entries) {
-    const { deed } = entry;
-    const repeated = getEventDescriptor(deed).repeatKey?.(deed);
-    const key = repeated && `${deed.kind} ${repeated}`;
+    const { deed: event } = entry;
+    const repeated = getEventDescriptor(event).repeatKey?.(event);
+    const key = repeated && `${event.kind} ${repeated}`;
     const previous = open.get(key);
     if (previous !== undefined) {
       previous.times += 1;
       previous.until = entry.at;
       continue;
     }
-    const fact = { ...entry, times: 1, until: entry.at };
-    facts.push(fact);
+    const mergedEvent = { ...entry, times: 1, until: entry.at };
+    events.push(mergedEvent);
     if (key === undefined) open.clear();
-    else open.set(key, fact);
+    else open.set(key, mergedEvent);
   }
-  return facts;
+  return events;
 }

@@ -1,13 +1,13 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { AgentEvent } from "../agent-event.js";
 import type { WallTime } from "../event-history.js";
-import type { PhraseFormatter } from "./diagnosis.js";
+import type { ExplanationFormatter } from "./diagnosis.js";
 import { getEventDescriptor } from "./event-descriptors.js";
 import {
-  getReporters,
-  getSourcedFacts,
+  getReportedEvents,
+  getReporterNames,
   type MemberReport,
-  type SourcedFact,
+  type ReportedEvent,
 } from "./member-report.js";
 
 /** One event in the timeline, reported by one or more members. */
@@ -25,7 +25,7 @@ export interface TimelineRow {
 }
 
 /** The reports of one event, oldest first. */
-type FactGroup = [SourcedFact, ...SourcedFact[]];
+type EventGroup = [ReportedEvent, ...ReportedEvent[]];
 
 /** Gossip reaches every member within this time, so a later report starts a new row. */
 const mergeWindow = 40_000;
@@ -35,37 +35,38 @@ const mergeWindow = 40_000;
  * members observed.
  */
 export function buildTimeline(reports: readonly MemberReport[]): TimelineRow[] {
-  const facts = reports.flatMap(getSourcedFacts);
-  facts.sort((a, b) => a.at - b.at || compareStrings(a.from, b.from) || a.seq - b.seq);
-  const groups: FactGroup[] = [];
-  const latest = new Map<string, FactGroup>();
-  for (const fact of facts) {
-    const shared = getEventDescriptor(fact.deed).groupKey?.(fact.deed);
-    const key = `${fact.deed.kind} ${shared}`;
+  const events = reports.flatMap(getReportedEvents);
+  events.sort((a, b) => a.at - b.at || compareStrings(a.from, b.from) || a.seq - b.seq);
+  const groups: EventGroup[] = [];
+  const latest = new Map<string, EventGroup>();
+  for (const reportedEvent of events) {
+    const shared = getEventDescriptor(reportedEvent.deed).groupKey?.(reportedEvent.deed);
+    const key = `${reportedEvent.deed.kind} ${shared}`;
     const group = shared === undefined ? undefined : latest.get(key);
-    if (group === undefined || fact.at - group[0].at > mergeWindow) {
-      const newGroup: FactGroup = [fact];
+    if (group === undefined || reportedEvent.at - group[0].at > mergeWindow) {
+      const newGroup: EventGroup = [reportedEvent];
       groups.push(newGroup);
       latest.set(key, newGroup);
-    } else group.push(fact);
+    } else group.push(reportedEvent);
   }
   return groups.map(mergeGroup);
 }
 
-function mergeGroup(group: FactGroup): TimelineRow {
+function mergeGroup(group: EventGroup): TimelineRow {
   const [first] = group;
   // The member that detected the event has more detail than one that learned of it through gossip.
-  const { deed } = group.findLast(({ deed, from }) => "by" in deed && deed.by === from) ?? first;
-  const until = Math.max(...group.map((fact) => fact.until));
-  return { at: first.at, until, who: getReporters(group), deed, times: first.times };
+  const { deed: event } =
+    group.findLast(({ deed: event, from }) => "by" in event && event.by === from) ?? first;
+  const until = Math.max(...group.map((reportedEvent) => reportedEvent.until));
+  return { at: first.at, until, who: getReporterNames(group), deed: event, times: first.times };
 }
 
 /** Describes a timeline row, without its reporters and start time. */
 export function formatTimelineRow(
-  { deed, times, until }: TimelineRow,
-  fmt: PhraseFormatter,
+  { deed: event, times, until }: TimelineRow,
+  fmt: ExplanationFormatter,
 ): string {
-  const description = getEventDescriptor(deed).describe(deed, fmt);
+  const description = getEventDescriptor(event).describe(event, fmt);
   return times === 1
     ? description
     : `${description} (${fmt.times(times)}, until ${fmt.clock(until)})`;

@@ -7,7 +7,7 @@ import { TopicRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
-import type { TopicName, Topics } from "../../../src/observe/topics.js";
+import type { IntrospectionTopicName, IntrospectionTopics } from "../../../src/observe/topics.js";
 import {
   createRecordingLog,
   member,
@@ -44,11 +44,11 @@ function setUpTopics(
     clearMembers: () => {
       members = undefined;
     },
-    request: async <Name extends TopicName>(
+    request: async <Name extends IntrospectionTopicName>(
       topic: Name,
-      params: Topics[Name]["ask"],
-    ): Promise<Topics[Name]["answer"]> =>
-      (await topics.dispatch(topic, params)) as Topics[Name]["answer"],
+      params: IntrospectionTopics[Name]["ask"],
+    ): Promise<IntrospectionTopics[Name]["answer"]> =>
+      (await topics.dispatch(topic, params)) as IntrospectionTopics[Name]["answer"],
   };
 }
 
@@ -123,7 +123,7 @@ test("filters the run log by ID, script, member, result, age and limit", async (
   await waitForRuns(2);
   hub.dispatch(joined("y"));
   await waitForRuns(3);
-  const findRuns = async (filter: Topics["handlers-log"]["ask"]) =>
+  const findRuns = async (filter: IntrospectionTopics["handlers-log"]["ask"]) =>
     (await request("handlers-log", filter)).runs.map(
       ({ event, nodes }) => `${event} ${nodes.join()}`,
     );
@@ -135,7 +135,7 @@ test("filters the run log by ID, script, member, result, age and limit", async (
   expect(await findRuns({ limit: 0 })).toEqual([]);
   expect(await findRuns({ within: -1 })).toEqual([]);
   expect(await findRuns({ id: 99 })).toEqual([]);
-  const invalid = { node: 1 } as unknown as Topics["handlers-log"]["ask"];
+  const invalid = { node: 1 } as unknown as IntrospectionTopics["handlers-log"]["ask"];
   await expect(request("handlers-log", invalid)).rejects.toThrow('"node" must be a string');
 });
 

@@ -7,7 +7,7 @@ import { probePath, probeReach } from "../../../src/agent/net/reach-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospection } from "../../../src/agent/queries/introspection.js";
 import type { Address } from "../../../src/base/address.js";
-import type { Reachability, ReachResponse } from "../../../src/observe/reachability.js";
+import type { Reachability, ReachabilityResponse } from "../../../src/observe/reachability.js";
 import type { AgentSetup, ApplicationState } from "../../../src/observe/setup.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { closedPort } from "../../support/ports.js";
@@ -119,9 +119,9 @@ function setUpDoctor(members: readonly LoopbackMember[] = [], application?: Appl
   const handler = introspection.peerQueries.get("gossipd-reach");
   return {
     topics: introspection.topics,
-    query: async (request: unknown): Promise<ReachResponse | undefined> => {
+    query: async (request: unknown): Promise<ReachabilityResponse | undefined> => {
       const response = await handler?.(Buffer.from(JSON.stringify(request)), "b");
-      return response && (JSON.parse(Buffer.from(response).toString()) as ReachResponse);
+      return response && (JSON.parse(Buffer.from(response).toString()) as ReachabilityResponse);
     },
   };
 }

@@ -5,12 +5,12 @@ import { handleWhyQuery, type WhyQueryDeps } from "../../../src/agent/queries/wh
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
 import { maxWhyPages } from "../../../src/observe/why/member-report.js";
-import { parseWhyResponse, whyDictionary } from "../../../src/observe/why/response.js";
-import type { ReportItem } from "../../../src/observe/why/select-facts.js";
+import { parseWhyResponse, whyCompressionDictionary } from "../../../src/observe/why/response.js";
+import type { WhyReportItem } from "../../../src/observe/why/select-facts.js";
 import { compressJson, decompressJson } from "../../../src/rpc/compressed-json.js";
 import { encodeText } from "../../../src/wire/text.js";
 
-const dictionary = encodeText(whyDictionary);
+const dictionary = encodeText(whyCompressionDictionary);
 
 /** An agent with its own clock that answers why-queries about `web`. */
 class FakeResponder {
@@ -33,7 +33,7 @@ class FakeResponder {
   query(
     page = 0,
     within = 3_600_000,
-  ): { bytes: number; more: boolean; items: readonly ReportItem[] } {
+  ): { bytes: number; more: boolean; items: readonly WhyReportItem[] } {
     const request = encodeText(JSON.stringify({ node: "web", within, page }));
     const bytes = handleWhyQuery(this.#deps, request, "asker");
     const response =
@@ -48,8 +48,8 @@ class FakeResponder {
   }
 
   /** Fetches all pages and returns their items in order. */
-  queryAllPages(): { pages: number; items: ReportItem[] } {
-    const items: ReportItem[] = [];
+  queryAllPages(): { pages: number; items: WhyReportItem[] } {
+    const items: WhyReportItem[] = [];
     for (let page = 0; ; page += 1) {
       const response = this.query(page);
       items.push(...response.items);
@@ -62,7 +62,7 @@ class FakeResponder {
   }
 }
 
-const extractEvents = (items: readonly ReportItem[]): AgentEvent[] =>
+const extractEvents = (items: readonly WhyReportItem[]): AgentEvent[] =>
   items.flatMap((item) => (item.kind === "fact" ? [item.fact.deed] : []));
 
 const probe = (node: string, outcome: "lost" | "tcp" | "helped"): AgentEvent => ({
@@ -113,7 +113,7 @@ describe("gossipd-why responses", () => {
     const { items } = responder.query();
     expect(extractEvents(items).map(({ kind }) => kind)).toEqual(["suspected", "probe", "stalled"]);
     expect(items.filter(({ kind }) => kind === "loss")).toMatchObject([
-      { loss: { node: "db", how: "lost", unheard: false } },
+      { loss: { node: "db", outcome: "lost", wasIsolated: false } },
     ]);
   });
 
@@ -126,7 +126,7 @@ describe("gossipd-why responses", () => {
     responder.now += later;
     responder.record(probe("db", "helped"), suspected("web", "a"));
     expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
-      { loss: { node: "db", how } },
+      { loss: { node: "db", outcome: how } },
     ]);
   });
 
@@ -238,7 +238,7 @@ describe("parsing untrusted gossipd-why responses", () => {
   });
 
   test("keeps the compression dictionary stable across releases", () => {
-    const digest = createHash("sha256").update(whyDictionary).digest("hex");
+    const digest = createHash("sha256").update(whyCompressionDictionary).digest("hex");
     expect(digest).toBe("77b5d9ba5e58ddb53edd97dce015bf1b116c781540f3e273cd834c655d2aa71a");
   });
 

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSyn
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createHealthFile } from "../../../src/agent/services/health-file.js";
-import type { HealthInput } from "../../../src/observe/health.js";
+import type { AgentHealthInput } from "../../../src/observe/health.js";
 import { asUnprivilegedUser } from "../ordinary-user.js";
 
 const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", import.meta.url));
@@ -16,8 +16,8 @@ const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", impor
 const fallback = { status: 127, stdout: "" };
 
 /** Creates a health file component and a function that runs the image's launcher against it. */
-function setUpHealthFile(overrides: Partial<HealthInput> = {}) {
-  let health: HealthInput = { name: "web", state: "", self: undefined, ...overrides };
+function setUpHealthFile(overrides: Partial<AgentHealthInput> = {}) {
+  let health: AgentHealthInput = { name: "web", state: "", self: undefined, ...overrides };
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };

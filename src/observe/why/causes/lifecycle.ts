@@ -1,12 +1,12 @@
 import type { WallTime } from "../../event-history.js";
-import type { DiagnosisRule, RuleResult } from "../diagnosis.js";
-import type { Evidence } from "../evidence.js";
-import { isJoinFact } from "../incident.js";
-import { getReporters, type SourcedFact } from "../member-report.js";
+import type { DiagnosisRule, DiagnosisRuleResult } from "../diagnosis.js";
+import type { IncidentEvidence } from "../evidence.js";
+import { isJoinEvent } from "../incident.js";
+import { getReporterNames, type ReportedEvent } from "../member-report.js";
 
 /** A rule for a member that came back. `departure` is the diagnosis of why it went away. */
 type RejoinRule = (
-  ...args: [...Parameters<DiagnosisRule>, departure: RuleResult | undefined]
+  ...args: [...Parameters<DiagnosisRule>, departure: DiagnosisRuleResult | undefined]
 ) => ReturnType<DiagnosisRule>;
 
 /** Maximum expected error when comparing the timestamps of two members. */
@@ -25,15 +25,15 @@ export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
     summary: `Two agents are using the name ${name}, at ${firstAddress} and ${secondAddress}.`,
     advice: "Give each agent a unique name with -node.",
   });
-  const conflicts = evidence.all("contested");
+  const conflicts = evidence.getEvents("contested");
   if (conflicts[0] !== undefined) {
-    const { claimed, held } = conflicts[0].deed;
-    const reason = `both addresses answered probes for that name from ${fmt.names(getReporters(conflicts))}`;
-    return { ...result(held, claimed), confidence: "certain", because: [reason] };
+    const { claimed: claimedAddress, held: knownAddress } = conflicts[0].deed;
+    const reason = `both addresses answered probes for that name from ${fmt.names(getReporterNames(conflicts))}`;
+    return { ...result(knownAddress, claimedAddress), confidence: "certain", because: [reason] };
   }
-  const moves = evidence.all("moved");
-  const moveBack = moves.find(({ at, deed }) =>
-    moves.some((earlier) => earlier.at < at && earlier.deed.from === deed.to),
+  const moves = evidence.getEvents("moved");
+  const moveBack = moves.find(({ at, deed: event }) =>
+    moves.some((earlier) => earlier.at < at && earlier.deed.from === event.to),
   );
   if (moveBack === undefined) return undefined;
   const { from, to } = moveBack.deed;
@@ -47,11 +47,11 @@ export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
  */
 export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
-  const selfReported = evidence.all("moved").findLast(({ from }) => from === node);
+  const selfReported = evidence.getEvents("moved").findLast(({ from }) => from === node);
   if (selfReported !== undefined) {
     const { from, to } = selfReported.deed;
-    const moves = [...evidence.all("moved"), ...evidence.all("appeared")];
-    const observers = getReporters(
+    const moves = [...evidence.getEvents("moved"), ...evidence.getEvents("appeared")];
+    const observers = getReporterNames(
       moves.filter((move) => move.from !== node && getNewAddress(move) === to),
     );
     return {
@@ -64,16 +64,16 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
       ],
     };
   }
-  const strayed = evidence.all("strayed");
-  const last = strayed.at(-1);
-  if (last === undefined || evidence.all("moved").length > 0) return undefined;
-  const { held, seen } = last.deed;
-  const reporters = getReporters(strayed);
+  const addressMismatches = evidence.getEvents("strayed");
+  const last = addressMismatches.at(-1);
+  if (last === undefined || evidence.getEvents("moved").length > 0) return undefined;
+  const { held: knownAddress, seen: observedAddress } = last.deed;
+  const reporters = getReporterNames(addressMismatches);
   const isSelfReported = reporters.includes(node);
   return {
     cause: "moved",
     confidence: isSelfReported ? "certain" : "likely",
-    summary: `${name} is at ${seen} but advertises ${held}.`,
+    summary: `${name} is at ${observedAddress} but advertises ${knownAddress}.`,
     because: [
       isSelfReported
         ? `it reported at ${fmt.clock(last.at)} that its host's address had changed`
@@ -88,13 +88,15 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /** Matches an agent that restarted at a different address. */
-export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) => {
-  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
-  const moves = [...evidence.all("moved"), ...reappearances];
+export const diagnoseRestartAtNewAddress: RejoinRule = (evidence, fmt, name, departure) => {
+  const reappearances = evidence
+    .getEvents("appeared")
+    .filter(({ deed: event }) => event.from !== undefined);
+  const moves = [...evidence.getEvents("moved"), ...reappearances];
   const last = moves.toSorted((a, b) => a.at - b.at).at(-1);
   if (last === undefined) return undefined;
   const to = getNewAddress(last);
-  const reporters = getReporters(moves.filter((move) => getNewAddress(move) === to));
+  const reporters = getReporterNames(moves.filter((move) => getNewAddress(move) === to));
   const timing =
     reappearances.length > 0 ? "after it had gone down" : "before any failure was detected";
   return {
@@ -112,21 +114,26 @@ export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) =
 /** Matches an agent that restarted at the same address. */
 export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
   const stopReason = departure?.cause === "left" ? "left gracefully" : "was stopped or killed";
-  const result = (confidence: RuleResult["confidence"], reason: string): RuleResult => ({
+  const result = (
+    confidence: DiagnosisRuleResult["confidence"],
+    reason: string,
+  ): DiagnosisRuleResult => ({
     cause: "restarted",
     confidence,
     summary: `${name} ${stopReason}, then restarted at the same address.`,
     because: [reason, ...(departure?.because ?? [])],
   });
-  const start = evidence.all("started").at(-1);
+  const start = evidence.getEvents("started").at(-1);
   if (start !== undefined && wasKnownBeforeStart(evidence, start)) {
     return result("certain", `its agent started at ${fmt.clock(start.at)}`);
   }
   // A Serf agent does not report its own start, so infer the restart from its reappearance.
-  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
+  const reappearances = evidence
+    .getEvents("appeared")
+    .filter(({ deed: event }) => event.before !== undefined);
   if (evidence.selfReport !== undefined || reappearances[0] === undefined) return undefined;
   if (departure?.cause !== "left" && departure?.cause !== "process-gone") return undefined;
-  const reporters = fmt.names(getReporters(reappearances));
+  const reporters = fmt.names(getReporterNames(reappearances));
   return result("likely", `${reporters} saw it rejoin at ${fmt.clock(reappearances[0].at)}`);
 };
 
@@ -134,12 +141,12 @@ export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
 export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
   const observedLeaves = evidence
-    .all("gone")
-    .filter(({ deed }) => deed.state === "left" && deed.by === node);
-  const leaveFacts = [...evidence.all("leaving"), ...observedLeaves];
-  const [first] = leaveFacts;
+    .getEvents("gone")
+    .filter(({ deed: event }) => event.state === "left" && event.by === node);
+  const leaveEvents = [...evidence.getEvents("leaving"), ...observedLeaves];
+  const [first] = leaveEvents;
   if (first === undefined) return undefined;
-  const observers = new Set(getReporters(leaveFacts).filter((from) => from !== node));
+  const observers = new Set(getReporterNames(leaveEvents).filter((from) => from !== node));
   return {
     cause: "left",
     confidence: "certain",
@@ -155,13 +162,13 @@ export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
 /** Matches a join without any other symptom. */
 export const diagnoseJoin: DiagnosisRule = (evidence, fmt, name) => {
   const { incident } = evidence;
-  if (!incident.facts.every(isJoinFact)) return undefined;
-  const arrivals = evidence.all("appeared");
-  const isRejoin = arrivals.some(({ deed }) => deed.before !== undefined);
+  if (!incident.events.every(isJoinEvent)) return undefined;
+  const arrivals = evidence.getEvents("appeared");
+  const isRejoin = arrivals.some(({ deed: event }) => event.before !== undefined);
   const reason =
     arrivals.length === 0
       ? "its agent started"
-      : `${fmt.names(getReporters(arrivals))} saw it join`;
+      : `${fmt.names(getReporterNames(arrivals))} saw it join`;
   return {
     cause: "joined",
     confidence: "certain",
@@ -170,30 +177,35 @@ export const diagnoseJoin: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-function getNewAddress({ deed }: SourcedFact<"moved"> | SourcedFact<"appeared">): string {
-  return deed.kind === "moved" ? deed.to : deed.address;
+function getNewAddress({
+  deed: event,
+}: ReportedEvent<"moved"> | ReportedEvent<"appeared">): string {
+  return event.kind === "moved" ? event.to : event.address;
 }
 
 /** Returns true if other members knew the subject before this start, which makes it a restart. */
-function wasKnownBeforeStart(evidence: Evidence, { at: start }: SourcedFact<"started">): boolean {
+function wasKnownBeforeStart(
+  evidence: IncidentEvidence,
+  { at: start }: ReportedEvent<"started">,
+): boolean {
   const { incident, node, peerReports } = evidence;
-  const hasEarlierFacts = incident.facts.some(
+  const hasEarlierEvents = incident.events.some(
     ({ at, from }) => from !== node && at < start - clockTolerance,
   );
   const hasEarlierAcks = peerReports.some(({ roundTrips }) =>
     roundTrips.some(({ at }) => at < start - clockTolerance),
   );
-  if (hasEarlierFacts || hasEarlierAcks) return true;
+  if (hasEarlierEvents || hasEarlierAcks) return true;
   const isNearStart = (at: WallTime): boolean =>
     at >= start - clockTolerance && at <= start + joinPropagationTime;
-  const arrivals = evidence.all("appeared").filter(({ at }) => isNearStart(at));
+  const arrivals = evidence.getEvents("appeared").filter(({ at }) => isNearStart(at));
   // Shortly after the start, a peer may see the subject join for the first time, lose it and see it
   // return. That is not evidence of a restart.
   const firstTimeObservers = new Set(
-    arrivals.flatMap(({ deed, from }) => (deed.before === undefined ? from : [])),
+    arrivals.flatMap(({ deed: event, from }) => (event.before === undefined ? from : [])),
   );
   if (arrivals.length > 0) return arrivals.some(({ from }) => !firstTimeObservers.has(from));
   // A restart resets the incarnation number, so peers that remember a higher one force the subject
   // to refute.
-  return evidence.all("accused").some(({ at }) => isNearStart(at));
+  return evidence.getEvents("accused").some(({ at }) => isNearStart(at));
 }

@@ -1,8 +1,8 @@
 import { countOccurrences } from "../../../base/collections.js";
 import { compareStrings } from "../../../base/compare-strings.js";
 import type { DiagnosisRule } from "../diagnosis.js";
-import type { Evidence } from "../evidence.js";
-import { countFacts, getReporters, type MemberReport } from "../member-report.js";
+import type { IncidentEvidence } from "../evidence.js";
+import { countEventOccurrences, getReporterNames, type MemberReport } from "../member-report.js";
 import { describeLastAck } from "./process.js";
 
 /**
@@ -31,19 +31,21 @@ export const diagnoseOutboundLoss: DiagnosisRule = (evidence, fmt, name) => {
  */
 export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   const probesWithTraffic = evidence
-    .failedProbes("unreachable", "untried")
-    .filter(({ deed }) => deed.heard === true)
+    .getFailedProbes("unreachable", "untried")
+    .filter(({ deed: event }) => event.heard === true)
     // Ignore a ping that was in flight when the partition healed: it is lost although packets
     // arrive again.
     .filter(
-      ({ at, deed }) =>
-        (evidence.findRecoveryTime(at - deed.took) ?? Number.POSITIVE_INFINITY) > at,
+      ({ at, deed: event }) =>
+        (evidence.findRecoveryTime(at - event.took) ?? Number.POSITIVE_INFINITY) > at,
     );
-  const count = countFacts(probesWithTraffic);
+  const count = countEventOccurrences(probesWithTraffic);
   const suspectedPeers = evidence.peersSuspectedBySubject;
-  const wasIsolated = evidence.getPeerLosses(evidence.selfReport).some(({ unheard }) => unheard);
+  const wasIsolated = evidence
+    .getPeerFailures(evidence.selfReport)
+    .some(({ wasIsolated: isIsolated }) => isIsolated);
   if (count < 2 && suspectedPeers.length === 0 && !(count > 0 && wasIsolated)) return undefined;
-  const reporters = [...getReporters(probesWithTraffic), ...suspectedPeers];
+  const reporters = [...getReporterNames(probesWithTraffic), ...suspectedPeers];
   return {
     cause: "one-way",
     confidence: wasIsolated ? "certain" : "likely",
@@ -59,12 +61,14 @@ export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
 /** Matches an isolated subject, which lost contact with the other members too. */
 export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
   const { peerReports } = evidence;
-  const losses = evidence.getPeerLosses(evidence.selfReport).filter(({ how }) => how === "lost");
-  const wasIsolated = losses.some(({ unheard }) => unheard);
-  const lost = new Set(losses.map((loss) => loss.node));
+  const peerFailures = evidence
+    .getPeerFailures(evidence.selfReport)
+    .filter(({ outcome }) => outcome === "lost");
+  const wasIsolated = peerFailures.some(({ wasIsolated: isIsolated }) => isIsolated);
+  const lost = new Set(peerFailures.map((failure) => failure.node));
   const lostAll = lost.size > 1 && peerReports.every(({ from }) => lost.has(from));
   if (!wasIsolated && !lostAll) return undefined;
-  const detectors = getReporters(evidence.probes("lost"));
+  const detectors = getReporterNames(evidence.getProbes("lost"));
   return {
     cause: "cut-off",
     confidence: lostAll ? "certain" : "likely",
@@ -90,10 +94,12 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
     ...sameSide.map((peer) => evidence.findReport(peer)),
   ].filter((report) => report !== undefined);
   const confirmingReports = farSideReports.filter((report) => {
-    const lost = report.losses.filter(({ how }) => how === "lost").map((loss) => loss.node);
+    const lost = report.peerFailures
+      .filter(({ outcome }) => outcome === "lost")
+      .map((failure) => failure.node);
     return detectorReports.some(({ from }) => lost.includes(from)) && !lost.includes(node);
   });
-  const nearSide = fmt.names(getReporters(detectorReports));
+  const nearSide = fmt.names(getReporterNames(detectorReports));
   const farSide = fmt.names([node, ...sameSide]);
   return {
     cause: "partition",
@@ -103,7 +109,7 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
     because: [
       `${nearSide} lost contact with ${farSide} at about the same time`,
       confirmingReports.length > 0
-        ? `${fmt.names(getReporters(confirmingReports))} lost contact with the other side but not with each other`
+        ? `${fmt.names(getReporterNames(confirmingReports))} lost contact with the other side but not with each other`
         : "no member on that side confirmed this, so a shared power or network outage is also possible",
     ],
     advice: "Check the switches, routers and tunnels between the two sides.",
@@ -112,24 +118,26 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
 
 /** Matches a host that did not respond at all. */
 export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
-  const lost = evidence.failedProbes("unreachable", "untried");
-  const reporters = getReporters(lost);
-  const failures = evidence.all("gone").filter(({ deed }) => deed.state === "failed");
+  const lost = evidence.getFailedProbes("unreachable", "untried");
+  const reporters = getReporterNames(lost);
+  const failures = evidence.getEvents("gone").filter(({ deed: event }) => event.state === "failed");
   if (reporters.length === 0 && failures.length === 0) return undefined;
-  const { over } = evidence.incident;
-  const relays = new Set(lost.flatMap(({ deed }) => deed.helpers));
+  const { isResolved } = evidence.incident;
+  const relays = new Set(lost.flatMap(({ deed: event }) => event.helpers));
   return {
     cause: "host-gone",
     confidence: reporters.length > 1 ? "likely" : "possible",
-    summary: `The host of ${name} ${over ? "was" : "is"} unreachable: powered off, hung or disconnected.`,
+    summary: `The host of ${name} ${isResolved ? "was" : "is"} unreachable: powered off, hung or disconnected.`,
     because: [
       reporters.length > 0
         ? `UDP probes and TCP connections from ${fmt.names(reporters)} got no response`
-        : `${fmt.names(failures.map(({ deed }) => deed.by))} declared it failed`,
+        : `${fmt.names(failures.map(({ deed: event }) => event.by))} declared it failed`,
       relays.size > 0 && `indirect probes via ${fmt.names(relays)} also failed`,
       describeLastAck(evidence, fmt),
     ],
-    advice: over ? undefined : `Check that the host of ${name} is up and connected to the network.`,
+    advice: isResolved
+      ? undefined
+      : `Check that the host of ${name} is up and connected to the network.`,
   };
 };
 
@@ -138,16 +146,16 @@ export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
  * in `detectorReports` lost contact with at about the same time.
  */
 function findSameSideMembers(
-  evidence: Evidence,
+  evidence: IncidentEvidence,
   detectorReports: readonly MemberReport[],
 ): string[] {
   const counts = countOccurrences(
-    detectorReports.flatMap((report) => evidence.getLostPeers(report, "lost", "told")),
+    detectorReports.flatMap((report) => evidence.getFailedPeerNames(report, "lost", "told")),
   );
-  const excluded = new Set(getReporters(detectorReports));
+  const excluded = new Set(getReporterNames(detectorReports));
   // A member that the subject could not reach either was not on its side. The two may have been
   // isolated independently.
-  for (const node of evidence.getLostPeers(evidence.selfReport, "lost")) excluded.add(node);
+  for (const node of evidence.getFailedPeerNames(evidence.selfReport, "lost")) excluded.add(node);
   return [...counts]
     .filter(([name, count]) => !excluded.has(name) && count * 2 >= detectorReports.length)
     .map(([name]) => name)

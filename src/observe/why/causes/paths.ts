@@ -1,6 +1,6 @@
-import type { DiagnosisRule, PhraseFormatter, RuleResult } from "../diagnosis.js";
-import type { Evidence } from "../evidence.js";
-import { countFacts, getReporters, type SourcedFact } from "../member-report.js";
+import type { DiagnosisRule, DiagnosisRuleResult, ExplanationFormatter } from "../diagnosis.js";
+import type { IncidentEvidence } from "../evidence.js";
+import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.js";
 
 /**
  * Matches a false positive caused by the only member that suspected the subject, because that
@@ -28,7 +28,9 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
       advice: `Check the host of ${accuser} for CPU starvation or pauses.`,
     };
   }
-  const late = evidence.probes("lost").find(({ deed }) => (deed.delay ?? 0) * 2 >= deed.took);
+  const late = evidence
+    .getProbes("lost")
+    .find(({ deed: event }) => (event.delay ?? 0) * 2 >= event.took);
   if (late?.deed.delay !== undefined) {
     return {
       ...base,
@@ -41,15 +43,19 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
       advice: `Check the CPU load on ${accuser}.`,
     };
   }
-  const losses = evidence.getPeerLosses(report).filter(({ how }) => how === "lost");
+  const peerFailures = evidence.getPeerFailures(report).filter(({ outcome }) => outcome === "lost");
   const wasIsolated =
-    losses.some(({ unheard }) => unheard) ||
-    evidence.probes("lost").some(({ deed }) => deed.unheard);
+    peerFailures.some(({ wasIsolated: isIsolated }) => isIsolated) ||
+    evidence.getProbes("lost").some(({ deed: event }) => event.unheard);
   const otherReports = evidence.peerReports.filter(({ from }) => from !== accuserName);
-  if (!wasIsolated && losses.length < 2) return undefined;
+  if (!wasIsolated && peerFailures.length < 2) return undefined;
   // The last remaining member cannot distinguish its own isolation from the failure of all its
   // peers.
-  if (otherReports.length === 0 && evidence.selfReport === undefined && !evidence.incident.over)
+  if (
+    otherReports.length === 0 &&
+    evidence.selfReport === undefined &&
+    !evidence.incident.isResolved
+  )
     return undefined;
   return {
     ...base,
@@ -58,7 +64,7 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
     because: [
       wasIsolated
         ? `${accuser} received no packets from any member at the time`
-        : `${accuser} also lost contact with ${fmt.names(losses.map((loss) => loss.node))}`,
+        : `${accuser} also lost contact with ${fmt.names(peerFailures.map((failure) => failure.node))}`,
       `no other member suspected ${name}`,
     ],
     advice: `Check the network link of ${accuser}.`,
@@ -68,7 +74,8 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
 /** Matches a suspicion that the subject refuted, with no further evidence. */
 export const diagnoseRefutedSuspicion: DiagnosisRule = (evidence, fmt, name) => {
   const { accusers, incident } = evidence;
-  if (accusers.length === 0 || !incident.over || evidence.goneAt !== undefined) return undefined;
+  if (accusers.length === 0 || !incident.isResolved || evidence.goneAt !== undefined)
+    return undefined;
   return {
     cause: accusers.length === 1 ? "path" : "unknown",
     confidence: "possible",
@@ -87,13 +94,13 @@ export const diagnoseRefutedSuspicion: DiagnosisRule = (evidence, fmt, name) => 
  */
 export const diagnosePairwiseLoss: DiagnosisRule = (evidence, fmt, name) => {
   const { goneAt } = evidence;
-  const failedProbes = [...evidence.probes("lost"), ...evidence.probes("helped")];
+  const failedProbes = [...evidence.getProbes("lost"), ...evidence.getProbes("helped")];
   const [first] = failedProbes.toSorted((a, b) => a.at - b.at);
-  if (goneAt !== undefined || first === undefined || getReporters(failedProbes).length > 1)
+  if (goneAt !== undefined || first === undefined || getReporterNames(failedProbes).length > 1)
     return undefined;
   const prober = first.from;
   const ackedPeers = evidence
-    .getAckedPeers(first.at - first.deed.took, evidence.incident.end)
+    .getPeersAckedBySubject(first.at - first.deed.took, evidence.incident.end)
     .filter((peer) => peer !== prober);
   if (ackedPeers.length === 0) return undefined;
   const result = diagnoseSinglePath(evidence, fmt, prober, failedProbes);
@@ -104,26 +111,27 @@ export const diagnosePairwiseLoss: DiagnosisRule = (evidence, fmt, name) => {
 
 /** Matches lossy paths: direct pings fail but indirect pings through relays succeed. */
 export const diagnoseLossyPaths: DiagnosisRule = (evidence, fmt, name) => {
-  const helped = evidence.probes("helped");
+  const indirectProbes = evidence.getProbes("helped");
   if (
-    helped.length === 0 ||
-    countFacts(helped) < countFacts(evidence.failedProbes("unreachable", "refused"))
+    indirectProbes.length === 0 ||
+    countEventOccurrences(indirectProbes) <
+      countEventOccurrences(evidence.getFailedProbes("unreachable", "refused"))
   ) {
     return undefined;
   }
-  const reporters = getReporters(helped);
+  const reporters = getReporterNames(indirectProbes);
   const [prober] = reporters;
   if (reporters.length === 1 && prober !== undefined)
-    return diagnoseSinglePath(evidence, fmt, prober, helped);
+    return diagnoseSinglePath(evidence, fmt, prober, indirectProbes);
   const isWidespread = reporters.length > 2 && reporters.length * 2 > evidence.peerReports.length;
   return {
     cause: "path",
-    confidence: countFacts(helped) > reporters.length ? "likely" : "possible",
+    confidence: countEventOccurrences(indirectProbes) > reporters.length ? "likely" : "possible",
     members: isWidespread ? [] : reporters,
     summary: isWidespread
       ? `There is intermittent packet loss to or from ${name}.`
       : `There is packet loss between ${fmt.names(reporters)} and ${name}; other members are unaffected.`,
-    because: describeProbeFailures(helped, fmt),
+    because: describeProbeFailures(indirectProbes, fmt),
     advice: isWidespread
       ? `Check the network link of ${name}.`
       : `Check the routes, firewalls and links between ${fmt.names(reporters)} and ${name}.`,
@@ -132,21 +140,21 @@ export const diagnoseLossyPaths: DiagnosisRule = (evidence, fmt, name) => {
 
 /** Matches blocked UDP: only the TCP fallback ping succeeded. */
 export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
-  const tcpOnlyProbes = evidence.probes("tcp");
-  const count = countFacts(tcpOnlyProbes);
-  if (count === 0 || count < countFacts(evidence.probes("lost"))) return undefined;
-  const reporters = getReporters(tcpOnlyProbes);
+  const tcpOnlyProbes = evidence.getProbes("tcp");
+  const count = countEventOccurrences(tcpOnlyProbes);
+  if (count === 0 || count < countEventOccurrences(evidence.getProbes("lost"))) return undefined;
+  const reporters = getReporterNames(tcpOnlyProbes);
   const { begin, end } = evidence.incident;
   const ackedPeers = evidence
-    .getAckedPeers(begin, end + 60_000)
+    .getPeersAckedBySubject(begin, end + 60_000)
     .filter((peer) => !reporters.includes(peer));
-  const because = [
+  const reasons = [
     `UDP probes from ${fmt.names(reporters)} failed ${fmt.times(count)}, but TCP probes succeeded`,
     ackedPeers.length > 0 && `${fmt.names(ackedPeers)} could still reach it over UDP`,
   ];
   const [prober] = reporters;
   const otherLostPeers =
-    prober === undefined ? [] : evidence.getLostPeers(evidence.findReport(prober), "tcp");
+    prober === undefined ? [] : evidence.getFailedPeerNames(evidence.findReport(prober), "tcp");
   if (reporters.length === 1 && prober !== undefined && otherLostPeers.length > 1) {
     return {
       cause: "accuser",
@@ -154,7 +162,7 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
       members: [prober],
       summary: `UDP is blocked at ${fmt.name(prober)}, not at ${name}.`,
       because: [
-        ...because,
+        ...reasons,
         `${fmt.name(prober)} has the same problem with ${fmt.names(otherLostPeers)}`,
       ],
       advice: `Allow UDP on the gossip port of ${fmt.name(prober)}, in both directions.`,
@@ -167,7 +175,7 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
     confidence: count > 1 ? "certain" : "likely",
     members: ackedPeers.length > 0 ? reporters : [],
     summary: `UDP is blocked ${between}; TCP works.`,
-    because,
+    because: reasons,
     advice:
       "Allow both UDP and TCP on the gossip port, in both directions, in firewalls and security groups.",
   };
@@ -175,49 +183,49 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
 
 /** Diagnoses the case in which `prober` is the only member whose probes of the subject failed. */
 function diagnoseSinglePath(
-  evidence: Evidence,
-  fmt: PhraseFormatter,
+  evidence: IncidentEvidence,
+  fmt: ExplanationFormatter,
   prober: string,
-  failedProbes: readonly SourcedFact<"probe">[],
-): RuleResult {
+  failedProbes: readonly ReportedEvent<"probe">[],
+): DiagnosisRuleResult {
   const [name, proberName] = [fmt.name(evidence.node), fmt.name(prober)];
-  const because = describeProbeFailures(failedProbes, fmt);
-  const otherLostPeers = evidence.getLostPeers(evidence.findReport(prober), "helped", "lost");
+  const reasons = describeProbeFailures(failedProbes, fmt);
+  const otherLostPeers = evidence.getFailedPeerNames(evidence.findReport(prober), "helped", "lost");
   if (otherLostPeers.length > 1) {
     return {
       cause: "accuser",
       confidence: "likely",
       members: [prober],
       summary: `The packet loss is at ${proberName}, not at ${name}.`,
-      because: [...because, `${proberName} has the same problem with ${fmt.names(otherLostPeers)}`],
+      because: [...reasons, `${proberName} has the same problem with ${fmt.names(otherLostPeers)}`],
       advice: `Check the network link of ${proberName}.`,
     };
   }
   return {
     cause: "path",
-    confidence: countFacts(failedProbes) > 1 ? "likely" : "possible",
+    confidence: countEventOccurrences(failedProbes) > 1 ? "likely" : "possible",
     members: [prober],
     summary: `There is packet loss between ${proberName} and ${name}, in one or both directions.`,
-    because,
+    because: reasons,
     advice: `Check the routes, firewalls and links between ${proberName} and ${name}.`,
   };
 }
 
 function describeProbeFailures(
-  failedProbes: readonly SourcedFact<"probe">[],
-  fmt: PhraseFormatter,
-): RuleResult["because"] {
-  const reporters = fmt.names(getReporters(failedProbes));
-  const helped = failedProbes.filter(({ deed }) => deed.outcome === "helped");
-  const relays = helped.flatMap(({ deed }) => deed.helpers);
-  const probesWithTraffic = failedProbes.filter(({ deed }) => deed.heard === true);
+  failedProbes: readonly ReportedEvent<"probe">[],
+  fmt: ExplanationFormatter,
+): DiagnosisRuleResult["because"] {
+  const reporters = fmt.names(getReporterNames(failedProbes));
+  const indirectProbes = failedProbes.filter(({ deed: event }) => event.outcome === "helped");
+  const relays = indirectProbes.flatMap(({ deed: event }) => event.helpers);
+  const probesWithTraffic = failedProbes.filter(({ deed: event }) => event.heard === true);
   return [
-    `direct probes from ${reporters} failed ${fmt.times(countFacts(failedProbes))}`,
+    `direct probes from ${reporters} failed ${fmt.times(countEventOccurrences(failedProbes))}`,
     relays.length > 0 &&
-      `indirect probes via ${fmt.names(relays)} succeeded ${fmt.times(countFacts(helped))}`,
-    failedProbes.some(({ deed }) => deed.tcp === "acked") &&
+      `indirect probes via ${fmt.names(relays)} succeeded ${fmt.times(countEventOccurrences(indirectProbes))}`,
+    failedProbes.some(({ deed: event }) => event.tcp === "acked") &&
       "TCP probes succeeded, so only UDP is affected",
     probesWithTraffic.length > 0 &&
-      `${fmt.names(getReporters(probesWithTraffic))} still received packets from it`,
+      `${fmt.names(getReporterNames(probesWithTraffic))} still received packets from it`,
   ];
 }

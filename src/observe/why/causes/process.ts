@@ -1,14 +1,16 @@
-import type { DiagnosisRule, PhraseFormatter } from "../diagnosis.js";
-import type { Evidence } from "../evidence.js";
-import { countFacts, getReporters, type SourcedFact } from "../member-report.js";
+import type { DiagnosisRule, ExplanationFormatter } from "../diagnosis.js";
+import type { IncidentEvidence } from "../evidence.js";
+import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.js";
 
 /** Matches a dead process on a live host, which refuses connections to the gossip port. */
 export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
-  const refusals = evidence.all("probe").filter(({ deed }) => deed.tcp === "refused");
-  const deadDeclarations = evidence.all("gone").filter(({ deed }) => deed.why === "refused");
-  const reporters = getReporters([...refusals, ...deadDeclarations]);
+  const refusals = evidence.getEvents("probe").filter(({ deed: event }) => event.tcp === "refused");
+  const deadDeclarations = evidence
+    .getEvents("gone")
+    .filter(({ deed: event }) => event.why === "refused");
+  const reporters = getReporterNames([...refusals, ...deadDeclarations]);
   if (reporters.length === 0) return undefined;
-  const because = [
+  const reasons = [
     `its host refused connections from ${fmt.names(reporters)}`,
     describeLastAck(evidence, fmt),
   ];
@@ -18,18 +20,18 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
       confidence: "likely",
       members: reporters,
       summary: `TCP connections to ${name} are being refused although its agent kept running.`,
-      because: [...because, "it reports that its agent was running throughout"],
+      because: [...reasons, "it reports that its agent was running throughout"],
       advice: `Check for a firewall rule that rejects TCP to the gossip port of ${name}.`,
     };
   }
-  const { over } = evidence.incident;
-  const verb = over ? "was" : "is";
+  const { isResolved } = evidence.incident;
+  const verb = isResolved ? "was" : "is";
   return {
     cause: "process-gone",
     confidence: deadDeclarations.length > 0 ? "certain" : "likely",
     summary: `The agent on ${name} ${verb} not running, but its host ${verb} up.`,
-    because,
-    advice: over
+    because: reasons,
+    advice: isResolved
       ? undefined
       : `Find out why the agent on ${name} exited (killed, out of memory or crashed), then restart it.`,
   };
@@ -39,14 +41,15 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
  * Matches a foreign listener: the gossip port accepts connections but closes them without a reply.
  */
 export const diagnoseForeignListener: DiagnosisRule = (evidence, fmt, name) => {
-  const closed = evidence.failedProbes("closed");
-  if (closed.length === 0 || closed.length * 2 < evidence.probes("lost").length) return undefined;
+  const closed = evidence.getFailedProbes("closed");
+  if (closed.length === 0 || closed.length * 2 < evidence.getProbes("lost").length)
+    return undefined;
   return {
     cause: "stranger",
     confidence: "likely",
     summary: `Another program is listening at the address of ${name}, or its agent uses a different encryption key.`,
     because: [
-      `connections from ${fmt.names(getReporters(closed))} were accepted and then closed without a response`,
+      `connections from ${fmt.names(getReporterNames(closed))} were accepted and then closed without a response`,
       describeLastAck(evidence, fmt),
     ],
     advice: `Check which process listens on the gossip port of ${name}, and compare encryption keys and labels.`,
@@ -62,27 +65,27 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
   const stalls = selfReport === undefined ? [] : evidence.getStalls(selfReport);
   const longest = stalls.toSorted((a, b) => b.deed.took - a.deed.took)[0];
   if (longest !== undefined && stallsExplainOutage(stalls, evidence)) {
-    const { how, took } = longest.deed;
-    const because = [
-      `it reports that ${stallDescriptions[how]} for ${fmt.duration(took)}, until ${fmt.clock(longest.at)}`,
+    const { how: stallKind, took: duration } = longest.deed;
+    const reasons = [
+      `it reports that ${stallDescriptions[stallKind]} for ${fmt.duration(duration)}, until ${fmt.clock(longest.at)}`,
       describeSilentConnections(evidence, fmt),
     ];
-    if (how === "busy") {
+    if (stallKind === "busy") {
       const summary = `${name} was too busy to respond.`;
       const advice = `Check the CPU load and the agent's log on ${name}.`;
-      return { cause: "overloaded", confidence: "certain", summary, because, advice };
+      return { cause: "overloaded", confidence: "certain", summary, because: reasons, advice };
     }
-    const summary = `${name} stalled because its process${how === "clock" ? " or host" : ""} was paused.`;
+    const summary = `${name} stalled because its process${stallKind === "clock" ? " or host" : ""} was paused.`;
     const advice = `Check ${name} for SIGSTOP, a suspended or migrated virtual machine, a frozen container or swapping.`;
-    return { cause: "paused", confidence: "certain", summary, because, advice };
+    return { cause: "paused", confidence: "certain", summary, because: reasons, advice };
   }
-  const silent = evidence.failedProbes("silent");
-  if (silent.length === 0 || silent.length < evidence.failedProbes("unreachable").length)
+  const silent = evidence.getFailedProbes("silent");
+  if (silent.length === 0 || silent.length < evidence.getFailedProbes("unreachable").length)
     return undefined;
   return {
     cause: "paused",
     confidence: "likely",
-    summary: evidence.incident.over
+    summary: evidence.incident.isResolved
       ? `The agent process on ${name} stalled.`
       : `The agent process on ${name} exists but is unresponsive: stopped, frozen or hung.`,
     because: [describeSilentConnections(evidence, fmt), describeLastAck(evidence, fmt)],
@@ -92,11 +95,11 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
 
 /** Matches late acks without any worse symptom. */
 export const diagnoseSlowAcks: DiagnosisRule = (evidence, fmt, name) => {
-  const late = evidence.probes("late");
+  const late = evidence.getProbes("late");
   if (late.length === 0) return undefined;
-  const count = countFacts(late);
-  const reporters = getReporters(late);
-  const worst = Math.max(...late.map(({ deed }) => deed.took));
+  const count = countEventOccurrences(late);
+  const reporters = getReporterNames(late);
+  const worst = Math.max(...late.map(({ deed: event }) => event.took));
   return {
     cause: "overloaded",
     confidence: reporters.length > 1 ? "likely" : "possible",
@@ -113,17 +116,17 @@ export const diagnoseSlowAcks: DiagnosisRule = (evidence, fmt, name) => {
  * host and do not explain a long outage.
  */
 function stallsExplainOutage(
-  stalls: readonly SourcedFact<"stalled">[],
-  evidence: Evidence,
+  stalls: readonly ReportedEvent<"stalled">[],
+  evidence: IncidentEvidence,
 ): boolean {
   const { outage } = evidence;
   if (outage === undefined) {
     // No probe failed completely. A stall only delays acks, so it explains the incident only if
     // every probe was acked late.
-    return evidence.all("probe").every(({ deed }) => deed.outcome === "late");
+    return evidence.getEvents("probe").every(({ deed: event }) => event.outcome === "late");
   }
-  const covered = stalls.reduce((total, { at, deed }) => {
-    const begin = Math.max(outage.from, at - deed.took);
+  const covered = stalls.reduce((total, { at, deed: event }) => {
+    const begin = Math.max(outage.from, at - event.took);
     return total + Math.max(0, Math.min(outage.until, at) - begin);
   }, 0);
   return covered * 2 >= outage.until - outage.from;
@@ -139,16 +142,19 @@ const stallDescriptions = {
  * Returns true if the subject's own report shows that its agent has been running since before the
  * incident.
  */
-function ranThroughout({ incident, selfReport }: Evidence): boolean {
+function ranThroughout({ incident, selfReport }: IncidentEvidence): boolean {
   if (selfReport === undefined) return false;
-  const started = selfReport.facts.some(
-    ({ at, deed }) => deed.kind === "started" && at >= incident.begin - 1_000,
+  const started = selfReport.events.some(
+    ({ at, deed: event }) => event.kind === "started" && at >= incident.begin - 1_000,
   );
-  return !started && selfReport.reach < incident.begin;
+  return !started && selfReport.historyStart < incident.begin;
 }
 
-function describeSilentConnections(evidence: Evidence, fmt: PhraseFormatter): string | false {
-  const reporters = getReporters(evidence.failedProbes("silent"));
+function describeSilentConnections(
+  evidence: IncidentEvidence,
+  fmt: ExplanationFormatter,
+): string | false {
+  const reporters = getReporterNames(evidence.getFailedProbes("silent"));
   if (reporters.length === 0) return false;
   return `its host accepted connections from ${fmt.names(reporters)}, but the agent did not respond`;
 }
@@ -157,8 +163,11 @@ function describeSilentConnections(evidence: Evidence, fmt: PhraseFormatter): st
  * Describes the subject's last ack before the first failed probe, or returns false if there is
  * none.
  */
-export function describeLastAck(evidence: Evidence, fmt: PhraseFormatter): string | false {
-  const missedAt = evidence.probes("lost")[0]?.at ?? evidence.incident.begin;
+export function describeLastAck(
+  evidence: IncidentEvidence,
+  fmt: ExplanationFormatter,
+): string | false {
+  const missedAt = evidence.getProbes("lost")[0]?.at ?? evidence.incident.begin;
   const [last] = evidence.peerReports
     .flatMap(({ from, roundTrips }) => roundTrips.map((trip) => ({ ...trip, from })))
     .filter(({ at }) => at <= missedAt)
