@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { rpcPort } from "#harness/agent-process.js";
 import { withDeadline } from "#harness/waiting.js";
-import { packValues, ValueReader } from "#rpc/framing.js";
+import { MsgpackStreamReader, packValues } from "#rpc/framing.js";
 
 /** A fixed sequence number keeps all responses the same length. */
 const seq = 7;
@@ -69,7 +69,7 @@ export class MembersProbe {
 
   /** Reads `values` msgpack values and resolves with their total size in bytes. */
   async #read(values: number): Promise<number> {
-    const reader = new ValueReader(maxResponseBytes);
+    const reader = new MsgpackStreamReader(maxResponseBytes);
     let bytes = 0;
     let remaining = values;
     while (remaining > 0) {

@@ -3,7 +3,7 @@ import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { collectResponses, type QueryRequest, queryMembers } from "../rpc/query-members.js";
+import { collectQueryResponses, type QueryRequest, queryMembers } from "../rpc/query-members.js";
 
 /** Returns the agent's node name. */
 export async function fetchNodeName(
@@ -37,5 +37,5 @@ export function queryPeers(
   request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {
   const limited = { ...request, timeout: seconds(3), afterAck: 500 };
-  return withErrorPrefixAsync("Error sending query", () => collectResponses(agent, limited));
+  return withErrorPrefixAsync("Error sending query", () => collectQueryResponses(agent, limited));
 }

@@ -2,7 +2,7 @@ import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { AgentSetup, ApplicationState } from "../observe/setup.js";
-import type { Stats } from "../rpc/api.js";
+import type { RpcStats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
 import type { ClusterCheckContext } from "./cluster.js";
 import type { Finding } from "./finding.js";
@@ -12,7 +12,7 @@ import { PeerClient } from "./peer-client.js";
 
 /** An open RPC connection to a running agent, together with the state that the agent reported. */
 export interface AgentConnection extends ClusterCheckContext {
-  readonly stats: Stats;
+  readonly stats: RpcStats;
   /** Undefined for a Serf agent, which does not support the `setup` command. */
   readonly setup: AgentSetup | undefined;
   readonly handlerStates: readonly HandlerState[] | undefined;

@@ -11,7 +11,7 @@ import {
 import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
 import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import type { RpcClient } from "../rpc/client.js";
-import { collectResponses, queryMembers } from "../rpc/query-members.js";
+import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, onHost } from "./finding.js";
 
@@ -75,7 +75,10 @@ export class PeerClient {
 
   /** Returns the status of the local agent's balancers. The agent must manage at least one. */
   async queryBalancerStatus(): Promise<readonly StatusResponse[]> {
-    const responses = await collectResponses(this.#agent, createQuery([this.#self], "lb-status"));
+    const responses = await collectQueryResponses(
+      this.#agent,
+      createQuery([this.#self], "lb-status"),
+    );
     return [...responses.values()].flatMap(parseStatusResponses);
   }
 

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
-import { clientIp, createTokenVerifier } from "../rpc/listener.js";
+import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 
@@ -49,7 +49,7 @@ export function rejectIfBacklogged({ site }: HttpExchange): void {
  */
 export function requireToken({ connection, incoming, site }: HttpExchange, path: string): void {
   if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
-  const client = connection.isTrusted ? "unix socket" : clientIp(incoming.socket);
+  const client = connection.isTrusted ? "unix socket" : getClientIp(incoming.socket);
   site.host.log.info({ client, path }, "http write request");
 }
 

@@ -14,7 +14,7 @@ import { formatHostPort } from "../base/address.js";
 import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import { bind } from "../rpc/listener.js";
+import { bindServer } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
@@ -199,12 +199,12 @@ async function listenAt(server: Server, address: HttpAddress): Promise<string> {
   if (address.kind === "unix") {
     const { path } = address;
     await removeStaleSocket(path);
-    await withPrivateUmask(() => bind(server, { path }));
+    await withPrivateUmask(() => bindServer(server, { path }));
     chmodSync(path, 0o600);
     return `unix:${path}`;
   }
   const { host, port } = address;
-  return formatHostPort(host, await bind(server, { host, port }));
+  return formatHostPort(host, await bindServer(server, { host, port }));
 }
 
 /**

@@ -7,7 +7,7 @@ import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
 import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
-import { parseJoinFailures, rpcErrorCode } from "../rpc/errors.js";
+import { getRpcErrorCode, parseJoinFailures } from "../rpc/errors.js";
 import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.js";
 import {
   encodePayload,
@@ -47,7 +47,7 @@ export function toRpcMemberFilter({
   };
 }
 
-export function toPublicStats(sections: rpc.Stats): Stats {
+export function toPublicStats(sections: rpc.RpcStats): Stats {
   return toFrozenRecord([...sections].map(([name, pairs]) => [name, toFrozenRecord(pairs)]));
 }
 
@@ -171,7 +171,7 @@ export function rethrowJoinError(cause: unknown): never {
  */
 export function rethrowWithRpcCode(thrown: unknown): never {
   const error = asOperatorError(thrown);
-  throw withFallbackCode(error, rpcErrorCode(error.message));
+  throw withFallbackCode(error, getRpcErrorCode(error.message));
 }
 
 /** Calls the embedded agent synchronously. Errors pass through {@link rethrowWithRpcCode}. */

@@ -2,7 +2,7 @@
 import { OperatorError } from "../base/errors.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { RpcClient as WireClient } from "../rpc/client.js";
-import type { RpcTarget } from "../rpc/connection.js";
+import type { RpcConnectOptions } from "../rpc/connection.js";
 import {
   type Payload,
   validateBoolean,
@@ -300,7 +300,10 @@ function toStreamFilter(name: EventName): string {
 /**
  * Validates and parses the connection options. Throws {@link OperatorError} if they are invalid.
  */
-function parseRpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): RpcTarget {
+function parseRpcTarget({
+  address = "127.0.0.1:7373",
+  authKey = "",
+}: RpcAddress): RpcConnectOptions {
   if (typeof authKey !== "string")
     throw new OperatorError('"authKey" must be a string', { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });
   const [, bracketed, plain, digits] =

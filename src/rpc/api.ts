@@ -61,7 +61,7 @@ export type RpcQueryReply =
 export type QueryRecord = RpcQueryReply | { readonly kind: "done" };
 
 /** Returns the report for a key operation that was rejected before it was sent to any member. */
-export function rejectedKeyReport(error: string): KeyReport {
+export function createRejectedKeyReport(error: string): KeyReport {
   const counts = { numNodes: 0, numResponses: 0, numErrors: 0 };
   return { messages: new Map(), keys: new Map(), ...counts, error };
 }
@@ -73,7 +73,7 @@ export interface RpcCoordinate extends VivaldiPosition {
   readonly error: number;
 }
 
-export type Stats = ReadonlyMap<string, ReadonlyMap<string, string>>;
+export type RpcStats = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
 /** Cancels a subscription. Idempotent. */
 export type Unsubscribe = () => void;
@@ -99,7 +99,7 @@ export interface RpcApi {
   /** Removes the tags in `remove`, then applies `set`. */
   setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void>;
   userEvent(name: string, payload: Bytes, coalesce: boolean): void;
-  stats(): Stats;
+  stats(): RpcStats;
   /**
    * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
    * `OperatorError("Invalid event filter")` if it is malformed.

@@ -10,11 +10,16 @@ import type {
   RpcEvent,
   RpcQueryParams,
   RpcQueryReply,
-  Stats,
+  RpcStats,
 } from "./api.js";
-import { RpcConnection, type RpcTarget } from "./connection.js";
+import { RpcConnection, type RpcConnectOptions } from "./connection.js";
 import { toRpcError } from "./errors.js";
-import { eventRecord, logRecord, queryRecord, rpcErrors } from "./messages.js";
+import {
+  eventRecordCodec,
+  logRecordCodec,
+  queryRecordCodec,
+  rpcErrorMessages,
+} from "./messages.js";
 
 /** A running query that the agent has accepted. */
 export interface RemoteQuery {
@@ -46,7 +51,7 @@ export class RpcClient {
   #isSerf: boolean | undefined;
 
   /** Connects, performs the handshake and authenticates. */
-  static async connect(target: RpcTarget): Promise<RpcClient> {
+  static async connect(target: RpcConnectOptions): Promise<RpcClient> {
     return new RpcClient(await RpcConnection.open(target));
   }
 
@@ -89,7 +94,7 @@ export class RpcClient {
     await this.#connection.call("event", { coalesce, name, payload });
   }
 
-  async stats(): Promise<Stats> {
+  async stats(): Promise<RpcStats> {
     return await this.#connection.call("stats", undefined);
   }
 
@@ -98,13 +103,13 @@ export class RpcClient {
    * {@link stop}.
    */
   async stream(filter: string, listener: (event: RpcEvent) => void): Promise<number> {
-    const onRecord = (record: unknown): void => listener(eventRecord.decode(record));
+    const onRecord = (record: unknown): void => listener(eventRecordCodec.decode(record));
     return await this.#connection.subscribe("stream", filter, { onRecord });
   }
 
   /** Streams the agent's log, starting with its buffered lines. */
   async monitor(level: string, listener: (line: string) => void): Promise<number> {
-    const onRecord = (record: unknown): void => listener(logRecord.decode(record));
+    const onRecord = (record: unknown): void => listener(logRecordCodec.decode(record));
     return await this.#connection.subscribe("monitor", level, { onRecord });
   }
 
@@ -127,7 +132,7 @@ export class RpcClient {
     // Avoid an unhandled rejection: a caller that stops the query does not await `done`.
     const ended = done.promise.catch(() => {});
     const onRecord = (value: unknown, seq: number): void => {
-      const record = queryRecord.decode(value);
+      const record = queryRecordCodec.decode(value);
       if (record.kind === "done") {
         connection.unsubscribe(seq);
         done.resolve();
@@ -187,7 +192,7 @@ export class RpcClient {
     if (this.#isSerf) throw new UnknownTopicError(topic);
     const body = { body: JSON.stringify(request), topic };
     const { body: response, error } = await this.#connection.sendRequest("ask", body, timeout);
-    if (error === rpcErrors.command) throw new UnknownTopicError(topic);
+    if (error === rpcErrorMessages.command) throw new UnknownTopicError(topic);
     if (error !== "" || response === undefined) throw toRpcError(error);
     return JSON.parse(response) as IntrospectionTopics[Name]["answer"];
   }
@@ -216,6 +221,6 @@ export class RpcClient {
  * Returns true if the stats come from a Serf agent. Serf reports a Go version as its runtime
  * version, whereas gossipd reports a Node.js version.
  */
-function isSerf(stats: Stats): boolean {
+function isSerf(stats: RpcStats): boolean {
   return /^go\d/.test(stats.get("runtime")?.get("version") ?? "");
 }

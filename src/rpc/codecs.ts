@@ -3,7 +3,7 @@ import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
 
 /** Converts a value to and from its representation in Serf's RPC protocol. */
-export interface Codec<T> {
+export interface RpcCodec<T> {
   /** Returns the value to pass to msgpackr. */
   encode(value: T): unknown;
   /**
@@ -17,7 +17,7 @@ export interface Codec<T> {
   readonly wireName?: string;
 }
 
-export function throwExpected(type: string, field?: string): never {
+export function throwTypeMismatch(type: string, field?: string): never {
   throw new FramingError(field === undefined ? `expected ${type}` : `${field}: expected ${type}`);
 }
 
@@ -25,7 +25,9 @@ export function throwExpected(type: string, field?: string): never {
  * Creates a codec for a map with fixed keys. List the fields in wire order, which is the byte order
  * of Serf's field names. Unknown keys are ignored.
  */
-export function struct<T>(codecs: { readonly [Key in keyof T]: Codec<T[Key]> }): Codec<T> {
+export function structCodec<T>(
+  codecs: { readonly [Key in keyof T]: RpcCodec<T[Key]> },
+): RpcCodec<T> {
   const fields = (Object.keys(codecs) as (keyof T & string)[]).map((key) => {
     const codec = codecs[key];
     return { key, codec, name: codec.wireName ?? key.charAt(0).toUpperCase() + key.slice(1) };
@@ -37,7 +39,7 @@ export function struct<T>(codecs: { readonly [Key in keyof T]: Codec<T[Key]> }):
       return map;
     },
     decode(value) {
-      const map = asMap(value);
+      const map = decodeMap(value);
       const decoded = {} as T;
       for (const { codec, key, name } of fields) decoded[key] = codec.decode(map.get(name), name);
       return decoded;
@@ -45,19 +47,19 @@ export function struct<T>(codecs: { readonly [Key in keyof T]: Codec<T[Key]> }):
   };
 }
 
-export function withWireName<T>(wireName: string, codec: Codec<T>): Codec<T> {
+export function withWireName<T>(wireName: string, codec: RpcCodec<T>): RpcCodec<T> {
   return { ...codec, wireName };
 }
 
 /** Creates a codec that wraps its value in a map with a single key. */
-export function singleField<T>(name: string, codec: Codec<T>): Codec<T> {
+export function singleFieldCodec<T>(name: string, codec: RpcCodec<T>): RpcCodec<T> {
   return {
     encode: (value) => ({ [name]: codec.encode(value) }),
-    decode: (value) => codec.decode(asMap(value).get(name), name),
+    decode: (value) => codec.decode(decodeMap(value).get(name), name),
   };
 }
 
-export function mapOf<T>(item: Codec<T>): Codec<ReadonlyMap<string, T>> {
+export function mapCodec<T>(item: RpcCodec<T>): RpcCodec<ReadonlyMap<string, T>> {
   return {
     encode: (map) =>
       new Map(
@@ -65,19 +67,19 @@ export function mapOf<T>(item: Codec<T>): Codec<ReadonlyMap<string, T>> {
       ),
     decode(value, field) {
       const map = new Map<string, T>();
-      for (const [key, element] of asMap(value, field))
+      for (const [key, element] of decodeMap(value, field))
         map.set(asString(key, field), item.decode(element, field));
       return map;
     },
   };
 }
 
-export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
+export function listCodec<T>(item: RpcCodec<T>): RpcCodec<readonly T[]> {
   return {
     encode: (list) => list.map(item.encode),
     decode(value, field) {
       const list = value ?? [];
-      if (!Array.isArray(list)) throwExpected("a list", field);
+      if (!Array.isArray(list)) throwTypeMismatch("a list", field);
       return list.map((element) => item.decode(element, field));
     },
   };
@@ -87,39 +89,39 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
  * Codec for strings. Invalid UTF-8 in a name is encoded as U+FFFD, because other clients could not
  * decode it.
  */
-export const stringCodec: Codec<string> = {
+export const stringCodec: RpcCodec<string> = {
   encode: (value) => (/[\ud800-\udfff]/.test(value) ? Buffer.from(value).toString() : value),
   decode: (value, field) => asString(value ?? "", field),
 };
 
-export const stringListCodec: Codec<readonly string[]> = {
-  ...listOf(stringCodec),
+export const stringListCodec: RpcCodec<readonly string[]> = {
+  ...listCodec(stringCodec),
   encode: (list) => (list.length === 0 ? null : list.map(stringCodec.encode)),
 };
 
-export const stringMapCodec = mapOf(stringCodec);
+export const stringMapCodec = mapCodec(stringCodec);
 
 /**
  * Codec for binary data. It also decodes a string or an array of byte values, which some peers send
  * instead.
  */
-export const bytesCodec: Codec<Bytes> = {
+export const bytesCodec: RpcCodec<Bytes> = {
   encode: (value) => (value.length === 0 ? null : value),
   decode(value, field) {
     if (value instanceof Uint8Array) return value;
     if (typeof value === "string") return Buffer.from(value);
     const list = value ?? [];
     const isByte = (item: number): boolean => Number.isInteger(item) && item >= 0 && item <= 255;
-    if (!Array.isArray(list) || !list.every(isByte)) throwExpected("bytes", field);
+    if (!Array.isArray(list) || !list.every(isByte)) throwTypeMismatch("bytes", field);
     return Uint8Array.from(list);
   },
 };
 
-export const booleanCodec: Codec<boolean> = {
+export const booleanCodec: RpcCodec<boolean> = {
   encode: (value) => value,
   decode(value, field) {
     const raw = value ?? false;
-    if (typeof raw !== "boolean" && raw !== 0 && raw !== 1) throwExpected("a boolean", field);
+    if (typeof raw !== "boolean" && raw !== 0 && raw !== 1) throwTypeMismatch("a boolean", field);
     return Boolean(raw);
   },
 };
@@ -128,10 +130,10 @@ export const booleanCodec: Codec<boolean> = {
  * The sequence number that a client assigns to a request. The response and any stream records echo
  * it.
  */
-export type Sequence = number | bigint;
+export type RpcSequenceNumber = number | bigint;
 
 /** An integer codec that round-trips values of any size exactly. */
-export const sequenceCodec: Codec<Sequence> = {
+export const sequenceCodec: RpcCodec<RpcSequenceNumber> = {
   // msgpackr encodes a number that needs 8 bytes as a float, which Serf rejects for an integer
   // field.
   encode: (value) => (value < 2 ** 32 && value >= -(2 ** 31) ? value : BigInt(value)),
@@ -139,20 +141,20 @@ export const sequenceCodec: Codec<Sequence> = {
 };
 
 /** An integer codec that rounds values above 2^53. */
-export const integerCodec: Codec<number> = {
+export const integerCodec: RpcCodec<number> = {
   encode: sequenceCodec.encode,
   decode: (value, field) => Number(asInteger(value ?? 0, field)),
 };
 
 /** A map from strings to integers. Nil values are rejected. */
-export const countMapCodec = mapOf({
+export const countMapCodec = mapCodec({
   ...integerCodec,
   decode: (value, field) => Number(asInteger(value, field)),
 });
 
-function asInteger(value: unknown, field?: string): Sequence {
+function asInteger(value: unknown, field?: string): RpcSequenceNumber {
   if (typeof value === "number" && Number.isInteger(value)) return value;
-  if (typeof value !== "bigint") throwExpected("an integer", field);
+  if (typeof value !== "bigint") throwTypeMismatch("an integer", field);
   return Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
@@ -161,10 +163,10 @@ function asString(value: unknown, field?: string): string {
   if (typeof value === "string") return value;
   return value instanceof Uint8Array
     ? Buffer.from(value).toString()
-    : throwExpected("a string", field);
+    : throwTypeMismatch("a string", field);
 }
 
-export function asMap(value: unknown, field?: string): ReadonlyMap<unknown, unknown> {
+export function decodeMap(value: unknown, field?: string): ReadonlyMap<unknown, unknown> {
   const map = value ?? new Map();
-  return map instanceof Map ? map : throwExpected("a map", field);
+  return map instanceof Map ? map : throwTypeMismatch("a map", field);
 }

@@ -7,19 +7,19 @@ import { getErrorMessage, OperatorError, type OperatorErrorCode } from "../base/
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { toRpcError } from "./errors.js";
-import { FramingError, ValueReader } from "./framing.js";
+import { FramingError, MsgpackStreamReader } from "./framing.js";
 import {
-  commands,
-  noBody,
+  emptyBodyCodec,
   packMessage,
-  type RequestBody,
-  type ResponseBody,
   type RpcCommand,
-  requestHeader,
-  responseHeader,
-  rpcErrors,
+  type RpcRequestBody,
+  type RpcResponseBody,
+  requestHeaderCodec,
+  responseHeaderCodec,
+  rpcCommandCodecs,
+  rpcErrorMessages,
+  rpcSocketOptions,
   rpcVersion,
-  socketOptions,
 } from "./messages.js";
 
 /**
@@ -41,7 +41,7 @@ const rpcTimeouts = {
 
 export type RpcTimeouts = Readonly<typeof rpcTimeouts>;
 
-export interface RpcTarget {
+export interface RpcConnectOptions {
   readonly host: string;
   readonly port: number;
   /** Auth token. Not sent if empty. */
@@ -64,7 +64,7 @@ interface RpcResponse<C extends RpcCommand> {
   /** The agent's error message, or an empty string on success. */
   readonly error: string;
   /** The response body. After an error it is present only for commands that set `hasErrorBody`. */
-  readonly body: ResponseBody<C> | undefined;
+  readonly body: RpcResponseBody<C> | undefined;
 }
 
 /** An in-flight request. Their number is bounded only by the caller's concurrency. */
@@ -81,7 +81,7 @@ export class RpcConnection {
   /** Resolves with the reason when the connection closes. */
   readonly closed: Promise<string>;
   readonly #socket: Socket;
-  readonly #reader = new ValueReader(maxResponseBytes);
+  readonly #reader = new MsgpackStreamReader(maxResponseBytes);
   #lastSeq = 0;
   readonly #pending = new Map<number, PendingRequest>();
   /** Active subscriptions by request sequence number. Bounded by the caller. */
@@ -94,7 +94,7 @@ export class RpcConnection {
   #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
 
   /** Connects, performs the handshake and authenticates. Throws `OperatorError` on failure. */
-  static async open(target: RpcTarget): Promise<RpcConnection> {
+  static async open(target: RpcConnectOptions): Promise<RpcConnection> {
     const timeouts = { ...rpcTimeouts, ...target.timeouts };
     const socket = await dial(target.host, target.port, timeouts.connect);
     const connection = new RpcConnection(socket, timeouts);
@@ -124,13 +124,13 @@ export class RpcConnection {
    */
   async call<C extends RpcCommand>(
     command: C,
-    body: RequestBody<C>,
+    body: RpcRequestBody<C>,
     timeout = this.timeouts.answer,
-  ): Promise<ResponseBody<C>> {
+  ): Promise<RpcResponseBody<C>> {
     const response = await this.sendRequest(command, body, timeout);
     if (response.error !== "") throw toRpcError(response.error);
     // A successful response always includes the body if the command has one.
-    return response.body as ResponseBody<C>;
+    return response.body as RpcResponseBody<C>;
   }
 
   /**
@@ -139,22 +139,24 @@ export class RpcConnection {
    */
   async sendRequest<C extends RpcCommand>(
     command: C,
-    body: RequestBody<C>,
+    body: RpcRequestBody<C>,
     timeout: Millis,
   ): Promise<RpcResponse<C>> {
     if (this.#closeReason !== undefined)
       throw new OperatorError(this.#closeReason, { code: this.#closeCode });
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
-    const { explains, request, response } = commands[command];
-    this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
+    const { hasErrorBody, request, response } = rpcCommandCodecs[command];
+    this.#socket.write(
+      packMessage(requestHeaderCodec.encode({ command, seq }), request.encode(body)),
+    );
     const { promise, reject, resolve } = createDeferred<RpcResponse<C>>();
     const settle = (error: string, value?: unknown): void => {
-      const shouldDecode = value !== undefined && (error === "" || explains);
+      const shouldDecode = value !== undefined && (error === "" || hasErrorBody);
       resolve({ error, body: shouldDecode ? response.decode(value) : undefined });
       this.#pending.delete(seq);
     };
-    this.#pending.set(seq, { hasBody: response !== noBody, settle, reject });
+    this.#pending.set(seq, { hasBody: response !== emptyBodyCodec, settle, reject });
     const timer = this.endAfter(
       timeout,
       `no response from the agent within ${formatDuration(timeout)}`,
@@ -167,7 +169,7 @@ export class RpcConnection {
    */
   async subscribe<C extends "stream" | "monitor" | "query">(
     command: C,
-    body: RequestBody<C>,
+    body: RpcRequestBody<C>,
     subscriber: RecordSubscriber,
   ): Promise<number> {
     const seq = this.#lastSeq + 1;
@@ -244,14 +246,15 @@ export class RpcConnection {
       else this.#subscribers.get(seq)?.onRecord(value, seq);
       return;
     }
-    const { error, seq: echoed } = responseHeader.decode(value);
+    const { error, seq: echoed } = responseHeaderCodec.decode(value);
     const seq = Number(echoed);
     const pending = this.#pending.get(seq);
     if (pending === undefined && !this.#subscribers.has(seq)) {
       throw new FramingError(`unexpected sequence number ${seq}`);
     }
     // After these errors the agent sends no body and closes the connection.
-    const isRejection = error === rpcErrors.authRequired || error === rpcErrors.command;
+    const isRejection =
+      error === rpcErrorMessages.authRequired || error === rpcErrorMessages.command;
     if (pending !== undefined && (!pending.hasBody || isRejection)) pending.settle(error);
     else this.#header = { error, seq };
   }
@@ -261,7 +264,7 @@ export class RpcConnection {
  * Opens a TCP connection. Throws an `OperatorError` with the Go-style message that Serf users know.
  */
 async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
-  const socket = connect({ host, port, ...socketOptions });
+  const socket = connect({ host, port, ...rpcSocketOptions });
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
   const onTimeout = () =>
     socket.destroy(new OperatorError(`${attempt}: i/o timeout`, { code: "GOSSIPD_ERR_TIMEOUT" }));

@@ -2,16 +2,16 @@
 // them. The strings are part of the protocol: Serf and earlier gossipd releases send and match
 // them, so they must not be reworded.
 import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
-import { rpcErrors } from "./messages.js";
+import { rpcErrorMessages } from "./messages.js";
 
 const unknownTopicPrefix = "this agent knows no topic ";
 
 const exactCodes: ReadonlyMap<string, OperatorErrorCode> = new Map([
-  [rpcErrors.authRequired, "GOSSIPD_ERR_AUTH_REQUIRED"],
-  [rpcErrors.authInvalid, "GOSSIPD_ERR_AUTH_INVALID"],
-  [rpcErrors.command, "GOSSIPD_ERR_UNSUPPORTED"],
-  [rpcErrors.version, "GOSSIPD_ERR_UNSUPPORTED"],
-  [rpcErrors.query, "GOSSIPD_ERR_QUERY_EXPIRED"],
+  [rpcErrorMessages.authRequired, "GOSSIPD_ERR_AUTH_REQUIRED"],
+  [rpcErrorMessages.authInvalid, "GOSSIPD_ERR_AUTH_INVALID"],
+  [rpcErrorMessages.command, "GOSSIPD_ERR_UNSUPPORTED"],
+  [rpcErrorMessages.version, "GOSSIPD_ERR_UNSUPPORTED"],
+  [rpcErrorMessages.query, "GOSSIPD_ERR_QUERY_EXPIRED"],
 ]);
 
 /** Every pattern is anchored, because the rest of an error may quote user input. */
@@ -29,18 +29,18 @@ const patternCodes: readonly (readonly [RegExp, OperatorErrorCode])[] = [
 ];
 
 /** Returns the code for an error string of Serf's RPC protocol. */
-export function rpcErrorCode(text: string): OperatorErrorCode {
+export function getRpcErrorCode(text: string): OperatorErrorCode {
   const code = exactCodes.get(text) ?? patternCodes.find(([pattern]) => pattern.test(text))?.[1];
   return code ?? "GOSSIPD_ERR_FAILED";
 }
 
 /** Converts the error string of an RPC response to an error with the same message and a code. */
 export function toRpcError(text: string): OperatorError {
-  return new OperatorError(text, { code: rpcErrorCode(text) });
+  return new OperatorError(text, { code: getRpcErrorCode(text) });
 }
 
 /** Returns the error that an agent sends for an `ask` topic that it does not implement. */
-export function unsupportedTopicError(topic: string): OperatorError {
+export function createUnsupportedTopicError(topic: string): OperatorError {
   return toRpcError(`${unknownTopicPrefix}${topic}`);
 }
 

@@ -34,7 +34,7 @@ const codec = new Packr({
 });
 
 /** A value that is already encoded as msgpack. */
-export class Packed {
+export class PackedMsgpack {
   readonly bytes: Buffer;
 
   constructor(bytes: Buffer) {
@@ -42,35 +42,35 @@ export class Packed {
   }
 
   /** Concatenates the encodings of `values`. */
-  static of(values: readonly unknown[]): Packed {
+  static of(values: readonly unknown[]): PackedMsgpack {
     const parts = values.map((value) =>
-      value instanceof Packed ? value.bytes : codec.pack(value),
+      value instanceof PackedMsgpack ? value.bytes : codec.pack(value),
     );
-    return new Packed(Buffer.concat(parts));
+    return new PackedMsgpack(Buffer.concat(parts));
   }
 }
 
 export function packValues(...values: readonly unknown[]): Buffer {
-  return Packed.of(values).bytes;
+  return PackedMsgpack.of(values).bytes;
 }
 
 /** Returns the msgpack header for an array of `length` elements. */
-export function packArrayHeader(length: number): Packed {
-  if (length < 0x10) return new Packed(Buffer.of(0x90 + length));
+export function packArrayHeader(length: number): PackedMsgpack {
+  if (length < 0x10) return new PackedMsgpack(Buffer.of(0x90 + length));
   const head = length < 0x1_0000 ? Buffer.alloc(3, 0xdc) : Buffer.alloc(5, 0xdd);
   head.writeUIntBE(length, 1, head.length - 1);
-  return new Packed(head);
+  return new PackedMsgpack(head);
 }
 
 /** Returns the msgpack header for a map of at most 15 entries. */
-export function packMapHeader(entries: number): Packed {
-  return new Packed(Buffer.of(0x80 + entries));
+export function packMapHeader(entries: number): PackedMsgpack {
+  return new PackedMsgpack(Buffer.of(0x80 + entries));
 }
 
-export function packFloat64(value: number): Packed {
+export function packFloat64(value: number): PackedMsgpack {
   const bytes = Buffer.alloc(9, 0xcb);
   bytes.writeDoubleBE(value, 1);
-  return new Packed(bytes);
+  return new PackedMsgpack(bytes);
 }
 
 /**
@@ -83,7 +83,7 @@ export function packFloat64(value: number): Packed {
  * A string that is not valid UTF-8 is decoded as bytes, because clients without a binary type send
  * payloads as strings.
  */
-export class ValueReader {
+export class MsgpackStreamReader {
   readonly #maxValueBytes: number;
   /** Holds at most one incomplete value and one chunk. */
   #buffer = Buffer.alloc(0);

@@ -12,7 +12,7 @@ type ServerAddress = { readonly host: string; readonly port: number } | { readon
  * Starts listening and resolves with the bound port, or 0 for a Unix socket. Throws `OperatorError`
  * on failure.
  */
-export async function bind(server: Server, address: ServerAddress): Promise<number> {
+export async function bindServer(server: Server, address: ServerAddress): Promise<number> {
   await once(server.listen(address), "listening").catch((cause: unknown) => {
     const name =
       "path" in address
@@ -27,7 +27,7 @@ export async function bind(server: Server, address: ServerAddress): Promise<numb
   return typeof bound === "object" && bound !== null ? bound.port : 0;
 }
 
-export function clientIp({ remoteAddress = "" }: Socket): string {
+export function getClientIp({ remoteAddress = "" }: Socket): string {
   return normalizeIp(remoteAddress) ?? remoteAddress;
 }
 

@@ -2,29 +2,29 @@ import { weakMemoize } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQueryParams, Stats } from "./api.js";
+import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQueryParams, RpcStats } from "./api.js";
 import {
-  asMap,
   booleanCodec,
   bytesCodec,
-  type Codec,
   countMapCodec,
+  decodeMap,
   integerCodec,
-  listOf,
-  mapOf,
-  type Sequence,
+  listCodec,
+  mapCodec,
+  type RpcCodec,
+  type RpcSequenceNumber,
   sequenceCodec,
-  singleField,
+  singleFieldCodec,
   stringCodec,
   stringListCodec,
   stringMapCodec,
-  struct,
-  throwExpected,
+  structCodec,
+  throwTypeMismatch,
   withWireName,
 } from "./codecs.js";
 import {
   FramingError,
-  Packed,
+  PackedMsgpack,
   packArrayHeader,
   packFloat64,
   packMapHeader,
@@ -47,10 +47,10 @@ export function checkRelayFactor(factor: number): void {
 }
 
 /** Socket options for both client and server. TCP keepalive starts after 30 s without traffic. */
-export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
+export const rpcSocketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
 
 /** Error messages that clients match by text, so they must not change. */
-export const rpcErrors = {
+export const rpcErrorMessages = {
   handshakeRequired: "Handshake required",
   handshakeRepeated: "Handshake already performed",
   version: "Unsupported IPC version",
@@ -62,14 +62,14 @@ export const rpcErrors = {
   query: "No pending queries matching ID",
 } as const;
 
-export const requestHeader = struct({ command: stringCodec, seq: sequenceCodec });
-export const responseHeader = struct({ error: stringCodec, seq: sequenceCodec });
+export const requestHeaderCodec = structCodec({ command: stringCodec, seq: sequenceCodec });
+export const responseHeaderCodec = structCodec({ error: stringCodec, seq: sequenceCodec });
 
 /**
  * Encodes a response or stream record, with a header that carries the request's sequence number.
  */
-export function packResponse(seq: Sequence, error: string, body?: unknown): Uint8Array {
-  return packMessage(responseHeader.encode({ error, seq }), body);
+export function packResponse(seq: RpcSequenceNumber, error: string, body?: unknown): Uint8Array {
+  return packMessage(responseHeaderCodec.encode({ error, seq }), body);
 }
 
 export function packMessage(header: unknown, body: unknown): Uint8Array {
@@ -77,9 +77,12 @@ export function packMessage(header: unknown, body: unknown): Uint8Array {
 }
 
 /** Codec for a message that has a header but no body. */
-export const noBody: Codec<undefined> = { encode: () => undefined, decode: () => undefined };
+export const emptyBodyCodec: RpcCodec<undefined> = {
+  encode: () => undefined,
+  decode: () => undefined,
+};
 
-const flatMember = struct({
+const flatMember = structCodec({
   addr: bytesCodec,
   delegateCur: integerCodec,
   delegateMax: integerCodec,
@@ -93,7 +96,7 @@ const flatMember = struct({
   tags: stringMapCodec,
 });
 
-const member: Codec<Member> = {
+const member: RpcCodec<Member> = {
   encode: ({ address, delegate, protocol, ...rest }) =>
     flatMember.encode({
       ...rest,
@@ -123,50 +126,57 @@ const member: Codec<Member> = {
  * Returns a member's encoding. Memoised, because clients list members more often than members
  * change.
  */
-const packMember = weakMemoize((entry: Member) => Packed.of([member.encode(entry)]));
+const packMember = weakMemoize((entry: Member) => PackedMsgpack.of([member.encode(entry)]));
 
 /**
  * Codec for a member list. As in Serf, an empty list is never encoded as nil, because clients in
  * other languages iterate it without a check.
  */
-const members: Codec<readonly Member[]> = {
-  ...singleField("Members", listOf(member)),
+const members: RpcCodec<readonly Member[]> = {
+  ...singleFieldCodec("Members", listCodec(member)),
   encode: (list) =>
-    Packed.of([packMapHeader(1), "Members", packArrayHeader(list.length), ...list.map(packMember)]),
+    PackedMsgpack.of([
+      packMapHeader(1),
+      "Members",
+      packArrayHeader(list.length),
+      ...list.map(packMember),
+    ]),
 };
 
-const sections = mapOf(stringMapCodec);
+const sections = mapCodec(stringMapCodec);
 
-const stats: Codec<Stats> = {
+const stats: RpcCodec<RpcStats> = {
   encode: sections.encode,
   decode: (value = new Map()) =>
-    value instanceof Map ? sections.decode(value, "section") : throwExpected("a map of sections"),
+    value instanceof Map
+      ? sections.decode(value, "section")
+      : throwTypeMismatch("a map of sections"),
 };
 
 /**
  * Codec for a coordinate response. It is encoded manually because Serf sends every number as a
  * float64, whereas msgpackr would encode whole numbers as integers.
  */
-const coordinate: Codec<RpcCoordinate | undefined> = {
+const coordinate: RpcCodec<RpcCoordinate | undefined> = {
   encode(coord) {
     const { adjustment = 0, error = 0, height = 0, vec } = coord ?? {};
     const fields = {
       Adjustment: packFloat64(adjustment),
       Error: packFloat64(error),
       Height: packFloat64(height),
-      Vec: vec && Packed.of([packArrayHeader(vec.length), ...vec.map(packFloat64)]),
+      Vec: vec && PackedMsgpack.of([packArrayHeader(vec.length), ...vec.map(packFloat64)]),
     };
-    const point = Packed.of([packMapHeader(4), ...Object.entries(fields).flat()]);
-    return Packed.of([packMapHeader(2), "Coord", point, "Ok", coord !== undefined]);
+    const point = PackedMsgpack.of([packMapHeader(4), ...Object.entries(fields).flat()]);
+    return PackedMsgpack.of([packMapHeader(2), "Coord", point, "Ok", coord !== undefined]);
   },
   decode(value) {
-    if (!singleField("Ok", booleanCodec).decode(value)) return undefined;
-    const point = asMap(value).get("Coord");
-    if (!(point instanceof Map)) throwExpected("a map", "Coord");
+    if (!singleFieldCodec("Ok", booleanCodec).decode(value)) return undefined;
+    const point = decodeMap(value).get("Coord");
+    if (!(point instanceof Map)) throwTypeMismatch("a map", "Coord");
     const vec: unknown = point.get("Vec");
-    if (!Array.isArray(vec)) throwExpected("a list", "Vec");
+    if (!Array.isArray(vec)) throwTypeMismatch("a list", "Vec");
     const float = (field: string, raw: unknown = point.get(field)): number =>
-      typeof raw === "number" ? raw : throwExpected("a number", field);
+      typeof raw === "number" ? raw : throwTypeMismatch("a number", field);
     return {
       adjustment: float("Adjustment"),
       error: float("Error"),
@@ -182,7 +192,7 @@ const coordinate: Codec<RpcCoordinate | undefined> = {
  */
 const minQueryTimeout: Millis = 1;
 
-const queryParams = struct<RpcQueryParams>({
+const queryParams = structCodec<RpcQueryParams>({
   filterNodes: stringListCodec,
   filterTags: stringMapCodec,
   name: stringCodec,
@@ -208,99 +218,102 @@ const keyResponseFields = {
 };
 const noKeys: typeof countMapCodec = { encode: () => null, decode: () => new Map() };
 const keyChange = {
-  request: singleField("Key", stringCodec),
-  response: struct({ keys: noKeys, ...keyResponseFields }),
-  explains: true,
+  request: singleFieldCodec("Key", stringCodec),
+  response: structCodec({ keys: noKeys, ...keyResponseFields }),
+  hasErrorBody: true,
 };
 
 const commandCodecs = {
   // A gossipd extension; Serf responds with "Unsupported command". Both bodies are JSON (see
   // observe/topics.ts).
   ask: {
-    request: struct({ body: stringCodec, topic: stringCodec }),
-    response: singleField("Body", stringCodec),
+    request: structCodec({ body: stringCodec, topic: stringCodec }),
+    response: singleFieldCodec("Body", stringCodec),
   },
-  auth: { request: singleField("AuthKey", stringCodec), response: noBody },
+  auth: { request: singleFieldCodec("AuthKey", stringCodec), response: emptyBodyCodec },
   event: {
-    request: struct({ coalesce: booleanCodec, name: stringCodec, payload: bytesCodec }),
-    response: noBody,
+    request: structCodec({ coalesce: booleanCodec, name: stringCodec, payload: bytesCodec }),
+    response: emptyBodyCodec,
   },
-  "force-leave": { request: struct({ node: stringCodec, prune: booleanCodec }), response: noBody },
-  "get-coordinate": { request: singleField("Node", stringCodec), response: coordinate },
-  handshake: { request: singleField("Version", integerCodec), response: noBody },
+  "force-leave": {
+    request: structCodec({ node: stringCodec, prune: booleanCodec }),
+    response: emptyBodyCodec,
+  },
+  "get-coordinate": { request: singleFieldCodec("Node", stringCodec), response: coordinate },
+  handshake: { request: singleFieldCodec("Version", integerCodec), response: emptyBodyCodec },
   "install-key": keyChange,
   join: {
-    request: struct({ existing: stringListCodec, replay: booleanCodec }),
-    response: singleField("Num", integerCodec),
+    request: structCodec({ existing: stringListCodec, replay: booleanCodec }),
+    response: singleFieldCodec("Num", integerCodec),
   },
-  leave: { request: noBody, response: noBody },
+  leave: { request: emptyBodyCodec, response: emptyBodyCodec },
   "list-keys": {
-    request: noBody,
-    response: struct({ keys: countMapCodec, ...keyResponseFields }),
-    explains: true,
+    request: emptyBodyCodec,
+    response: structCodec({ keys: countMapCodec, ...keyResponseFields }),
+    hasErrorBody: true,
   },
-  members: { request: noBody, response: members },
+  members: { request: emptyBodyCodec, response: members },
   "members-filtered": {
-    request: struct({ name: stringCodec, status: stringCodec, tags: stringMapCodec }),
+    request: structCodec({ name: stringCodec, status: stringCodec, tags: stringMapCodec }),
     response: members,
   },
-  monitor: { request: singleField("LogLevel", stringCodec), response: noBody },
-  query: { request: queryParams, response: noBody },
+  monitor: { request: singleFieldCodec("LogLevel", stringCodec), response: emptyBodyCodec },
+  query: { request: queryParams, response: emptyBodyCodec },
   "remove-key": keyChange,
   respond: {
-    request: struct({ id: withWireName("ID", integerCodec), payload: bytesCodec }),
-    response: noBody,
+    request: structCodec({ id: withWireName("ID", integerCodec), payload: bytesCodec }),
+    response: emptyBodyCodec,
   },
-  stats: { request: noBody, response: stats },
-  stop: { request: singleField("Stop", sequenceCodec), response: noBody },
-  stream: { request: singleField("Type", stringCodec), response: noBody },
+  stats: { request: emptyBodyCodec, response: stats },
+  stop: { request: singleFieldCodec("Stop", sequenceCodec), response: emptyBodyCodec },
+  stream: { request: singleFieldCodec("Type", stringCodec), response: emptyBodyCodec },
   tags: {
-    request: struct({ deleteTags: stringListCodec, tags: stringMapCodec }),
-    response: noBody,
+    request: structCodec({ deleteTags: stringListCodec, tags: stringMapCodec }),
+    response: emptyBodyCodec,
   },
   "use-key": keyChange,
 };
 
 type Bodies = typeof commandCodecs;
 export type RpcCommand = keyof Bodies;
-export type RequestBody<C extends RpcCommand> = ReturnType<Bodies[C]["request"]["decode"]>;
-export type ResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"]["decode"]>;
+export type RpcRequestBody<C extends RpcCommand> = ReturnType<Bodies[C]["request"]["decode"]>;
+export type RpcResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"]["decode"]>;
 
 /** The request and response body codecs of every command, shared by client and server. */
-export const commands: {
+export const rpcCommandCodecs: {
   readonly [C in RpcCommand]: {
-    readonly request: Codec<RequestBody<C>>;
+    readonly request: RpcCodec<RpcRequestBody<C>>;
     /** Codec for the response body, which is sent even after an error. */
-    readonly response: Codec<ResponseBody<C>>;
+    readonly response: RpcCodec<RpcResponseBody<C>>;
     /** Whether the body of an error response carries details. */
-    readonly explains?: boolean;
+    readonly hasErrorBody?: boolean;
   };
 } = commandCodecs;
 
-export function isCommandName(name: string): name is RpcCommand {
-  return Object.hasOwn(commands, name);
+export function isRpcCommand(name: string): name is RpcCommand {
+  return Object.hasOwn(rpcCommandCodecs, name);
 }
 
-export const logRecord = singleField("Log", stringCodec);
+export const logRecordCodec = singleFieldCodec("Log", stringCodec);
 
 const broadcast = {
   ltime: withWireName("LTime", integerCodec),
   name: stringCodec,
   payload: bytesCodec,
 };
-const memberEvent = struct({ event: stringCodec, members: listOf(member) });
-const userEvent = struct({
+const memberEvent = structCodec({ event: stringCodec, members: listCodec(member) });
+const userEvent = structCodec({
   coalesce: booleanCodec,
   kind: withWireName("Event", stringCodec),
   ...broadcast,
 });
-const queryEvent = struct({
+const queryEvent = structCodec({
   kind: withWireName("Event", stringCodec),
   id: withWireName("ID", integerCodec),
   ...broadcast,
 });
 
-export const eventRecord: Codec<RpcEvent> = {
+export const eventRecordCodec: RpcCodec<RpcEvent> = {
   encode(event) {
     if (event.kind === "member") return memberEvent.encode(event);
     return event.kind === "user" ? userEvent.encode(event) : queryEvent.encode(event);
@@ -313,14 +326,14 @@ export const eventRecord: Codec<RpcEvent> = {
   },
 };
 
-const replyRecord = struct({
+const replyRecord = structCodec({
   from: stringCodec,
   payload: bytesCodec,
   kind: withWireName("Type", stringCodec),
 });
 const noPayload = new Uint8Array(0);
 
-export const queryRecord: Codec<QueryRecord> = {
+export const queryRecordCodec: RpcCodec<QueryRecord> = {
   encode: (record) => replyRecord.encode({ from: "", payload: noPayload, ...record }),
   decode(value) {
     const { from, kind, payload } = replyRecord.decode(value);

@@ -73,7 +73,7 @@ export async function queryMembers(
 }
 
 /** Runs {@link queryMembers} and returns the response payloads by member name. */
-export async function collectResponses(
+export async function collectQueryResponses(
   agent: Pick<RpcClient, "query">,
   request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {

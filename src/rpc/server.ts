@@ -5,9 +5,9 @@ import { getErrorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
-import { bind, clientIp, createTokenVerifier } from "./listener.js";
-import { socketOptions } from "./messages.js";
-import { Session } from "./session.js";
+import { bindServer, createTokenVerifier, getClientIp } from "./listener.js";
+import { rpcSocketOptions } from "./messages.js";
+import { RpcSession } from "./session.js";
 
 /**
  * Token bucket for logging accepted clients at info level: a burst of this many, then one per
@@ -28,7 +28,7 @@ export class RpcServer {
   readonly #host: RpcHost;
   readonly #server: Server;
   /** Holds at most `limits.connections` sessions. */
-  readonly #sessions = new Map<Socket, Session>();
+  readonly #sessions = new Map<Socket, RpcSession>();
   /**
    * Evicts clients that have not completed the handshake and authentication when the limit is
    * reached.
@@ -45,7 +45,7 @@ export class RpcServer {
     this.#host = { api, log, limits, verifyToken, onLeft, counters: this.counters };
     // A client may half-close right after its request, as node-serf's `leave` does, and still
     // expect the response.
-    this.#server = createServer({ allowHalfOpen: true, ...socketOptions });
+    this.#server = createServer({ allowHalfOpen: true, ...rpcSocketOptions });
     this.#limiter = new ConnectionLimiter({
       limit: limits.connections,
       canEvict: (socket) => this.#sessions.get(socket)?.isAdmitted !== true,
@@ -68,7 +68,7 @@ export class RpcServer {
    * be bound.
    */
   async listen(host: string, port: number): Promise<number> {
-    const bound = await bind(this.#server, { host, port });
+    const bound = await bindServer(this.#server, { host, port });
     this.#server.on("error", (error) => {
       this.#host.log.error({ reason: getErrorMessage(error) }, "failed to accept rpc connection");
     });
@@ -91,10 +91,10 @@ export class RpcServer {
       socket.destroy();
       return;
     }
-    const client = formatHostPort(clientIp(socket), socket.remotePort ?? 0);
+    const client = formatHostPort(getClientIp(socket), socket.remotePort ?? 0);
     this.counters.accepted += 1;
     this.#logClient(client);
-    const session = new Session(socket, client, this.#host);
+    const session = new RpcSession(socket, client, this.#host);
     this.#sessions.set(socket, session);
     socket.on("close", () => {
       this.#sessions.delete(socket);

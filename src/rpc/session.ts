@@ -2,23 +2,23 @@ import type { Socket } from "node:net";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { tryParseJsonObject } from "../base/json-object.js";
 import type { KeyReport } from "../base/key-report.js";
-import type { Sequence } from "./codecs.js";
-import { FramingError, ValueReader } from "./framing.js";
+import type { RpcSequenceNumber } from "./codecs.js";
+import { FramingError, MsgpackStreamReader } from "./framing.js";
 import type { RpcHost } from "./host.js";
 import {
-  commands,
-  isCommandName,
-  noBody,
+  emptyBodyCodec,
+  isRpcCommand,
   packResponse,
-  type RequestBody,
-  type ResponseBody,
   type RpcCommand,
-  requestHeader,
-  rpcErrors,
+  type RpcRequestBody,
+  type RpcResponseBody,
+  requestHeaderCodec,
+  rpcCommandCodecs,
+  rpcErrorMessages,
   rpcVersion,
 } from "./messages.js";
 import { type RecordQueue, ResponseWriter } from "./response-writer.js";
-import { Subscriptions } from "./subscriptions.js";
+import { RpcSubscriptions } from "./subscriptions.js";
 
 interface CommandResult<Body> {
   readonly error?: string | undefined;
@@ -30,26 +30,26 @@ interface CommandResult<Body> {
 /** The handler for each RPC command. The message of a thrown error becomes the response's error. */
 type CommandHandlers = {
   readonly [C in RpcCommand]: (
-    body: RequestBody<C>,
-    seq: Sequence,
-  ) => Promise<CommandResult<ResponseBody<C>>> | Promise<void>;
+    body: RpcRequestBody<C>,
+    seq: RpcSequenceNumber,
+  ) => Promise<CommandResult<RpcResponseBody<C>>> | Promise<void>;
 };
 
 /**
  * The server side of one client connection. Requests are served sequentially, in order of arrival.
  */
-export class Session {
+export class RpcSession {
   readonly #socket: Socket;
   readonly #host: RpcHost;
   readonly #client: string;
-  readonly #reader: ValueReader;
+  readonly #reader: MsgpackStreamReader;
   readonly #writer: ResponseWriter;
-  readonly #subscriptions: Subscriptions;
+  readonly #subscriptions: RpcSubscriptions;
   readonly #handlers: CommandHandlers;
   #handshakeDone = false;
   #authenticated: boolean;
   /** A request header whose body has not arrived yet. */
-  #header: { readonly command: RpcCommand; readonly seq: Sequence } | undefined;
+  #header: { readonly command: RpcCommand; readonly seq: RpcSequenceNumber } | undefined;
   /**
    * Timer that closes the connection if the handshake, the auth token or the rest of a request does
    * not arrive in time.
@@ -61,9 +61,9 @@ export class Session {
     this.#client = client;
     this.#host = host;
     this.#authenticated = host.verifyToken === undefined;
-    this.#reader = new ValueReader(host.limits.requestBytes);
+    this.#reader = new MsgpackStreamReader(host.limits.requestBytes);
     this.#writer = new ResponseWriter(socket);
-    this.#subscriptions = new Subscriptions(this.#writer, client, host);
+    this.#subscriptions = new RpcSubscriptions(this.#writer, client, host);
     this.#handlers = this.#createHandlers(host);
     // A socket error is always followed by `close`, which does the cleanup.
     socket.on("error", () => {});
@@ -131,22 +131,23 @@ export class Session {
       this.#header = undefined;
       return this.#serve(command, seq, value);
     }
-    const { command, seq } = requestHeader.decode(value);
+    const { command, seq } = requestHeaderCodec.decode(value);
     if (!this.#handshakeDone && command !== "handshake") {
-      this.#writer.send(packResponse(seq, rpcErrors.handshakeRequired));
+      this.#writer.send(packResponse(seq, rpcErrorMessages.handshakeRequired));
       return false;
     }
-    if (!isCommandName(command)) {
+    if (!isRpcCommand(command)) {
       if (!this.#authenticated && command !== "") return await this.#rejectUnauthenticated(seq);
-      this.#writer.send(packResponse(seq, rpcErrors.command));
+      this.#writer.send(packResponse(seq, rpcErrorMessages.command));
       return false;
     }
-    if (commands[command].request === noBody) return this.#serve(command, seq, undefined);
+    if (rpcCommandCodecs[command].request === emptyBodyCodec)
+      return this.#serve(command, seq, undefined);
     this.#header = { command, seq };
     return true;
   }
 
-  async #serve(command: RpcCommand, seq: Sequence, value: unknown): Promise<boolean> {
+  async #serve(command: RpcCommand, seq: RpcSequenceNumber, value: unknown): Promise<boolean> {
     if (this.isAdmitted) this.#clearDeadline();
     if (!this.#authenticated && command !== "handshake" && command !== "auth") {
       // Serf leaves the body in the stream and misreads it as the next header. We consume it
@@ -170,8 +171,8 @@ export class Session {
     return this.#handshakeDone && this.#authenticated;
   }
 
-  async #rejectUnauthenticated(seq: Sequence): Promise<boolean> {
-    this.#writer.send(packResponse(seq, rpcErrors.authRequired));
+  async #rejectUnauthenticated(seq: RpcSequenceNumber): Promise<boolean> {
+    this.#writer.send(packResponse(seq, rpcErrorMessages.authRequired));
     await this.#writer.ready();
     return true;
   }
@@ -182,10 +183,10 @@ export class Session {
    */
   async #runHandler<C extends RpcCommand>(
     command: C,
-    seq: Sequence,
+    seq: RpcSequenceNumber,
     value: unknown,
   ): Promise<CommandResult<unknown>> {
-    const { request, response } = commands[command];
+    const { request, response } = rpcCommandCodecs[command];
     const params = request.decode(value);
     // Clients read a body even after an error, so send one with zero values.
     const encode = (body = response.decode(undefined)) => response.encode(body);
@@ -208,13 +209,13 @@ export class Session {
     const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });
     return {
       handshake: async (version) => {
-        if (version !== rpcVersion) throw new OperatorError(rpcErrors.version);
-        if (this.#handshakeDone) throw new OperatorError(rpcErrors.handshakeRepeated);
+        if (version !== rpcVersion) throw new OperatorError(rpcErrorMessages.version);
+        if (this.#handshakeDone) throw new OperatorError(rpcErrorMessages.handshakeRepeated);
         this.#handshakeDone = true;
       },
       auth: async (token) => {
         const isValid = verifyToken?.(token) ?? token === "";
-        if (!isValid) throw new OperatorError(rpcErrors.authInvalid);
+        if (!isValid) throw new OperatorError(rpcErrorMessages.authInvalid);
         this.#authenticated = true;
       },
       ask: async ({ body, topic }) => {

@@ -1,26 +1,29 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { RpcEvent, RpcQueryParams, StreamRecord, Unsubscribe } from "./api.js";
-import type { Sequence } from "./codecs.js";
+import type { RpcSequenceNumber } from "./codecs.js";
 import type { RpcHost } from "./host.js";
 import {
   checkRelayFactor,
-  eventRecord,
-  logRecord,
+  eventRecordCodec,
+  logRecordCodec,
   packResponse,
-  queryRecord,
-  rpcErrors,
+  queryRecordCodec,
+  rpcErrorMessages,
 } from "./messages.js";
 import { RecordQueue, type ResponseWriter } from "./response-writer.js";
 
 /** The active subscriptions of one kind, keyed by their record queue. */
-type SubscriptionMap = Map<RecordQueue, { readonly seq: Sequence; readonly end: Unsubscribe }>;
+type SubscriptionMap = Map<
+  RecordQueue,
+  { readonly seq: RpcSequenceNumber; readonly end: Unsubscribe }
+>;
 
 /**
  * One client's subscriptions: event streams, the log monitor and running queries. Each has a record
  * queue that the session opens after sending the response, so that records never precede it.
  */
-export class Subscriptions {
+export class RpcSubscriptions {
   readonly #writer: ResponseWriter;
   readonly #client: string;
   readonly #host: RpcHost;
@@ -43,10 +46,10 @@ export class Subscriptions {
     this.#host = host;
   }
 
-  stream(seq: Sequence, filter: string): RecordQueue {
+  stream(seq: RpcSequenceNumber, filter: string): RecordQueue {
     const { api, limits } = this.#host;
     for (const stream of this.#streams.values()) {
-      if (stream.seq === seq) throw new OperatorError(rpcErrors.streamExists);
+      if (stream.seq === seq) throw new OperatorError(rpcErrorMessages.streamExists);
     }
     if (this.#streams.size >= limits.streams) {
       throw new OperatorError(`too many streams on this connection (limit ${limits.streams})`);
@@ -54,23 +57,25 @@ export class Subscriptions {
     const queue = this.#createQueue(seq);
     const end = api.subscribe(filter, (event) => {
       const now = performance.now();
-      queue.push(() => packResponse(seq, "", eventRecord.encode(this.#assignQueryId(event, now))));
+      queue.push(() =>
+        packResponse(seq, "", eventRecordCodec.encode(this.#assignQueryId(event, now))),
+      );
     });
     this.#streams.set(queue, { seq, end });
     return queue;
   }
 
-  monitor(seq: Sequence, level: string): RecordQueue {
-    if (this.#monitors.size > 0) throw new OperatorError(rpcErrors.monitorExists);
+  monitor(seq: RpcSequenceNumber, level: string): RecordQueue {
+    if (this.#monitors.size > 0) throw new OperatorError(rpcErrorMessages.monitorExists);
     const queue = this.#createQueue(seq);
     const end = this.#host.api.monitor(level, (line) => {
-      queue.push(() => packResponse(seq, "", logRecord.encode(line)));
+      queue.push(() => packResponse(seq, "", logRecordCodec.encode(line)));
     });
     this.#monitors.set(queue, { seq, end });
     return queue;
   }
 
-  query(seq: Sequence, params: RpcQueryParams): RecordQueue {
+  query(seq: RpcSequenceNumber, params: RpcQueryParams): RecordQueue {
     const { api, limits } = this.#host;
     checkRelayFactor(params.relayFactor);
     if (this.#queries.size >= limits.runningQueries) {
@@ -81,7 +86,7 @@ export class Subscriptions {
     const queue = this.#createQueue(seq);
     let isDone = false;
     const end = api.query(params, (record) => {
-      const encode = (): Uint8Array => packResponse(seq, "", queryRecord.encode(record));
+      const encode = (): Uint8Array => packResponse(seq, "", queryRecordCodec.encode(record));
       if (record.kind !== "done") return queue.push(encode);
       isDone = true;
       this.#queries.delete(queue);
@@ -95,7 +100,7 @@ export class Subscriptions {
    * Cancels the subscription started by request `seq`. Unlike Serf, this also ends a query and
    * sends its `done` record immediately.
    */
-  stop(seq: Sequence): void {
+  stop(seq: RpcSequenceNumber): void {
     for (const query of this.#queries.values()) if (query.seq === seq) query.end();
     cancelSubscriptions(this.#streams, seq);
     cancelSubscriptions(this.#monitors, seq);
@@ -106,7 +111,7 @@ export class Subscriptions {
     const query = this.#pendingQueries.get(id);
     if (query === undefined || query.until < performance.now()) {
       this.#pendingQueries.delete(id);
-      throw new OperatorError(rpcErrors.query);
+      throw new OperatorError(rpcErrorMessages.query);
     }
     this.#host.api.respond(query.id, payload);
   }
@@ -121,7 +126,7 @@ export class Subscriptions {
     this.#pendingQueries.clear();
   }
 
-  #createQueue(seq: Sequence): RecordQueue {
+  #createQueue(seq: RpcSequenceNumber): RecordQueue {
     const { counters, limits, log } = this.#host;
     return new RecordQueue(this.#writer, limits.queuedRecords, (dropped, caughtUp) => {
       const fields = { client: this.#client, seq, dropped };
@@ -149,7 +154,7 @@ export class Subscriptions {
  * Cancels the subscription with sequence number `onlySeq`, or all of them, without sending further
  * records.
  */
-function cancelSubscriptions(subscriptions: SubscriptionMap, onlySeq?: Sequence): void {
+function cancelSubscriptions(subscriptions: SubscriptionMap, onlySeq?: RpcSequenceNumber): void {
   for (const [queue, { end, seq }] of subscriptions) {
     if (onlySeq !== undefined && seq !== onlySeq) continue;
     subscriptions.delete(queue);

@@ -8,7 +8,7 @@ import {
 } from "../../src/base/errors.js";
 import { getErrnoCode } from "../../src/base/system-errors.js";
 import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../src/lib/index.js";
-import { rpcErrorCode } from "../../src/rpc/errors.js";
+import { getRpcErrorCode } from "../../src/rpc/errors.js";
 
 async function start(options: AgentOptions = {}): Promise<Agent> {
   const agent = await Agent.start({ bind: "127.0.0.1:0", rpcAddr: "127.0.0.1:0", ...options });
@@ -62,7 +62,7 @@ test.for([
   ["1 error occurred:\n\t* Authentication required\n\n", "GOSSIPD_ERR_JOIN_FAILED"],
   ["unknown node Authentication required", "GOSSIPD_ERR_FAILED"],
 ] as const)("the RPC error %j has the code %s", ([text, code]) => {
-  expect(rpcErrorCode(text)).toBe(code);
+  expect(getRpcErrorCode(text)).toBe(code);
 });
 
 describe.for(["Agent", "RpcClient"])("%s", (kind) => {

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { FramingError, packValues, ValueReader } from "../../src/rpc/framing.js";
+import { FramingError, MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
 
-function readAll(reader: ValueReader): unknown[] {
+function readAll(reader: MsgpackStreamReader): unknown[] {
   const values: unknown[] = [];
   for (let item = reader.next(); item !== undefined; item = reader.next()) values.push(item.value);
   return values;
@@ -35,7 +35,7 @@ test("round-trips values regardless of chunk boundaries", () => {
       fc.array(fc.integer({ min: 1, max: 700 }), { minLength: 1 }),
       (values, sizes) => {
         const bytes = packValues(...values);
-        const reader = new ValueReader(1_000_000);
+        const reader = new MsgpackStreamReader(1_000_000);
         const decoded: unknown[] = [];
         for (let offset = 0, chunkIndex = 0; offset < bytes.length; chunkIndex += 1) {
           const size = sizes[chunkIndex % sizes.length] as number;
@@ -52,7 +52,7 @@ test("round-trips values regardless of chunk boundaries", () => {
 
 test("yields a value only when its last byte arrives", () => {
   const bytes = packValues({ Command: "members", Seq: 300, Blob: Buffer.alloc(70) });
-  const reader = new ValueReader(1_000);
+  const reader = new MsgpackStreamReader(1_000);
   for (const [index, byte] of bytes.entries()) {
     reader.feed(Uint8Array.of(byte));
     expect(readAll(reader)).toHaveLength(index === bytes.length - 1 ? 1 : 0);
@@ -62,7 +62,7 @@ test("yields a value only when its last byte arrives", () => {
 test("throws nothing but FramingError on arbitrary bytes", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
-      const reader = new ValueReader(200);
+      const reader = new MsgpackStreamReader(200);
       reader.feed(bytes);
       try {
         readAll(reader);
@@ -86,20 +86,20 @@ test.for([
   ["a timestamp", "d6ff00000000", "unsupported MessagePack type 0xd6"],
   ["the reserved type", "c1", "unsupported MessagePack type 0xc1"],
 ] as const)("rejects %s from its header alone", ([_label, hex, reason]) => {
-  const reader = new ValueReader(1_000);
+  const reader = new MsgpackStreamReader(1_000);
   reader.feed(Buffer.from(hex, "hex"));
   expect(() => reader.next()).toThrow(reason);
 });
 
 test("decodes a __proto__ key without prototype pollution", () => {
-  const reader = new ValueReader(1_000);
+  const reader = new MsgpackStreamReader(1_000);
   reader.feed(packValues(new Map([["__proto__", new Map([["polluted", 1]])]])));
   expect(reader.next()?.value).toEqual(new Map([["__proto__", new Map([["polluted", 1]])]]));
   expect(({} as Record<string, unknown>).polluted).toBeUndefined();
 });
 
 test("decodes non-UTF-8 strings as bytes without affecting other strings", () => {
-  const reader = new ValueReader(1_000);
+  const reader = new MsgpackStreamReader(1_000);
   reader.feed(Buffer.from("93a2c3f0a161d9020aff", "hex"));
   expect(reader.next()?.value).toEqual([Buffer.of(0xc3, 0xf0), "a", Buffer.of(0x0a, 0xff)]);
 });

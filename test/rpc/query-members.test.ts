@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import type { QueryRecord, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
-import { collectResponses, queryInProcess, queryMembers } from "../../src/rpc/query-members.js";
+import {
+  collectQueryResponses,
+  queryInProcess,
+  queryMembers,
+} from "../../src/rpc/query-members.js";
 
 const ack = (from: string): QueryRecord => ({ kind: "ack", from });
 const response = (from: string): QueryRecord => ({
@@ -38,7 +42,7 @@ function createFakeAgent(...records: readonly QueryRecord[]) {
 
 test("resolves and stops the query once all awaited members have responded", async () => {
   const agent = createFakeAgent(response("a"), ack("b"), response("b"), response("c"));
-  const responses = await collectResponses(agent, { name: "load", awaited: ["a", "b"] });
+  const responses = await collectQueryResponses(agent, { name: "load", awaited: ["a", "b"] });
   expect([...responses.keys()]).toEqual(["a", "b", "c"]);
   expect(agent.stops()).toBe(1);
   expect(agent.asked).toMatchObject([{ name: "load", requestAck: false, filterNodes: [] }]);
@@ -46,7 +50,7 @@ test("resolves and stops the query once all awaited members have responded", asy
 
 test("stops waiting after the afterAck timeout for a member that acks but never responds", async () => {
   const agent = createFakeAgent(response("ours"), ack("serf"));
-  const responses = await collectResponses(agent, {
+  const responses = await collectQueryResponses(agent, {
     name: "load",
     awaited: ["ours", "serf"],
     afterAck: 1,
@@ -63,7 +67,7 @@ test("treats acks as final replies for Serf's internal queries", async () => {
 });
 
 test("waits until the query ends when no members are awaited", async () => {
-  const responses = await collectResponses(
+  const responses = await collectQueryResponses(
     createFakeAgent(response("a"), response("b"), { kind: "done" }),
     {
       name: "load",

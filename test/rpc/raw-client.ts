@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { packValues, ValueReader } from "../../src/rpc/framing.js";
+import { MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
 
 /**
  * A decoded value in a form that is easy to assert on: maps become objects and bytes become
@@ -18,7 +18,7 @@ export type PlainValue =
 /** A low-level RPC client that sends arbitrary values and returns the decoded responses. */
 export class RawRpcClient {
   readonly #socket: Socket;
-  readonly #reader = new ValueReader(64 * 1024 * 1024);
+  readonly #reader = new MsgpackStreamReader(64 * 1024 * 1024);
   readonly #values: PlainValue[] = [];
   #wake: () => void = () => {};
   #closed = false;

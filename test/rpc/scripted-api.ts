@@ -7,7 +7,7 @@ import type {
   RpcApi,
   RpcCoordinate,
   RpcQueryParams,
-  Stats,
+  RpcStats,
   StreamRecord,
 } from "../../src/rpc/api.js";
 
@@ -16,7 +16,7 @@ export class ScriptedApi implements RpcApi {
   /** The recorded calls, one string each. */
   readonly calls: string[] = [];
   memberList: readonly Member[] = [];
-  statsSections: Stats = new Map();
+  statsSections: RpcStats = new Map();
   joinResult = { contacted: 0, error: "" };
   /** If not empty, every command that can fail throws an error with this message. */
   failure = "";
@@ -92,7 +92,7 @@ export class ScriptedApi implements RpcApi {
     this.#recordCall("userEvent", name, Buffer.from(payload).toString("hex"), String(coalesce));
   }
 
-  stats(): Stats {
+  stats(): RpcStats {
     if (this.topics !== undefined) return this.statsSections;
     return new Map([...this.statsSections, ["runtime", new Map([["version", "go1.19.6"]])]]);
   }

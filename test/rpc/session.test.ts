@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
-import { Session } from "../../src/rpc/session.js";
+import { RpcSession } from "../../src/rpc/session.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { ok } from "./raw-client.js";
 import { member, ScriptedApi } from "./scripted-api.js";
@@ -271,7 +271,7 @@ test("applies backpressure to an unauthenticated client that does not read its r
   const counters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   const socket = new Duplex({ read() {}, write() {} });
   onTestFinished(() => void socket.destroy());
-  const session = new Session(socket as Socket, "stranger", {
+  const session = new RpcSession(socket as Socket, "stranger", {
     api: new ScriptedApi(),
     log: new RecordedLog(),
     limits: rpcLimits,

@@ -4,8 +4,8 @@ import { expect, onTestFinished, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import type { QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
-import { packValues, ValueReader } from "../../src/rpc/framing.js";
+import type { QueryRecord, RpcCoordinate, RpcStats } from "../../src/rpc/api.js";
+import { MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };
 import type { ScriptedApi } from "./scripted-api.js";
@@ -19,7 +19,7 @@ interface Vector {
 const allVectors: readonly Vector[] = vectors.v0_9_4;
 
 function decodeValues(hex: string): unknown[] {
-  const reader = new ValueReader(1_000_000);
+  const reader = new MsgpackStreamReader(1_000_000);
   reader.feed(Buffer.from(hex, "hex"));
   const values: unknown[] = [];
   for (let item = reader.next(); item !== undefined; item = reader.next()) values.push(item.value);
@@ -111,7 +111,7 @@ function configureApi(
   for (const value of values as readonly ReadonlyMap<string, unknown>[]) {
     if (value.has("Members")) api.memberList = (value.get("Members") as unknown[]).map(toMember);
     if (value.has("Num")) api.joinResult = { contacted: value.get("Num") as number, error: "" };
-    if (value.has("agent")) api.statsSections = value as unknown as Stats;
+    if (value.has("agent")) api.statsSections = value as unknown as RpcStats;
     if (value.has("Type")) api.replies = [...api.replies, toQueryRecord(value)];
     if (value.has("NumResp")) api.report = toKeyReport(value, values[0]);
     if (value.has("Ok")) {

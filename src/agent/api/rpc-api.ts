@@ -3,7 +3,12 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { type RpcApi, rejectedKeyReport, type Stats, type StreamRecord } from "../../rpc/api.js";
+import {
+  createRejectedKeyReport,
+  type RpcApi,
+  type RpcStats,
+  type StreamRecord,
+} from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeKey } from "../disk/keyring-file.js";
@@ -87,7 +92,7 @@ export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>)
           driver.dispatch((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (error) {
-        return rejectedKeyReport(asOperatorError(error).message);
+        return createRejectedKeyReport(asOperatorError(error).message);
       }
     },
   };
@@ -102,7 +107,7 @@ const keyOperationMessages: Readonly<Record<KeyOperation, string>> = {
 };
 
 /** Collects the agent's stats under Serf's key names, which scripts depend on. */
-function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): Stats {
+function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): RpcStats {
   const stats = serf.stats();
   const serfStats: [string, number | boolean][] = [
     ["members", stats.members],

@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
 import type { IntrospectionTopicName, IntrospectionTopics } from "../../observe/topics.js";
-import { unsupportedTopicError } from "../../rpc/errors.js";
+import { createUnsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 
 /**
@@ -53,7 +53,7 @@ export class TopicRouter {
    */
   async dispatch(topic: string, params: object): Promise<unknown> {
     const handler = this.#handlers.get(topic);
-    if (handler === undefined) throw unsupportedTopicError(topic);
+    if (handler === undefined) throw createUnsupportedTopicError(topic);
     return await handler(params);
   }
 }

@@ -1,6 +1,6 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
-import type { Stats } from "../../rpc/api.js";
+import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, Terminal } from "../command.js";
 import { formatEventInfo } from "../go-syntax.js";
@@ -28,7 +28,7 @@ export const infoCommand: Command = {
   },
 };
 
-function formatStats(stats: Stats): string {
+function formatStats(stats: RpcStats): string {
   let text = "";
   for (const [section, pairs] of sortEntriesByKey(stats)) {
     text += `${escapeControls(section)}:\n`;

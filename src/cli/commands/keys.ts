@@ -1,7 +1,7 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
-import { rejectedKeyReport } from "../../rpc/api.js";
+import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { Command, ParsedArgs } from "../command.js";
 import { escapeControls, escapeField, formatColumns } from "../output.js";
@@ -52,7 +52,7 @@ export const keysCommand: Command = {
       terminal.out(`==> ${progress}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
-        .catch((cause: unknown) => rejectedKeyReport(asOperatorError(cause).message));
+        .catch((cause: unknown) => createRejectedKeyReport(asOperatorError(cause).message));
       if (error !== undefined) {
         terminal.out(formatFailures(messages));
         throw new OperatorError(`${failure}: ${error}`);

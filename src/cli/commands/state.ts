@@ -12,7 +12,7 @@ import {
   waitForBalancerAcks,
 } from "../../lb/acknowledgement.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { collectResponses, queryMembers } from "../../rpc/query-members.js";
+import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
 import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
@@ -135,7 +135,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
     );
   }
   const responses = await withErrorPrefixAsync("Error sending query", () =>
-    collectResponses(agent, {
+    collectQueryResponses(agent, {
       name: "lb-state",
       payload: `${node} ${state}`,
       filterNodes: [node],

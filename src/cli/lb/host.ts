@@ -6,7 +6,7 @@ import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type ClusterView, toLbMember } from "../../lb/model.js";
-import type { Stats } from "../../rpc/api.js";
+import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { formatLocalTime, scheduleTimeout } from "../../system/timers.js";
 
@@ -47,7 +47,7 @@ export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
 }
 
 /** Returns the node name from the agent's stats, where both Serf and gossipd report it. */
-export function getNodeName(stats: Stats): string {
+export function getNodeName(stats: RpcStats): string {
   const name = stats.get("agent")?.get("name");
   if (name === undefined) throw new OperatorError("the agent did not report its node name");
   return name;

@@ -4,7 +4,7 @@ import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQueryNames } from "../../lb/queries.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { collectResponses } from "../../rpc/query-members.js";
+import { collectQueryResponses } from "../../rpc/query-members.js";
 import { defineFlags, type ParsedArgs } from "../command.js";
 import { fetchMembers, getAliveNames } from "../rpc-requests.js";
 
@@ -37,7 +37,7 @@ export async function queryBalancers(
     (node) => nodes.length === 0 || nodes.includes(node),
   );
   const responses = await withErrorPrefixAsync("Error sending query", () =>
-    collectResponses(agent, {
+    collectQueryResponses(agent, {
       name,
       payload,
       filterNodes: nodes,

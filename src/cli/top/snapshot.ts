@@ -12,7 +12,7 @@ import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/rep
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
-import type { MemberFilter, Stats } from "../../rpc/api.js";
+import type { MemberFilter, RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { toSortedObject } from "../output.js";
 import { fetchMembers, getAliveNames } from "../rpc-requests.js";
@@ -130,7 +130,7 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
   return rtts;
 }
 
-function readBalancerStatuses(stats: Stats): readonly BalancerStatus[] | null {
+function readBalancerStatuses(stats: RpcStats): readonly BalancerStatus[] | null {
   const status = runIgnoringOperatorError(() => readAgentLbStatus(stats));
   const isFresh =
     status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;
