@@ -1,4 +1,4 @@
-import { trackValues } from "#lb/report/track-file.js";
+import { keepalivedTrackValues } from "#lb/report/track-file.js";
 import { type BalancerHost, KeepalivedPair } from "#traffic/keepalived-pair.js";
 import { LoadGenerator } from "#traffic/load-client.js";
 
@@ -12,11 +12,13 @@ const requestTimeout = 500;
 const clients = 60;
 
 export function measureHandover(): Promise<number> {
-  return measureOutage((pair, holder) => pair.peerOf(holder).track.set(trackValues.preferred));
+  return measureOutage((pair, holder) =>
+    pair.peerOf(holder).track.set(keepalivedTrackValues.preferred),
+  );
 }
 
 export function measureUnfitBalancer(): Promise<number> {
-  return measureOutage((_, holder) => holder.track.set(trackValues.unfit));
+  return measureOutage((_, holder) => holder.track.set(keepalivedTrackValues.unfit));
 }
 
 export function measureLinkDown(): Promise<number> {

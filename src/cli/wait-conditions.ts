@@ -3,7 +3,7 @@ import { withErrorPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
 import { formatTruncatedList, pluralize } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
-import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
+import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
 import type { ViewDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
@@ -165,7 +165,7 @@ function explainNotApplied({
   ok,
   reason,
   version,
-}: StatusResponse): string | undefined {
+}: LbStatusResponse): string | undefined {
   if (!ok) return reason ?? "failed";
   if (holds > 0) return `${pluralize(holds, "pool")} on hold`;
   if (version === null) return "waiting for the member list";

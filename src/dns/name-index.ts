@@ -3,7 +3,7 @@ import { groupBy } from "../base/collections.js";
 import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
-import { matchesSelector, type Selector } from "../lb/selector.js";
+import { matchesSelector, type TagSelector } from "../lb/selector.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import {
   type DnsEligibility,
@@ -21,7 +21,7 @@ export interface NamingConfig {
    * Configured services by lower-case, single-label name, for selections that role and tag names
    * cannot express.
    */
-  readonly services: ReadonlyMap<string, Selector>;
+  readonly services: ReadonlyMap<string, TagSelector>;
 }
 
 /** A snapshot of the member list. */

@@ -3,7 +3,7 @@ import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { getRequestedState } from "../lb/policy/candidates.js";
-import { type Validated, validateIp, validatePort, validateWeight } from "../lb/values.js";
+import { type ValidationResult, validateIp, validatePort, validateWeight } from "../lb/values.js";
 
 /** An endpoint that a DNS name resolves to. */
 export interface DnsTarget {
@@ -42,7 +42,7 @@ export function evaluateDnsEligibility(
 ): DnsEligibility {
   const errors: string[] = [];
   const { name, suspected, tags } = member;
-  const read = <T>(tag: string, check: (text: string) => Validated<T>): T | undefined => {
+  const read = <T>(tag: string, check: (text: string) => ValidationResult<T>): T | undefined => {
     const text = tags.get(tag);
     if (text === undefined) return undefined;
     const checked = check(text);

@@ -4,8 +4,8 @@ import { pluralize } from "../base/phrases.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
-import { buildRoster, type Candidate, PoolCandidates } from "../lb/policy/candidates.js";
-import type { StatusResponse } from "../lb/queries.js";
+import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
+import type { LbStatusResponse } from "../lb/queries.js";
 import { describeStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findUnservedMembers } from "../lb/report/unserved.js";
@@ -36,7 +36,7 @@ export interface BalancerCheckContext {
   readonly deps: ServerDeps;
   readonly status: LbStatus | undefined;
   /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
-  readonly agentStatuses: readonly StatusResponse[];
+  readonly agentStatuses: readonly LbStatusResponse[];
   /** Whether doctor has the same file system view and permissions as the agent. */
   readonly hasAgentAccess: boolean;
   /** Path of the agent's load balancer configuration file, if known. */
@@ -164,7 +164,7 @@ async function checkPool(
     "pool-members",
     `pool ${pool.name} of balancer ${balancer.name}`,
   );
-  const candidates = new PoolCandidates(pool, buildRoster(view));
+  const candidates = new PoolCandidates(pool, indexMembersByName(view));
   const poolMembers = [...candidates.byKey.values()];
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
@@ -201,7 +201,7 @@ async function checkPool(
  * the members that are still starting.
  */
 function explainNotReady(
-  candidates: readonly Candidate[],
+  candidates: readonly PoolCandidate[],
   applicationFindings: readonly (readonly Finding[])[],
 ): FindingDetails {
   const outOfRotation = candidates.filter(
@@ -280,7 +280,11 @@ function describeMemberTags(
 }
 
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
-export function checkReportedStatus({ balancer, ok, reason }: StatusResponse): readonly Finding[] {
+export function checkReportedStatus({
+  balancer,
+  ok,
+  reason,
+}: LbStatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
   if (ok) return findings.ok("healthy, according to the agent");
   const remedy = onHost("the agent's host, as the agent's user", "gossipd lb status");

@@ -3,9 +3,9 @@ import { normalizeIp } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { validateHaproxyConfig } from "../lb/haproxy/check.js";
-import { type ConfigServer, listConfigServers } from "../lb/haproxy/config-servers.js";
+import { type DeclaredServer, listDeclaredServers } from "../lb/haproxy/config-servers.js";
 import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/launch.js";
-import { ParsedConfig, type Section } from "../lb/haproxy/parsed-config.js";
+import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
@@ -35,7 +35,7 @@ export async function inspectHaproxy(
   const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now());
   await launchWatcher.refresh();
   const { launch } = launchWatcher;
-  const parsed = new ParsedConfig(text, launchWatcher.context);
+  const parsed = new ParsedHaproxyConfig(text, launchWatcher.context);
   const masterSocket = proxy.masterSocket ?? (launch.process && launch.masterSocket);
   return {
     program: launch.program,
@@ -48,8 +48,8 @@ export async function inspectHaproxy(
 }
 
 /** Returns the servers of each backend, omitting backends that legitimately have none. */
-function listServerGroups(parsed: ParsedConfig): readonly ServerGroup[] {
-  const allServers = listConfigServers(parsed);
+function listServerGroups(parsed: ParsedHaproxyConfig): readonly ServerGroup[] {
+  const allServers = listDeclaredServers(parsed);
   return parsed.backends
     .filter(({ isInManagedFile }) => isInManagedFile)
     .flatMap((section) => {
@@ -68,7 +68,7 @@ function listServerGroups(parsed: ParsedConfig): readonly ServerGroup[] {
     });
 }
 
-function respondsWithoutServers({ directives }: Section): boolean {
+function respondsWithoutServers({ directives }: ConfigSection): boolean {
   return directives.some(({ words: [first = ""] }) =>
     /^(stats|http-request|redirect|use-server|errorfile)$/.test(first),
   );
@@ -77,7 +77,7 @@ function respondsWithoutServers({ directives }: Section): boolean {
 /** Checks that HAProxy is running and has loaded the current config file. */
 async function checkHaproxyProcess(
   context: ProxyCheckContext,
-  parsed: ParsedConfig,
+  parsed: ParsedHaproxyConfig,
 ): Promise<readonly Finding[]> {
   const { masterSocket, socket = parsed.statsSocket } = context.proxy;
   const running = new FindingCollector("proxy-process", "HAProxy process");
@@ -91,7 +91,7 @@ async function checkHaproxyProcess(
 }
 
 interface ProcessCheckContext extends ProxyCheckContext {
-  readonly parsed: ParsedConfig;
+  readonly parsed: ParsedHaproxyConfig;
   readonly running: FindingCollector;
   readonly loaded: FindingCollector;
 }
@@ -143,7 +143,7 @@ function checkServerDrift(
 ): readonly Finding[] {
   const { file, loaded, parsed, reloadRemedy } = context;
   const onDisk = new Map(
-    listConfigServers(parsed).map((server) => [`${server.backend}/${server.name}`, server]),
+    listDeclaredServers(parsed).map((server) => [`${server.backend}/${server.name}`, server]),
   );
   const backends = new Set(parsed.backends.map(({ name }) => name));
   const differences = [
@@ -252,7 +252,7 @@ function checkServerHealth(
 /**
  * Whether the live address matches the configured server. Returns true if they cannot be compared.
  */
-function matchesAddress({ disabled, ip, port }: ConfigServer, address: string): boolean {
+function matchesAddress({ disabled, ip, port }: DeclaredServer, address: string): boolean {
   const [, host = "", livePort] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
   if (disabled || ip === undefined || host === "") return true;
   return normalizeIp(host) === ip && Number(livePort) === port;
@@ -269,7 +269,9 @@ function describePortOwner({ name, pid, port }: PortOwner): string {
 /**
  * Returns the processes that listen on the `bind` ports, or undefined if that cannot be determined.
  */
-async function findPortOwners({ binds }: ParsedConfig): Promise<readonly PortOwner[] | undefined> {
+async function findPortOwners({
+  binds,
+}: ParsedHaproxyConfig): Promise<readonly PortOwner[] | undefined> {
   const ports = new Set(binds.flatMap(parseBindAddresses).map(({ port }) => port));
   const listeners = await readListeningSockets();
   if (listeners === undefined || ports.size === 0) return undefined;
@@ -282,7 +284,7 @@ async function findPortOwners({ binds }: ParsedConfig): Promise<readonly PortOwn
   return bound.length > 0 && visible.length === 0 ? undefined : visible;
 }
 
-async function describeListener(parsed: ParsedConfig): Promise<string> {
+async function describeListener(parsed: ParsedHaproxyConfig): Promise<string> {
   const owners = (await findPortOwners(parsed)) ?? [];
   if (owners[0] === undefined)
     return "HAProxy is not running: nothing is listening on its bind addresses";

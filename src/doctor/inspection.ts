@@ -1,5 +1,5 @@
 import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
-import type { ConfigServer } from "../lb/haproxy/config-servers.js";
+import type { DeclaredServer } from "../lb/haproxy/config-servers.js";
 import type { Finding } from "./finding.js";
 
 /** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
@@ -26,7 +26,7 @@ export interface ProxyCheckContext {
 export interface ServerGroup {
   readonly name: string;
   /** The enabled servers. */
-  readonly servers: readonly Pick<ConfigServer, "name" | "line" | "host" | "port">[];
+  readonly servers: readonly Pick<DeclaredServer, "name" | "line" | "host" | "port">[];
   /** Describes what the file contains if there is no enabled server. */
   readonly emptyDescription: string;
   readonly remedy?: string;

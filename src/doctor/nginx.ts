@@ -1,10 +1,10 @@
 import { readFile } from "node:fs/promises";
 import { ignoreOperatorError } from "../base/errors.js";
-import { findBlocks } from "../lb/file/marker.js";
+import { findManagedBlocks } from "../lb/file/marker.js";
 import { validateNginxConfig } from "../lb/nginx/check.js";
 import {
-  findInstallation,
-  findNginxLaunch,
+  findNginxInstallation,
+  findNginxLaunchInfo,
   findNginxProcesses,
   type NginxInstallation,
 } from "../lb/nginx/installation.js";
@@ -18,16 +18,16 @@ export async function inspectNginx(
   text: string,
 ): Promise<ProxyInspection> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
-  const start = await findNginxLaunch(file, timeout);
+  const start = await findNginxLaunchInfo(file, timeout);
   const locateInstallation = (binary?: string) =>
-    findInstallation({ ...proxy, binary }, file, text, start, timeout);
+    findNginxInstallation({ ...proxy, binary }, file, text, start, timeout);
   return {
     program: start.program,
     validateConfig: async (binary) => {
       const { mainFile } = await locateInstallation(binary);
       await validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
     },
-    validateMarkers: () => void findBlocks(text, pools, { file }),
+    validateMarkers: () => void findManagedBlocks(text, pools, { file }),
     checkProcess: async (binary) => {
       // Config validation already reports why the installation cannot be found.
       const installation = await locateInstallation(binary).catch(ignoreOperatorError);

@@ -1,6 +1,6 @@
 import { ignoreOperatorError } from "../base/errors.js";
 import { isObject, tryParseJsonObject } from "../base/json-object.js";
-import { parseStatusResponses, type StatusResponse } from "../lb/queries.js";
+import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import {
   type PortState,
   type Reachability,
@@ -74,7 +74,7 @@ export class PeerClient {
   }
 
   /** Returns the status of the local agent's balancers. The agent must manage at least one. */
-  async queryBalancerStatus(): Promise<readonly StatusResponse[]> {
+  async queryBalancerStatus(): Promise<readonly LbStatusResponse[]> {
     const responses = await collectQueryResponses(
       this.#agent,
       createQuery([this.#self], "lb-status"),

@@ -6,10 +6,10 @@ import { balancerTag, getMemberState, type Member } from "../base/member.js";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
-import { listConfigServers } from "../lb/haproxy/config-servers.js";
-import { ParsedConfig } from "../lb/haproxy/parsed-config.js";
+import { listDeclaredServers } from "../lb/haproxy/config-servers.js";
+import { ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { toLbMember } from "../lb/model.js";
-import { readLbStatus, statusFilePath } from "../lb/report/read-status.js";
+import { getStatusFilePath, readLbStatus } from "../lb/report/read-status.js";
 import type { AgentSetup } from "../observe/setup.js";
 import { listProcessTreeListeners } from "../system/listening-sockets.js";
 import { getPathKind } from "../system/paths.js";
@@ -87,7 +87,7 @@ async function checkLbConfig(
   const health = { isolated: false, awareness: 0 };
   const view = connection && { self, members: members.map(toLbMember), health, joined: true };
   const hasAgentAccess = setup === undefined || (await isAgentLocal(setup));
-  const status = runIgnoringOperatorError(() => readLbStatus(statusFilePath(config.stateDir)));
+  const status = runIgnoringOperatorError(() => readLbStatus(getStatusFilePath(config.stateDir)));
   return checkBalancers({
     config,
     path,
@@ -212,7 +212,7 @@ async function checkListedMembers(
   if (connection === undefined) return [];
   const text = await readTextAnyEncoding(file).catch(() => undefined);
   if (text === undefined) return [];
-  const listed = new Set(listConfigServers(new ParsedConfig(text)).map(({ ip }) => ip));
+  const listed = new Set(listDeclaredServers(new ParsedHaproxyConfig(text)).map(({ ip }) => ip));
   const isListed = ({ address }: Member): boolean => listed.has(formatIp(address.ip));
   const peers = connection.members.filter(({ name }) => name !== connection.self);
   const alive = peers.filter(({ status }) => status === "alive");

@@ -8,7 +8,7 @@ import { parseDrainResponses } from "./queries.js";
  * The state that a node waits for all balancers to report: removed from rotation, or back in
  * rotation.
  */
-export type DrainTarget = "out" | "serving";
+export type DrainTargetState = "out" | "serving";
 
 type BalancerMember = Pick<LbMember, "name" | "tags">;
 
@@ -26,7 +26,7 @@ export interface BalancerAck {
 }
 
 /** The cluster operations that `waitForBalancerAcks` needs. */
-export interface BalancerCluster {
+export interface BalancerAckDeps {
   now(): Instant;
   sleep(delay: Millis): Promise<void>;
   /** Returns the members that are currently alive and have the {@link balancerTag} tag. */
@@ -74,9 +74,9 @@ const gracePeriod: Millis = seconds(2);
  */
 export async function waitForBalancerAcks(
   node: string,
-  target: DrainTarget,
+  target: DrainTargetState,
   timeout: Millis,
-  cluster: BalancerCluster,
+  cluster: BalancerAckDeps,
   onChange: (state: readonly BalancerAck[]) => void = () => {},
 ): Promise<readonly BalancerAck[]> {
   const startedAt = cluster.now();
@@ -158,15 +158,19 @@ function timestampResponses(
   );
 }
 
-function collectAcks(members: QueriedMembers, target: DrainTarget, now: Instant): BalancerAck[] {
+function collectAcks(
+  members: QueriedMembers,
+  target: DrainTargetState,
+  now: Instant,
+): BalancerAck[] {
   const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
   const isServed = responses.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, latest }]) => {
     // A handler script may respond under a balancer name that is not in the member's tag, and then
     // all responses count. If any name matches the tag, the balancers that the tag omits are
     // ignored, because they carry no traffic.
-    const isNamed = latest.size === 0 || names.some((name) => latest.has(name));
-    return (isNamed ? names : [...latest.keys()]).map((balancer) => {
+    const usesTaggedNames = latest.size === 0 || names.some((name) => latest.has(name));
+    return (usesTaggedNames ? names : [...latest.keys()]).map((balancer) => {
       const { state, inUse = 0, since = now } = latest.get(balancer) ?? {};
       const isExempt = state === "unknown" || (state === "out" && isServed);
       const done = state === target || (isExempt && now - since >= gracePeriod);

@@ -2,19 +2,19 @@ import { formatHostPort } from "../base/address.js";
 import { asOperatorError, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
-import type { BalancerConfig, CommandConfig } from "./config/config.js";
-import { findBlocks, replaceBlocks } from "./file/marker.js";
+import type { BalancerConfig, CommandProxyConfig } from "./config/config.js";
+import { findManagedBlocks, replaceManagedBlocks } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
 import {
+  type DesiredServer,
   type DesiredState,
   type LiveServer,
   type ProxyObservation,
   receivesTraffic,
-  type Server,
 } from "./model.js";
-import { ConfigRejectedError, type ProxyDeps, type ProxyDriver } from "./proxy.js";
+import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "./proxy.js";
 import { runProgram } from "./run-program.js";
-import { shortHash } from "./text-hash.js";
+import { computeShortHash } from "./text-hash.js";
 
 /** State store key for the config version and servers that the last successful reload loaded. */
 const lastLoadKey = "command";
@@ -30,8 +30,8 @@ interface LastLoad {
  */
 export function createCommandProxy(
   config: BalancerConfig,
-  command: CommandConfig,
-  deps: ProxyDeps,
+  command: CommandProxyConfig,
+  deps: ProxyDriverDeps,
 ): ProxyDriver {
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
@@ -64,14 +64,16 @@ export function createCommandProxy(
           `${file} does not exist; create it with gossipd marker lines, or set "template"`,
         );
       }
-      return replaceBlocks(current, lines, { file });
+      return replaceManagedBlocks(current, lines, { file });
     },
 
     populatedPools(text: string): ReadonlySet<string> {
       if (template !== undefined) return new Set();
       const isServer = (line: string): boolean =>
         !["", command.emptyLine.trim()].includes(line.trim());
-      const blocks = findBlocks(text, names, { file }).filter(({ lines }) => lines.some(isServer));
+      const blocks = findManagedBlocks(text, names, { file }).filter(({ lines }) =>
+        lines.some(isServer),
+      );
       return new Set(blocks.map(({ name }) => name));
     },
 
@@ -82,7 +84,7 @@ export function createCommandProxy(
     },
 
     plan(_now, _desired, text, observed) {
-      const isLoaded = observed.process === shortHash(text);
+      const isLoaded = observed.process === computeShortHash(text);
       const reason = isLoaded
         ? undefined
         : "the current config has not been loaded by the reload command";
@@ -90,7 +92,7 @@ export function createCommandProxy(
     },
 
     async reload(desired: DesiredState, text: string): Promise<void> {
-      const version = shortHash(text);
+      const version = computeShortHash(text);
       const servers =
         beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
       beforeFailure ??= parseLastLoad(deps.stateStore.read(lastLoadKey));
@@ -105,8 +107,8 @@ export function createCommandProxy(
 }
 
 function renderServerLines(
-  { line, emptyLine }: CommandConfig,
-  servers: readonly Server[],
+  { line, emptyLine }: CommandProxyConfig,
+  servers: readonly DesiredServer[],
 ): string[] {
   const lines = servers.filter(receivesTraffic).map((server) => expandLineFormat(line, server));
   return lines.length > 0 || emptyLine === "" ? lines : [emptyLine];
@@ -127,7 +129,7 @@ async function runCommand(argv: readonly string[], timeout: Millis): Promise<und
   throw hasExitStatus ? new ConfigRejectedError(failure) : new OperatorError(failure);
 }
 
-function expandLineFormat(line: string, { node, ip, port, weight }: Server): string {
+function expandLineFormat(line: string, { node, ip, port, weight }: DesiredServer): string {
   const h = formatHostPort(ip, port);
   const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
   return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));

@@ -5,12 +5,12 @@ import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ConfigStore } from "./file/config-store.js";
-import { CachedFile, realDisk, toDiskError, writePrivateFile } from "./file/disk.js";
-import { copyBlocks } from "./file/marker.js";
+import { CachedFile, nodeFileSystem, toFileSystemError, writePrivateFile } from "./file/disk.js";
+import { copyManagedBlocks } from "./file/marker.js";
 import { runHealthCheck } from "./health-check.js";
 import type { LbHost } from "./host.js";
-import type { TaskExecutor, Tasks } from "./machine/coroutine.js";
-import { failedObservation } from "./model.js";
+import type { BalancerTasks, TaskExecutor } from "./machine/coroutine.js";
+import { createFailedObservation } from "./model.js";
 import type { ProxyDriver } from "./proxy.js";
 import { formatErrorLine } from "./values.js";
 
@@ -25,15 +25,15 @@ const validationSlack: Millis = seconds(5);
 const reloadQueueTimeout: Millis = seconds(2);
 
 /** The subset of {@link ConfigStore} that the executor uses. */
-export type FileStore = Pick<
+export type ConfigFileStore = Pick<
   ConfigStore,
   "read" | "stage" | "discard" | "commit" | "confirm" | "lastGood" | "restore"
 >;
 
 type TaskHandlers = {
-  readonly [Name in keyof Tasks]: (
-    ...args: Parameters<Tasks[Name]>
-  ) => Promise<ReturnType<Tasks[Name]>>;
+  readonly [Name in keyof BalancerTasks]: (
+    ...args: Parameters<BalancerTasks[Name]>
+  ) => Promise<ReturnType<BalancerTasks[Name]>>;
 };
 
 /** Serialises the reloads of all balancers in this process. */
@@ -59,8 +59,8 @@ export class ReloadQueue {
 }
 
 /** The resources that a balancer needs to modify the configuration file and reload the proxy. */
-export interface WriteAccess {
-  readonly store: FileStore;
+export interface ProxyWriteAccess {
+  readonly store: ConfigFileStore;
   /** State directory that is private to this balancer. */
   readonly directory: string;
   readonly reloads: ReloadQueue;
@@ -73,7 +73,7 @@ export interface WriteAccess {
 export function createExecutor(
   config: BalancerConfig,
   proxy: ProxyDriver,
-  writeAccess: WriteAccess | undefined,
+  writeAccess: ProxyWriteAccess | undefined,
   host: LbHost,
 ): TaskExecutor {
   const cachedFile = new CachedFile(config.file);
@@ -84,7 +84,7 @@ export function createExecutor(
       try {
         return await withTimeout(proxy.observe(only), proxyTimeout, "proxy status query", host);
       } catch (error) {
-        return failedObservation(formatErrorLine(error));
+        return createFailedObservation(formatErrorLine(error));
       }
     },
     read: async () => (await cachedFile.read())?.text,
@@ -110,7 +110,7 @@ export function createExecutor(
 function createWriteHandlers(
   { checkTimeout, file, pools, reloadTimeout, template }: BalancerConfig,
   proxy: ProxyDriver,
-  { directory, reloads, store }: WriteAccess,
+  { directory, reloads, store }: ProxyWriteAccess,
   host: LbHost,
 ): Omit<TaskHandlers, "observe" | "render" | "probe"> {
   return {
@@ -142,7 +142,7 @@ function createWriteHandlers(
         const names = pools.map(({ name }) => name);
         return (
           proxy.copyManagedBlocks?.(current, lastGood) ??
-          copyBlocks(current, lastGood, names, { file })
+          copyManagedBlocks(current, lastGood, names, { file })
         );
       });
       if (text === undefined)
@@ -152,9 +152,9 @@ function createWriteHandlers(
     keep: async (text) => {
       const path = join(directory, "edited");
       try {
-        await writePrivateFile(realDisk, path, Buffer.from(text));
+        await writePrivateFile(nodeFileSystem, path, Buffer.from(text));
       } catch (error) {
-        throw toDiskError(`cannot save a backup in ${path}`, error);
+        throw toFileSystemError(`cannot save a backup in ${path}`, error);
       }
       return path;
     },

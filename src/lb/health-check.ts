@@ -22,14 +22,14 @@ const maxFingerprintLength = 200;
  * The transport options (TLS, PROXY protocol) that the proxy uses to connect to a pool's servers.
  * Health checks use the same options.
  */
-export interface CheckTransport {
+export interface HealthCheckTransport {
   /** TLS options with the SNI name, if any. Undefined for plain TCP. */
   readonly tls: { readonly name: string | undefined } | undefined;
   /** Version of the PROXY protocol header to send, if any. */
   readonly proxyHeader: 1 | 2 | undefined;
 }
 
-export const plainTransport: CheckTransport = { tls: undefined, proxyHeader: undefined };
+export const plainTcpTransport: HealthCheckTransport = { tls: undefined, proxyHeader: undefined };
 
 /**
  * PROXY protocol headers for a connection without a client, as sent by a proxy's own health checks.
@@ -48,7 +48,7 @@ const localProxyHeaders = {
  */
 export async function runHealthCheck(
   target: HealthCheckTarget,
-  transport: CheckTransport = plainTransport,
+  transport: HealthCheckTransport = plainTcpTransport,
 ): Promise<string | undefined> {
   const { probe, failOnlyIfRefused = false } = target;
   for (let attempt = 1; ; attempt += 1) {
@@ -62,7 +62,7 @@ export async function runHealthCheck(
 
 async function attemptCheck(
   { ip, port, probe }: HealthCheckTarget,
-  transport: CheckTransport,
+  transport: HealthCheckTransport,
 ): Promise<AttemptResult> {
   const { path, timeout } = probe;
   // Import before the timeout starts, because loading the module is slow.
@@ -89,7 +89,10 @@ function ignoreLateError(): void {}
  * Sends the PROXY header and starts TLS as the proxy would. Certificate verification is left to the
  * proxy.
  */
-async function handshake(socket: Socket, { proxyHeader, tls }: CheckTransport): Promise<Socket> {
+async function handshake(
+  socket: Socket,
+  { proxyHeader, tls }: HealthCheckTransport,
+): Promise<Socket> {
   if (proxyHeader !== undefined) socket.write(localProxyHeaders[proxyHeader]);
   if (tls === undefined) return socket;
   const { connect: connectTls } = await import("node:tls");

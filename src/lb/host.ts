@@ -5,7 +5,7 @@ import type { BalancerConfig } from "./config/config.js";
 import type { runHealthCheck } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyCommand } from "./policy/decision.js";
-import type { ProxyDeps, ProxyDriver } from "./proxy.js";
+import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LbHost {
@@ -24,7 +24,7 @@ export interface LbHost {
    */
   readonly publishClaim?: (text: string) => void;
   /** Replaces {@link openProxyDriver} in tests. */
-  readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => ProxyDriver;
+  readonly proxies?: (config: BalancerConfig, deps: ProxyDriverDeps) => ProxyDriver;
   /** Replaces {@link runHealthCheck} in tests. */
   readonly probe?: typeof runHealthCheck;
   /** Called after each task, so that crash tests can kill the process between tasks. */

@@ -10,7 +10,7 @@ export interface Ipv4Network {
  * Parses CIDR notation such as `172.31.72.100/24` into the enclosing network. Returns undefined
  * unless it is valid IPv4.
  */
-export function parseNetwork(text: string): Ipv4Network | undefined {
+export function parseIpv4Network(text: string): Ipv4Network | undefined {
   const [address = "", length = "", ...extra] = text.split("/");
   const ip = parseIp(address);
   if (ip?.length !== 4 || extra.length > 0 || !/^\d{1,2}$/.test(length)) return undefined;
@@ -21,14 +21,14 @@ export function parseNetwork(text: string): Ipv4Network | undefined {
 }
 
 export function isInNetwork(ip: string, { base, prefix }: Ipv4Network): boolean {
-  return parseNetwork(`${ip}/${prefix}`)?.base === base;
+  return parseIpv4Network(`${ip}/${prefix}`)?.base === base;
 }
 
 /**
  * Returns the host address at `fraction` (from 0 up to but excluding 1) of the network's host
  * range.
  */
-export function pickHost({ base, prefix }: Ipv4Network, fraction: number): string {
+export function pickHostAddress({ base, prefix }: Ipv4Network, fraction: number): string {
   const size = 2 ** (32 - prefix);
   const hosts = Math.max(1, size - 2);
   const number = base + (size > 2 ? 1 : 0) + Math.floor(hosts * fraction);

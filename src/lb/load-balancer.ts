@@ -6,18 +6,22 @@ import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { createExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
-import { StateDir, StateInUseError } from "./file/state-dir.js";
+import { StateDir, StateDirLockedError } from "./file/state-dir.js";
 import type { DrainResponse, LbCommand, LbHost, ReconcilePreview } from "./host.js";
 import { Balancer, type BalancerResources } from "./machine/balancer.js";
 import type { ClusterView, LbMember } from "./model.js";
-import type { ProxyDeps, ProxyDriver } from "./proxy.js";
+import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 import { AuditLog } from "./report/audit.js";
-import { statusFilePath } from "./report/read-status.js";
+import { getStatusFilePath } from "./report/read-status.js";
 import type { BalancerStatus, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
-import { areProxiesReachable, computeTrackValue, TrackFile } from "./report/track-file.js";
+import {
+  areProxiesReachable,
+  computeKeepalivedTrackValue,
+  KeepalivedTrackFile,
+} from "./report/track-file.js";
 import { InterfaceAddress } from "./vip/interface-address.js";
-import { VirtualIp } from "./vip/virtual-ip.js";
+import { VirtualIpController } from "./vip/virtual-ip.js";
 
 /**
  * Reload delay that is added for each balancer ahead of this one in the reload order (see {@link
@@ -39,8 +43,8 @@ export class LoadBalancer {
   readonly #audit: AuditLog;
   readonly #statusFile: StatusFile | undefined;
   readonly #balancers: readonly Balancer[];
-  readonly #trackFile: TrackFile | undefined;
-  readonly #virtualIp: VirtualIp | undefined;
+  readonly #trackFile: KeepalivedTrackFile | undefined;
+  readonly #virtualIp: VirtualIpController | undefined;
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: ClusterView | undefined;
@@ -57,7 +61,7 @@ export class LoadBalancer {
     this.#stateDir = directory;
     this.#audit = new AuditLog(join(directory.path, "audit.jsonl"), host.log);
     const { settleTime, stateDir, trackFile, virtualIp } = config;
-    if (trackFile !== undefined) this.#trackFile = new TrackFile(trackFile, host.log);
+    if (trackFile !== undefined) this.#trackFile = new KeepalivedTrackFile(trackFile, host.log);
     const shared = {
       config,
       host,
@@ -70,9 +74,9 @@ export class LoadBalancer {
       ([balancerConfig, resources]) => new Balancer(balancerConfig, shared, resources),
     );
     if (mode === "look") return;
-    this.#statusFile = new StatusFile(statusFilePath(stateDir), host, () => this.status());
+    this.#statusFile = new StatusFile(getStatusFilePath(stateDir), host, () => this.status());
     if (virtualIp === undefined || host.publishClaim === undefined) return;
-    this.#virtualIp = new VirtualIp({
+    this.#virtualIp = new VirtualIpController({
       config: { ...virtualIp, settleTime },
       address: new InterfaceAddress(virtualIp, host.log),
       host,
@@ -137,7 +141,7 @@ export class LoadBalancer {
     this.#view = view;
     const names = this.#config.balancers.map(({ name }) => name);
     for (const balancer of this.#balancers) {
-      const rank = staggerRank(view, names, balancer.config.name);
+      const rank = computeStaggerRank(view, names, balancer.config.name);
       balancer.update(view, (rank % maxStaggerSlots) * staggerStep);
     }
     this.#updateTrackFile();
@@ -230,7 +234,7 @@ export class LoadBalancer {
     const isPreferred = this.#preferred !== undefined && this.#preferred === this.#view?.self;
     const localMember = this.#view?.members.find(({ name }) => name === this.#view?.self);
     this.#trackFile.set(
-      computeTrackValue(
+      computeKeepalivedTrackValue(
         this.#statuses(),
         isPreferred,
         localMember && isOutOfService(localMember.tags),
@@ -277,7 +281,7 @@ async function lockStateDir(path: string, host: LbHost, deadline: Instant): Prom
     try {
       return await StateDir.open(path, host.log);
     } catch (error) {
-      if (!(error instanceof StateInUseError) || host.now() >= deadline) throw error;
+      if (!(error instanceof StateDirLockedError) || host.now() >= deadline) throw error;
     }
     await new Promise<void>((resolve) => {
       host.after(lockRetryInterval, resolve);
@@ -297,8 +301,8 @@ async function openBalancerResources(
 ): Promise<BalancerResources> {
   const { file, backups } = config;
   const { directory, stateStore } = await state.openBalancerState(config.name, file);
-  const deps: ProxyDeps = { log: host.log, now: () => host.now(), stateStore };
-  const proxy = host.proxies?.(config, deps) ?? (await openProxy(config, deps));
+  const deps: ProxyDriverDeps = { log: host.log, now: () => host.now(), stateStore };
+  const proxy = host.proxies?.(config, deps) ?? (await openProxyDriver(config, deps));
   const store = reloads && (await ConfigStore.open({ file, directory, backups }));
   if (store?.recovered !== undefined) {
     host.log.warn(
@@ -315,7 +319,11 @@ async function openBalancerResources(
  * Every node derives the same order from the member names and `balancer` tags. Staggering avoids
  * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
  */
-function staggerRank(view: ClusterView, localNames: readonly string[], name: string): number {
+function computeStaggerRank(
+  view: ClusterView,
+  localNames: readonly string[],
+  name: string,
+): number {
   const known = view.members
     .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
     .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
@@ -329,7 +337,10 @@ function parseBalancerTag(member: LbMember): readonly string[] {
 }
 
 /** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */
-export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<ProxyDriver> {
+export async function openProxyDriver(
+  config: BalancerConfig,
+  deps: ProxyDriverDeps,
+): Promise<ProxyDriver> {
   const { proxy } = config;
   if (proxy.kind === "haproxy") {
     const { HaproxyDriver } = await lazyImport(() => import("./haproxy/haproxy.js"));

@@ -72,7 +72,7 @@ export const adminStateCauses = [
  * A server in the desired state of a pool. It is identified by node, IP and port, so a changed
  * address is a new server.
  */
-export interface Server {
+export interface DesiredServer {
   readonly node: string;
   /** Validated IP address, without brackets. */
   readonly ip: string;
@@ -89,10 +89,10 @@ export interface Server {
   readonly tags: ReadonlyMap<string, string>;
 }
 
-export interface Pool {
+export interface DesiredPool {
   readonly name: string;
   /** Sorted by node, IP and port. Any live server that is not listed is drained. */
-  readonly servers: readonly Server[];
+  readonly servers: readonly DesiredServer[];
   /**
    * True until the first member becomes ready in this pool. Pre-existing static servers are kept
    * until then.
@@ -136,7 +136,7 @@ export interface PoolHold {
  */
 export interface DesiredState {
   /** The pools, in configuration order. */
-  readonly pools: readonly Pool[];
+  readonly pools: readonly DesiredPool[];
   /** Hash of {@link pools} as 12 hex digits. Equal pools have the same version on every node. */
   readonly version: string;
   readonly refused: readonly MemberRejection[];
@@ -217,7 +217,7 @@ export interface ProxyPlan {
 }
 
 /** Returns the observation for an unreachable proxy. */
-export function failedObservation(error: string): ProxyObservation {
+export function createFailedObservation(error: string): ProxyObservation {
   return { error, process: "", servers: [], oldWorkers: 0 };
 }
 
@@ -230,16 +230,16 @@ export function compareByPoolAndName(a: LiveServer, b: LiveServer): number {
  * Returns the key that identifies a server within a pool. No component of the key can contain a
  * space.
  */
-export function serverKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" | "port">): string {
+export function getServerKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" | "port">): string {
   return `${node} ${ip} ${port}`;
 }
 
-export function receivesTraffic({ admission, weight }: Server): boolean {
-  return admission === "ready" && weight > 0;
+export function receivesTraffic({ admission: adminState, weight }: DesiredServer): boolean {
+  return adminState === "ready" && weight > 0;
 }
 
 /** Returns true if `a` has a more restrictive admin state than `b`. */
-export function isMoreRestricted(a: Server, b: Server): boolean {
+export function isMoreRestricted(a: DesiredServer, b: DesiredServer): boolean {
   return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);
 }
 
@@ -247,9 +247,9 @@ export function isMoreRestricted(a: Server, b: Server): boolean {
  * Indexes a pool's servers by {@link getServerKey}. Returns an empty map if the pool does not
  * exist.
  */
-export function indexPoolServers(desired: DesiredState, pool: string): Map<string, Server> {
+export function indexPoolServers(desired: DesiredState, pool: string): Map<string, DesiredServer> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
-  return new Map(servers.map((server) => [serverKey(server), server]));
+  return new Map(servers.map((server) => [getServerKey(server), server]));
 }
 
 /**

@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Instant } from "../base/units.js";
-import type { CheckTransport } from "./health-check.js";
+import type { HealthCheckTransport } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./model.js";
 
 /**
@@ -41,7 +41,7 @@ export interface ProxyDriver {
    * Returns the transport that the proxy uses for a pool, based on the latest observation. Plain
    * TCP is assumed if the driver lacks this method.
    */
-  checkTransport?(pool: string): CheckTransport;
+  checkTransport?(pool: string): HealthCheckTransport;
 
   /**
    * Renders the complete configuration file, as a cold start should load it. `current` is the text
@@ -114,7 +114,7 @@ export interface StateStore {
 }
 
 /** Dependencies that every proxy driver receives. */
-export interface ProxyDeps {
+export interface ProxyDriverDeps {
   readonly log: StructuredLogger;
   now(): Instant;
   readonly stateStore: StateStore;

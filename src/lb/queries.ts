@@ -18,7 +18,7 @@ export const lbQueryNames = ["lb-drained", "lb-status", "lb-order"] as const;
 const maxResponseBytes = 1_000;
 
 /** One balancer's entry in a response to `lb-status`. */
-export interface StatusResponse {
+export interface LbStatusResponse {
   readonly balancer: string;
   /**
    * Revision of the version hash algorithm (`v` on the wire), or undefined for the first. Versions
@@ -46,7 +46,7 @@ interface VirtualIpResponse {
 /** One JSON line in a response to `lb-drained` or `lb-status`. */
 type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
 
-type StatusLine = Omit<StatusResponse, "form">;
+type StatusLine = Omit<LbStatusResponse, "form">;
 
 type QueryTarget = Pick<LoadBalancer, "drainStatus" | "execute" | "status">;
 
@@ -155,7 +155,7 @@ export function isOverrideValue(value: unknown): value is AdminState | "none" {
 export function parseLbCommand(text: string, now: Instant): LbCommand {
   const value = tryParseJsonObject(text);
   if (value === undefined) throw new OperatorError("the command must be a JSON object");
-  return { ...decodeCommand(value, now), balancer: stringField(value, "balancer") };
+  return { ...decodeCommand(value, now), balancer: readStringField(value, "balancer") };
 }
 
 function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): LbCommand {
@@ -166,18 +166,18 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
     case "apply":
       return { kind };
     case "accept":
-      return { kind, pool: stringField(value, "pool") };
+      return { kind, pool: readStringField(value, "pool") };
     case "forgive":
-      return { kind, node: nodeField(value) };
+      return { kind, node: requireNodeField(value) };
     case "prefer":
-      return { kind, node: stringField(value, "node") };
+      return { kind, node: readStringField(value, "node") };
     case "override": {
-      const { admission } = value;
-      if (!isOverrideValue(admission)) {
+      const { admission: adminState } = value;
+      if (!isOverrideValue(adminState)) {
         throw new OperatorError("admission must be ready, drain, out or none");
       }
-      const command = { kind, node: nodeField(value), admission } as const;
-      const duration = stringField(value, "for");
+      const command = { kind, node: requireNodeField(value), admission: adminState } as const;
+      const duration = readStringField(value, "for");
       return duration === undefined
         ? command
         : { ...command, until: now + parseDuration(duration) };
@@ -189,13 +189,16 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
   }
 }
 
-function nodeField(value: Readonly<Record<string, unknown>>): string {
-  const node = stringField(value, "node");
+function requireNodeField(value: Readonly<Record<string, unknown>>): string {
+  const node = readStringField(value, "node");
   if (node === undefined) throw new OperatorError("node is missing");
   return node;
 }
 
-function stringField(value: Readonly<Record<string, unknown>>, key: string): string | undefined {
+function readStringField(
+  value: Readonly<Record<string, unknown>>,
+  key: string,
+): string | undefined {
   const text = getJsonField(value, key);
   if (text === undefined || (typeof text === "string" && text !== "")) return text;
   throw new OperatorError(`${key} must be a string`);
@@ -211,7 +214,7 @@ export function parseDrainResponses(payload: Bytes): DrainResponse[] {
 }
 
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
-export function parseStatusResponses(payload: Bytes): StatusResponse[] {
+export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
   return parseJsonLines(payload).flatMap(({ balancer, version, applied, ok, holds, reason, v }) => {
     if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
     const asString = (value: unknown): string | null => (typeof value === "string" ? value : null);

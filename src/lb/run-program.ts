@@ -8,7 +8,7 @@ import { Subprocess, type SubprocessExit } from "../system/child.js";
 import { defaultSearchPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { raceTimeout } from "../system/timers.js";
-import { oneLine } from "./values.js";
+import { sanitizeLine } from "./values.js";
 
 export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */
@@ -54,7 +54,7 @@ export async function runProgram(
   const output = new CappedOutput();
   const child = new Subprocess(argv, {
     cwd,
-    env: { ...env, PATH: searchPath() },
+    env: { ...env, PATH: buildSearchPath() },
     onOutput: (chunk) => output.write(chunk),
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
@@ -84,7 +84,7 @@ async function kill(child: Subprocess): Promise<SubprocessExit> {
  * Appends the sbin directories, where proxies are installed but which an unprivileged user's PATH
  * omits.
  */
-function searchPath(): string {
+function buildSearchPath(): string {
   return [process.env.PATH ?? defaultSearchPath, "/usr/local/sbin", "/usr/sbin"].join(":");
 }
 
@@ -111,8 +111,8 @@ class CappedOutput {
 
 function describeFailure(program: string, timeout: Millis, result: Omit<ProgramResult, "failure">) {
   if (result.code === 0 && !result.timedOut) return undefined;
-  const name = oneLine(basename(program), 60);
-  if (result.missing) return `command not found: ${oneLine(program)}`;
+  const name = sanitizeLine(basename(program), 60);
+  if (result.missing) return `command not found: ${sanitizeLine(program)}`;
   const summary = summarizeOutput(result.output);
   const suffix = summary === "" ? "" : `: ${summary}`;
   if (result.timedOut)
@@ -126,5 +126,5 @@ function describeFailure(program: string, timeout: Millis, result: Omit<ProgramR
 function summarizeOutput(output: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const errorLines = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));
-  return oneLine((errorLines.length > 0 ? errorLines : lines).join(" | "), 600);
+  return sanitizeLine((errorLines.length > 0 ? errorLines : lines).join(" | "), 600);
 }

@@ -4,7 +4,7 @@ import { OperatorError } from "../base/errors.js";
  * Selects the members of a pool by their tags. All terms must match, as in `role=web,zone in
  * (a|b),!lb=off,app`.
  */
-export interface Selector {
+export interface TagSelector {
   readonly terms: readonly SelectorTerm[];
   /** The selector's source text. */
   readonly text: string;
@@ -22,12 +22,12 @@ interface SelectorTerm {
  * leading `!` negates it. `*` alone matches every member. Values that contain whitespace or
  * `,|()"=` must be quoted. Throws OperatorError with the column of a syntax error.
  */
-export function parseSelector(text: string): Selector {
+export function parseSelector(text: string): TagSelector {
   return new SelectorParser(text).parse();
 }
 
 /** Returns true if `tags` satisfy every term of the selector. */
-export function matchesSelector(selector: Selector, tags: ReadonlyMap<string, string>): boolean {
+export function matchesSelector(selector: TagSelector, tags: ReadonlyMap<string, string>): boolean {
   return selector.terms.every(({ tag, values, negated }) => {
     const value = tags.get(tag);
     const matches = value !== undefined && (values === undefined || values.has(value));
@@ -51,7 +51,7 @@ class SelectorParser {
     this.#text = text;
   }
 
-  parse(): Selector {
+  parse(): TagSelector {
     this.#advance(0);
     if (this.#consume("*")) {
       if (this.#position < this.#text.length)
@@ -111,10 +111,10 @@ class SelectorParser {
 
   #match(pattern: RegExp): RegExpExecArray | undefined {
     pattern.lastIndex = this.#position;
-    const found = pattern.exec(this.#text);
-    if (found === null) return undefined;
-    this.#advance(found[0].length);
-    return found;
+    const match = pattern.exec(this.#text);
+    if (match === null) return undefined;
+    this.#advance(match[0].length);
+    return match;
   }
 
   #advance(length: number): void {
@@ -124,9 +124,9 @@ class SelectorParser {
 
   #fail(problem: string): never {
     const rest = this.#text.slice(this.#position, this.#position + 20);
-    const found = rest === "" ? "end of input" : JSON.stringify(rest);
+    const actual = rest === "" ? "end of input" : JSON.stringify(rest);
     throw new OperatorError(
-      `invalid selector ${JSON.stringify(this.#text)} at column ${this.#position + 1}: ${problem}, found ${found} (example: role=web,zone in (a|b),!lb=off)`,
+      `invalid selector ${JSON.stringify(this.#text)} at column ${this.#position + 1}: ${problem}, found ${actual} (example: role=web,zone in (a|b),!lb=off)`,
     );
   }
 }

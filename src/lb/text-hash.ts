@@ -13,6 +13,6 @@ export function hashText(text: string): string {
 }
 
 /** Returns a hash of 12 hex digits, for use in versions and names. */
-export function shortHash(text: string): string {
+export function computeShortHash(text: string): string {
   return hash("sha256", text).slice(0, 12);
 }

@@ -2,7 +2,7 @@ import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
 import { getErrorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
-export type Validated<T> =
+export type ValidationResult<T> =
   | { readonly error: undefined; readonly value: T }
   | { readonly error: string; readonly value?: undefined };
 
@@ -19,7 +19,7 @@ const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
  */
 export const missingValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 
-export function validateNodeName(text: string): Validated<string> {
+export function validateNodeName(text: string): ValidationResult<string> {
   if (nodeNamePattern.test(text)) {
     if (missingValuePattern.test(text))
       return { error: `name ${quoteUntrusted(text)} looks like an unset variable` };
@@ -31,7 +31,7 @@ export function validateNodeName(text: string): Validated<string> {
 }
 
 /** Validates a unicast IP address and returns its canonical form, without brackets. */
-export function validateIp(text: string): Validated<string> {
+export function validateIp(text: string): ValidationResult<string> {
   const ip = text.length > 64 ? undefined : parseIp(text);
   if (ip === undefined) return { error: `${quoteUntrusted(text)} is not an IP address` };
   const value = formatIp(ip);
@@ -47,12 +47,12 @@ export function validateIp(text: string): Validated<string> {
 }
 
 /** Parses a decimal port number from 1 to 65535. */
-export function validatePort(text: string): Validated<number> {
+export function validatePort(text: string): ValidationResult<number> {
   return validateInteger(text, "port", 1, 65_535);
 }
 
 /** Parses a decimal weight from 0 to 256. */
-export function validateWeight(text: string): Validated<number> {
+export function validateWeight(text: string): ValidationResult<number> {
   return validateInteger(text, "weight", 0, 256);
 }
 
@@ -60,7 +60,7 @@ export function validateWeight(text: string): Validated<number> {
  * Parses a server's address, port and weight from a config file or saved state. Returns undefined
  * if any of them is invalid.
  */
-export function parseServerValues(values: Readonly<Record<string, unknown>>) {
+export function parseAddressAndWeight(values: Readonly<Record<string, unknown>>) {
   const ip = validateIp(String(values.ip)).value;
   const port = validatePort(String(values.port)).value;
   const weight = validateWeight(String(values.weight)).value;
@@ -68,7 +68,12 @@ export function parseServerValues(values: Readonly<Record<string, unknown>>) {
   return { ip, port, weight };
 }
 
-function validateInteger(text: string, label: string, min: number, max: number): Validated<number> {
+function validateInteger(
+  text: string,
+  label: string,
+  min: number,
+  max: number,
+): ValidationResult<number> {
   const value = /^(0|[1-9]\d{0,5})$/.test(text) ? Number(text) : Number.NaN;
   if (value >= min && value <= max) return { error: undefined, value };
   return { error: `${label} ${quoteUntrusted(text)} must be a number from ${min} to ${max}` };
@@ -87,7 +92,7 @@ const maxTagLength = 256;
  * Validates a tag value for use in templates. It must be a single printable token, so that it
  * cannot inject configuration.
  */
-export function validateTagValue(text: string): Validated<string> {
+export function validateTagValue(text: string): ValidationResult<string> {
   if (text.length > maxTagLength) {
     return { error: `value ${quoteUntrusted(text)} is longer than ${maxTagLength} characters` };
   }
@@ -122,7 +127,7 @@ export function formatErrorLine(error: unknown): string {
  * Sanitises arbitrary text for logs and errors: one printable line, truncated to `limit`
  * characters.
  */
-export function oneLine(text: string, limit = 200): string {
+export function sanitizeLine(text: string, limit = 200): string {
   // Slice first, so that the cost does not depend on the size of untrusted input.
   const start = text.slice(0, 4 * limit).trim();
   const line = start.replace(/[\r\n\t ]+/g, " ").replace(/[\p{C}\p{Zl}\p{Zp}]/gu, "?");
@@ -132,5 +137,5 @@ export function oneLine(text: string, limit = 200): string {
 
 /** Sanitises and quotes untrusted text for use in a message. */
 export function quoteUntrusted(text: string): string {
-  return JSON.stringify(oneLine(text, 40));
+  return JSON.stringify(sanitizeLine(text, 40));
 }

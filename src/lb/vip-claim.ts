@@ -14,10 +14,10 @@ export const vipClaimTag = "vip";
  */
 const claimStates = ["holds", "yields", "ready", "held", "unfit"] as const;
 
-export type ClaimState = (typeof claimStates)[number];
+export type VipClaimState = (typeof claimStates)[number];
 
 /** A claim state, or a local transitional state that is never published. */
-export type VirtualIpState = ClaimState | "taking" | "dropping" | "waiting";
+export type VirtualIpState = VipClaimState | "taking" | "dropping" | "waiting";
 
 /** A balancer's published claim on a virtual IP. */
 export interface VirtualIpClaim {
@@ -26,7 +26,7 @@ export interface VirtualIpClaim {
    * with each other.
    */
   readonly address: string;
-  readonly state: ClaimState;
+  readonly state: VipClaimState;
   /**
    * The term in which this member last held the address. A new holder uses the highest known term
    * plus one.
@@ -57,7 +57,7 @@ export function parseVipClaim(text: string | undefined): VirtualIpClaim | undefi
  * Returns the term that follows the highest of `terms`. At `maxTerm` it saturates, and names break
  * ties.
  */
-export function nextTerm(terms: readonly number[]): number {
+export function getNextElectionTerm(terms: readonly number[]): number {
   return Math.min(maxTerm, Math.max(0, ...terms) + 1);
 }
 
@@ -66,7 +66,7 @@ export function holdsVirtualIp(state: VirtualIpState): boolean {
 }
 
 /** Orders competing holders with the winner first: by highest term, then by name. */
-export function compareClaims(
+export function compareVipClaims(
   a: { readonly name: string; readonly term: number },
   b: { readonly name: string; readonly term: number },
 ): number {

@@ -3,11 +3,11 @@ import { expect, test } from "vitest";
 import { checkBalancers } from "../../src/doctor/balancers.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import type { StatusResponse } from "../../src/lb/queries.js";
+import type { LbStatusResponse } from "../../src/lb/queries.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
 
-const inSyncStatus: StatusResponse = {
+const inSyncStatus: LbStatusResponse = {
   balancer: "haproxy",
   version: "1",
   applied: "1",
@@ -18,7 +18,7 @@ const inSyncStatus: StatusResponse = {
 
 /** Checks a balancer whose HAProxy binary and config file do not exist on this machine. */
 async function runCheck(
-  statuses: readonly StatusResponse[],
+  statuses: readonly LbStatusResponse[],
   hasAgentAccess: boolean,
 ): Promise<string> {
   const directory = tempDir({});

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
 import {
   type BalancerAck,
-  type BalancerCluster,
-  type DrainTarget,
+  type BalancerAckDeps,
+  type DrainTargetState,
   waitForBalancerAcks,
 } from "../../src/lb/acknowledgement.js";
 
@@ -18,7 +18,7 @@ interface Scenario {
   readonly members: (now: Instant) => Readonly<Record<string, string>>;
   /** Returns a member's response, or undefined if it does not respond. */
   readonly respond: (member: string, now: Instant) => string | undefined;
-  readonly wanted?: DrainTarget;
+  readonly wanted?: DrainTargetState;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
@@ -27,7 +27,7 @@ async function runScenario({ members, respond, wanted = "out" }: Scenario) {
   const queryTimes: Instant[] = [];
   const updates: string[] = [];
   const present = () => Object.entries(members(now - 1_000));
-  const cluster: BalancerCluster = {
+  const cluster: BalancerAckDeps = {
     now: () => now,
     sleep: async (delay) => {
       now += delay;

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, MemberRejection } from "../../src/lb/model.js";
-import { buildRoster, PoolCandidates } from "../../src/lb/policy/candidates.js";
+import { indexMembersByName, PoolCandidates } from "../../src/lb/policy/candidates.js";
 import { createView, type MemberOverrides, member, webMembers, webPool } from "./support/policy.js";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): PoolCandidates {
-  return new PoolCandidates({ ...webPool, ...pool }, buildRoster(createView(members)));
+  return new PoolCandidates({ ...webPool, ...pool }, indexMembersByName(createView(members)));
 }
 
 const nodes = (found: PoolCandidates): string[] =>

@@ -2,20 +2,24 @@ import { createServer as createHttp } from "node:http";
 import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseCheckTransport } from "../../src/lb/haproxy/config-servers.js";
-import { type CheckTransport, plainTransport, runHealthCheck } from "../../src/lb/health-check.js";
+import {
+  type HealthCheckTransport,
+  plainTcpTransport,
+  runHealthCheck,
+} from "../../src/lb/health-check.js";
 import { detectCheckTransport } from "../../src/lb/nginx/lines.js";
 
-const tls = (name?: string): CheckTransport => ({ ...plainTransport, tls: { name } });
+const tls = (name?: string): HealthCheckTransport => ({ ...plainTcpTransport, tls: { name } });
 
 test.for([
-  { options: "check inter 1s", manner: plainTransport },
+  { options: "check inter 1s", manner: plainTcpTransport },
   { options: "ssl verify none check", manner: tls() },
-  { options: "ssl no-ssl", manner: plainTransport },
+  { options: "ssl no-ssl", manner: plainTcpTransport },
   { options: "ssl verify required ca-file x sni str(web.example)", manner: tls("web.example") },
   { options: "ssl sni req.hdr(host) check-sni other.example", manner: tls("other.example") },
-  { options: "send-proxy", manner: { ...plainTransport, proxyHeader: 1 } },
+  { options: "send-proxy", manner: { ...plainTcpTransport, proxyHeader: 1 } },
   { options: "ssl send-proxy-v2-ssl-cn", manner: { tls: { name: undefined }, proxyHeader: 2 } },
-  { options: "send-proxy-v2 no-send-proxy-v2", manner: plainTransport },
+  { options: "send-proxy-v2 no-send-proxy-v2", manner: plainTcpTransport },
 ] as const)(
   "derives the check transport from the HAProxy options $options",
   ({ options, manner }) => {
@@ -26,13 +30,13 @@ test.for([
 const upstream = "upstream app {\n  # gossipd begin web\n  # gossipd end web\n}\n";
 
 test.for([
-  { rest: "location / { proxy_pass http://app; }", manner: plainTransport },
+  { rest: "location / { proxy_pass http://app; }", manner: plainTcpTransport },
   { rest: "location / {\n  proxy_pass https://app/x;\n}", manner: tls() },
-  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainTransport },
+  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainTcpTransport },
   { rest: "server {\n proxy_pass app;\n proxy_ssl on;\n}", manner: tls() },
   {
     rest: "server {\n proxy_protocol on;\n proxy_pass app;\n}",
-    manner: { ...plainTransport, proxyHeader: 1 },
+    manner: { ...plainTcpTransport, proxyHeader: 1 },
   },
 ] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
   expect(detectCheckTransport(upstream + rest, "web")).toEqual(manner);
@@ -60,7 +64,7 @@ describe("runHealthCheck", () => {
       const { port } = listener.address() as { port: number };
       const target = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
       expect(
-        await runHealthCheck(target, { ...plainTransport, proxyHeader: testCase.proxyHeader }),
+        await runHealthCheck(target, { ...plainTcpTransport, proxyHeader: testCase.proxyHeader }),
       ).toBeDefined();
       expect(await runHealthCheck(target)).toBeUndefined();
     },

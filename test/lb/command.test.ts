@@ -2,20 +2,24 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createCommandProxy } from "../../src/lb/command.js";
-import type { CommandConfig } from "../../src/lb/config/config.js";
+import type { CommandProxyConfig } from "../../src/lb/config/config.js";
 import { applyTakeoverHolds } from "../../src/lb/machine/managed-file.js";
-import type { DesiredState, Server } from "../../src/lb/model.js";
+import type { DesiredServer, DesiredState } from "../../src/lb/model.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createMemoryStore, sampleBalancer } from "./support/samples.js";
 
-function createServer(node: string, ip: string, overrides: Partial<Server> = {}): Server {
+function createServer(
+  node: string,
+  ip: string,
+  overrides: Partial<DesiredServer> = {},
+): DesiredServer {
   const defaults = { port: 80, weight: 7, admission: "ready", cause: "alive" } as const;
   return { node, ip, tags: new Map(), ...defaults, ...overrides };
 }
 
-function createDesiredState(...servers: Server[]): DesiredState {
+function createDesiredState(...servers: DesiredServer[]): DesiredState {
   const pools = [{ name: "web", servers }];
   return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
 }
@@ -24,10 +28,10 @@ const configWithMarkers = "# by hand\n  # gossipd begin web\n  # gossipd end web
 
 function createDriver(
   directory: string,
-  changes: Partial<CommandConfig>,
+  changes: Partial<CommandProxyConfig>,
   stateStore: StateStore = createMemoryStore(),
 ): ProxyDriver {
-  const proxy: CommandConfig = {
+  const proxy: CommandProxyConfig = {
     kind: "command",
     check: undefined,
     reload: ["cp", "%f", join(directory, "loaded")],

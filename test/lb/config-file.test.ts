@@ -7,7 +7,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { LbConfig } from "../../src/lb/config/config.js";
 import {
   decodeLbConfig,
-  detectKindFromContent,
+  detectProxyKindFromContent,
   readLbConfig,
 } from "../../src/lb/config/config-file.js";
 import { parseSelector } from "../../src/lb/selector.js";
@@ -479,7 +479,7 @@ describe("proxy kind detection", () => {
     { text: "vrrp_instance x {\n}\n", kind: undefined },
     { text: "", kind: undefined },
   ])("detects the kind of $text as $kind", ({ text, kind }) => {
-    expect(detectKindFromContent(text)).toBe(kind);
+    expect(detectProxyKindFromContent(text)).toBe(kind);
   });
 
   test("prefers the file's content over its name", () => {

@@ -15,14 +15,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import type { Disk } from "../../src/lb/file/disk.js";
+import type { FileSystemOps } from "../../src/lb/file/disk.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { type DiskFaultOptions, FaultyDisk, SimulatedCrash } from "./faulty-disk.js";
 
 interface Fixture {
   readonly file: string;
   readonly directory: string;
-  open(disk?: Disk): Promise<ConfigStore>;
+  open(disk?: FileSystemOps): Promise<ConfigStore>;
   text(): string;
 }
 

@@ -1,5 +1,5 @@
 import type { FileHandle } from "node:fs/promises";
-import { type Disk, realDisk } from "../../src/lb/file/disk.js";
+import { type FileSystemOps, nodeFileSystem } from "../../src/lb/file/disk.js";
 
 /** Simulates a process crash. No later disk operation has any effect. */
 export class SimulatedCrash extends Error {}
@@ -17,7 +17,7 @@ export interface DiskFaultOptions {
 }
 
 /** Wraps the real file system and injects a fault into one operation. */
-export class FaultyDisk implements Disk {
+export class FaultyDisk implements FileSystemOps {
   /** Number of operations so far. */
   steps = 0;
   readonly #faults: DiskFaultOptions;
@@ -26,22 +26,22 @@ export class FaultyDisk implements Disk {
     this.#faults = faults;
   }
 
-  readonly mkdir = this.#wrap("mkdir", realDisk.mkdir);
-  readonly readdir = this.#wrap("readdir", realDisk.readdir);
-  readonly readlink = this.#wrap("readlink", realDisk.readlink);
-  readonly realpath = this.#wrap("realpath", realDisk.realpath);
-  readonly rm = this.#wrap("rm", realDisk.rm);
-  readonly stat = this.#wrap("stat", realDisk.stat);
+  readonly mkdir = this.#wrap("mkdir", nodeFileSystem.mkdir);
+  readonly readdir = this.#wrap("readdir", nodeFileSystem.readdir);
+  readonly readlink = this.#wrap("readlink", nodeFileSystem.readlink);
+  readonly realpath = this.#wrap("realpath", nodeFileSystem.realpath);
+  readonly rm = this.#wrap("rm", nodeFileSystem.rm);
+  readonly stat = this.#wrap("stat", nodeFileSystem.stat);
 
-  readonly rename: Disk["rename"] = async (from, to) => {
+  readonly rename: FileSystemOps["rename"] = async (from, to) => {
     this.#step();
     if (to === this.#faults.pinned) throw systemError("EBUSY");
-    await realDisk.rename(from, to);
+    await nodeFileSystem.rename(from, to);
   };
 
-  readonly open: Disk["open"] = async (path, flags, mode) => {
+  readonly open: FileSystemOps["open"] = async (path, flags, mode) => {
     this.#step();
-    return this.#handle(await realDisk.open(path, flags, mode));
+    return this.#handle(await nodeFileSystem.open(path, flags, mode));
   };
 
   /** Counts an operation, and throws if it is the faulty one or follows a crash. */

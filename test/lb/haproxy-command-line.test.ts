@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import {
-  debianCommandLine,
+  buildDebianCommandLine,
   parseEnvironmentFile,
   parseHaproxyArgs,
 } from "../../src/lb/haproxy/launch.js";
@@ -46,7 +46,7 @@ test("applies /etc/default/haproxy to Debian's command line", () => {
 export CONFIG='/srv/haproxy.cfg'
 EXTRAOPTS="-de  -m 16"
 `;
-  expect(debianCommandLine(parseEnvironmentFile(text))).toEqual([
+  expect(buildDebianCommandLine(parseEnvironmentFile(text))).toEqual([
     "-f",
     "/srv/haproxy.cfg",
     "-p",
@@ -55,5 +55,5 @@ EXTRAOPTS="-de  -m 16"
     "-m",
     "16",
   ]);
-  expect(debianCommandLine({}).slice(-2)).toEqual(["-S", "/run/haproxy-master.sock"]);
+  expect(buildDebianCommandLine({}).slice(-2)).toEqual(["-S", "/run/haproxy-master.sock"]);
 });

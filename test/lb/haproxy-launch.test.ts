@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findHaproxyLaunch } from "../../src/lb/haproxy/launch.js";
+import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */
@@ -23,9 +23,9 @@ test("finds the HAProxy that serves a file and ignores a haproxy -c process", as
   const file = join(directory, "some.cfg");
   writeFileSync(file, "");
   await spawnFakeHaproxy(directory, "-c", "-f", file);
-  expect((await findHaproxyLaunch(file)).process).toBeUndefined();
+  expect((await findHaproxyLaunchInfo(file)).process).toBeUndefined();
   const pid = await spawnFakeHaproxy(directory, "-W", "-S", "/run/some.sock,mode,600", "-f", file);
-  expect(await findHaproxyLaunch(file)).toMatchObject({
+  expect(await findHaproxyLaunchInfo(file)).toMatchObject({
     process: { pid },
     masterSocket: "/run/some.sock",
   });

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import {
-  observationCommands,
+  buildObservationCommands,
+  type HaproxyPoolLayout,
   parseObservation,
-  type RuntimePool,
 } from "../../src/lb/haproxy/observe.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 
@@ -20,7 +20,7 @@ function stateRow(name: string, ip: string, operation: number, admin: number): s
 
 const statHeader = "# pxname,svname,qcur,qmax,scur,smax,check_desc,srv_icur,used_conn_cur,";
 
-const pool: RuntimePool = {
+const pool: HaproxyPoolLayout = {
   ...{ pool: "users", backend: "web" },
   lines: parseServerLines([
     "server s01 10.0.0.1:8080 weight 55 # web1",
@@ -36,7 +36,7 @@ function observe(states: readonly string[], stats: readonly string[] = [], pools
 
 test("queries process info once and each distinct backend once", () => {
   expect(
-    observationCommands([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }]),
+    buildObservationCommands([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }]),
   ).toEqual([
     ...["show info", "show servers state web", "show stat web 4 -1"],
     ...["show servers state b", "show stat b 4 -1"],

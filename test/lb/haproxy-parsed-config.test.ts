@@ -1,7 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { listConfigServers } from "../../src/lb/haproxy/config-servers.js";
-import { findSetting, ParsedConfig, tokenizeLine } from "../../src/lb/haproxy/parsed-config.js";
+import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
+import {
+  findEffectiveDirective,
+  ParsedHaproxyConfig,
+  tokenizeLine,
+} from "../../src/lb/haproxy/parsed-config.js";
 
 describe("tokenizeLine", () => {
   const variables = { HOST: "10.0.0.1", EMPTY: "" };
@@ -64,7 +68,7 @@ listen db from other
 `;
 
 describe("ParsedConfig", () => {
-  const config = new ParsedConfig(sample, { variables: {} });
+  const config = new ParsedHaproxyConfig(sample, { variables: {} });
 
   test("finds the admin socket, the state file and maxconn", () => {
     expect(config.statsSocket).toBe("/run/haproxy/admin.sock");
@@ -74,7 +78,7 @@ describe("ParsedConfig", () => {
 
   test("expands environment variables in bind directives", () => {
     const binds = (variables: Record<string, string>): string[] =>
-      new ParsedConfig(sample, { variables }).binds.map(({ words }) => words[1] ?? "");
+      new ParsedHaproxyConfig(sample, { variables }).binds.map(({ words }) => words[1] ?? "");
     expect(binds({})).toEqual([":80", ":443", "127.0.0.1:5432"]);
     expect(binds({ BIND: "10.0.0.5:8080" })[0]).toBe("10.0.0.5:8080");
   });
@@ -83,16 +87,16 @@ describe("ParsedConfig", () => {
     const text = "backend web\n    # gossipd begin web\n    # gossipd end web\n";
     const before = ["global\n    stats socket /run/one\ndefaults\n    http-reuse never\n"];
     const after = ["frontend users\n    bind :80\nbackend web\n    server a 10.0.0.1:80\n"];
-    const parsed = new ParsedConfig(text, { before, after });
+    const parsed = new ParsedHaproxyConfig(text, { before, after });
     expect(parsed.statsSocket).toBe("/run/one");
     expect(parsed.binds).toEqual([]);
     const [location] = parsed.locatePools(["web"], "web.cfg");
     expect(location?.section.line).toBe(1);
-    expect(location && findSetting(location.section, "http-reuse")?.words).toEqual([
+    expect(location && findEffectiveDirective(location.section, "http-reuse")?.words).toEqual([
       "http-reuse",
       "never",
     ]);
-    expect(listConfigServers(parsed).map(({ name }) => name)).toEqual(["a"]);
+    expect(listDeclaredServers(parsed).map(({ name }) => name)).toEqual(["a"]);
   });
 
   test("locates each pool in the section that contains its markers", () => {
@@ -115,14 +119,14 @@ describe("ParsedConfig", () => {
 
   test("looks up a setting in the section, then in its defaults", () => {
     const [web, db] = config.backends;
-    expect(web && findSetting(web, "http-reuse")?.words[1]).toBe("never");
-    expect(db && findSetting(db, "http-reuse")?.words[1]).toBe("safe");
-    expect(web && findSetting(web, "balance")).toBeUndefined();
+    expect(web && findEffectiveDirective(web, "http-reuse")?.words[1]).toBe("never");
+    expect(db && findEffectiveDirective(db, "http-reuse")?.words[1]).toBe("safe");
+    expect(web && findEffectiveDirective(web, "balance")).toBeUndefined();
   });
 
   test("applies default-server options to servers", () => {
     expect(
-      listConfigServers(config).map(({ name, ip, weight, checked, disabled }) => ({
+      listDeclaredServers(config).map(({ name, ip, weight, checked, disabled }) => ({
         name,
         ip,
         weight,
@@ -139,7 +143,7 @@ describe("ParsedConfig", () => {
 });
 
 test("parses host names, IPv6 addresses, missing ports and server-template", () => {
-  const config = new ParsedConfig(
+  const config = new ParsedHaproxyConfig(
     `backend b
     server a web.example:80
     default-server no-check agent-check
@@ -151,7 +155,7 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
     {},
   );
   expect(
-    listConfigServers(config).map(({ name, host, ip, port }) => [name, host, ip, port]),
+    listDeclaredServers(config).map(({ name, host, ip, port }) => [name, host, ip, port]),
   ).toEqual([
     ["a", "web.example", undefined, 80],
     ["b", "2001:DB8::1", "2001:db8::1", 80],
@@ -161,7 +165,7 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
     ["t3", "srv.example", undefined, 90],
   ]);
   expect(
-    listConfigServers(config).map(({ checked, agentChecked }) => [checked, agentChecked]),
+    listDeclaredServers(config).map(({ checked, agentChecked }) => [checked, agentChecked]),
   ).toEqual([
     [false, false],
     [true, true],
@@ -173,9 +177,12 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
 });
 
 test("locates a pool by backend name in a file without markers", () => {
-  const config = new ParsedConfig("backend web\n  balance random\n  server a 10.0.0.1:80\r\n", {
-    variables: {},
-  });
+  const config = new ParsedHaproxyConfig(
+    "backend web\n  balance random\n  server a 10.0.0.1:80\r\n",
+    {
+      variables: {},
+    },
+  );
   const [location] = config.locatePools(["web"], "haproxy.cfg");
   expect(location?.lines.map(({ name }) => name)).toEqual(["a"]);
   expect([...(location?.lineNumbers ?? [])]).toEqual([3]);
@@ -196,6 +203,6 @@ test.for([
   ],
 ] as const)("reports a pool that is not in a backend: %j", ([text, message]) => {
   expect(() =>
-    new ParsedConfig(text, { variables: {} }).locatePools(["web"], "haproxy.cfg"),
+    new ParsedHaproxyConfig(text, { variables: {} }).locatePools(["web"], "haproxy.cfg"),
   ).toThrow(new OperatorError(message));
 });

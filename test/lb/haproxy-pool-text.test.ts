@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import {
   buildPoolLines,
   rejectSharedBackends,
@@ -12,7 +12,7 @@ const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd en
 
 function checkBackends(text: string): void {
   rejectSharedBackends(
-    new ParsedConfig(text).locatePools(["web", "api"], "proxy.cfg"),
+    new ParsedHaproxyConfig(text).locatePools(["web", "api"], "proxy.cfg"),
     "proxy.cfg",
   );
 }
@@ -37,7 +37,7 @@ function renderFirstLine(
   const text = ["backend web", ...lines].join("\n");
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, serverOptions }));
-  const locations = new ParsedConfig(text).locatePools(["web"], "proxy.cfg");
+  const locations = new ParsedHaproxyConfig(text).locatePools(["web"], "proxy.cfg");
   const config = { ...sample, pools };
   const request = {
     config,

@@ -2,23 +2,23 @@ import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import {
-  effectiveBinds,
+  computeEffectiveBinds,
   formatBind,
   parseBindAddresses,
   rejectBindChanges,
   subtractBinds,
-  testNewBinds,
+  verifyNewBindsAvailable,
 } from "../../src/lb/haproxy/binds.js";
 import {
-  checkDescriptors,
+  checkFileDescriptorLimit,
   estimateFileDescriptors,
   summarizeAlerts,
 } from "../../src/lb/haproxy/check.js";
-import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
-const withBinds = (...binds: string[]): ParsedConfig =>
-  new ParsedConfig(`frontend f\n${binds.map((bind) => `  bind ${bind}\n`).join("")}`, {});
+const withBinds = (...binds: string[]): ParsedHaproxyConfig =>
+  new ParsedHaproxyConfig(`frontend f\n${binds.map((bind) => `  bind ${bind}\n`).join("")}`, {});
 
 describe("bind directives", () => {
   test.for<[string, string[]]>([
@@ -64,14 +64,16 @@ describe("bind directives", () => {
   });
 
   test("treats new bind directives as effective if HAProxy already listens on them", () => {
-    const effective = (next: ParsedConfig, ...ports: number[]): string[] =>
-      effectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(formatBind);
+    const effective = (next: ParsedHaproxyConfig, ...ports: number[]): string[] =>
+      computeEffectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(
+        formatBind,
+      );
     const next = withBinds(":80", ":82");
     expect(effective(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
     expect(effective(next, 80, 81)).toEqual(["bind :80", "bind :81"]);
     // A change of options is not visible in the listening ports.
     expect(effective(withBinds(":80 ssl", ":81"), 80, 81)).toEqual(["bind :80", "bind :81"]);
-    expect(effectiveBinds(next.binds, [], undefined)).toEqual(next.binds);
+    expect(computeEffectiveBinds(next.binds, [], undefined)).toEqual(next.binds);
   });
 
   test("rejects a new address that is occupied or not local", async () => {
@@ -80,17 +82,17 @@ describe("bind directives", () => {
     const address = await eventually("it listens", () => server.address() ?? undefined);
     const port = typeof address === "string" ? 0 : address.port;
     const { binds } = withBinds(`127.0.0.1:${port}`);
-    await expect(testNewBinds(binds, [], file)).rejects.toThrow(
+    await expect(verifyNewBindsAvailable(binds, [], file)).rejects.toThrow(
       `${file}, line 2: cannot listen on 127.0.0.1:${port}: address already in use`,
     );
-    await expect(testNewBinds(withBinds("192.0.2.1:80").binds, [], file)).rejects.toThrow(
-      "cannot listen on 192.0.2.1:80: address not available on this host",
-    );
+    await expect(
+      verifyNewBindsAvailable(withBinds("192.0.2.1:80").binds, [], file),
+    ).rejects.toThrow("cannot listen on 192.0.2.1:80: address not available on this host");
     // An address that HAProxy itself holds is fine, because the new process shares it.
-    await testNewBinds(binds, withBinds(`:${port}`).binds, file);
+    await verifyNewBindsAvailable(binds, withBinds(`:${port}`).binds, file);
     server.close();
     await eventually("it is free", async () =>
-      testNewBinds(binds, [], file).then(
+      verifyNewBindsAvailable(binds, [], file).then(
         () => true,
         () => false,
       ),
@@ -99,8 +101,8 @@ describe("bind directives", () => {
 });
 
 describe("file descriptor estimate", () => {
-  const createConfig = (maxconn: string, servers: number, extra = ""): ParsedConfig =>
-    new ParsedConfig(
+  const createConfig = (maxconn: string, servers: number, extra = ""): ParsedHaproxyConfig =>
+    new ParsedHaproxyConfig(
       `global\n${maxconn}\n${extra}\nbackend b\n${Array.from({ length: servers }, (_, index) => `  server s${index} 10.0.0.1:80 check\n`).join("")}`,
       {},
     );
@@ -118,9 +120,9 @@ describe("file descriptor estimate", () => {
   });
 
   test("rejects a configuration that exceeds the limit", () => {
-    expect(() => checkDescriptors(2_000, 2_000, file)).not.toThrow();
-    expect(() => checkDescriptors(2_000, undefined, file)).not.toThrow();
-    expect(() => checkDescriptors(2_001, 2_000, file)).toThrow(
+    expect(() => checkFileDescriptorLimit(2_000, 2_000, file)).not.toThrow();
+    expect(() => checkFileDescriptorLimit(2_000, undefined, file)).not.toThrow();
+    expect(() => checkFileDescriptorLimit(2_001, 2_000, file)).toThrow(
       `${file} needs about 2001 file descriptors (2 per connection in maxconn, 1 per health-checked server), but HAProxy's limit is 2000; lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart HAProxy`,
     );
   });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
+import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-perform.js";
 import type { RuntimeStep } from "../../src/lb/model.js";
 
 const step = (name: string, ...commands: string[]): RuntimeStep => ({
@@ -42,21 +42,21 @@ test.for(["2.9.1", "3.0.11-1+deb13u4", "3.2.26-1"])(
   "enables a server only after its address change is visible on HAProxy %s",
   async (version) => {
     const { readyAt, socket } = createFakeHaproxy(version, 3);
-    await performSteps(socket, [addition, removal]);
+    await applyRuntimeSteps(socket, [addition, removal]);
     expect(readyAt).toEqual(["10.0.0.2"]);
   },
 );
 
 test("sends all commands in one batch on HAProxy 2.6", async () => {
   const { asked: batches, readyAt, socket } = createFakeHaproxy("2.6.12-1", 0);
-  await performSteps(socket, [addition, removal]);
+  await applyRuntimeSteps(socket, [addition, removal]);
   expect(batches).toEqual([["show info"], [...addition.commands, ...removal.commands]]);
   expect(readyAt).toEqual(["10.0.0.2"]);
 });
 
 test("skips a server whose address change times out and applies the other steps", async () => {
   const { asked: batches, readyAt, socket } = createFakeHaproxy("3.2.26", Number.POSITIVE_INFINITY);
-  await performSteps(socket, [addition, removal]);
+  await applyRuntimeSteps(socket, [addition, removal]);
   expect(batches.at(-1)).toEqual(removal.commands);
   expect(readyAt).toEqual([]);
 });
@@ -64,11 +64,11 @@ test("skips a server whose address change times out and applies the other steps"
 test("reports a rejected command after running the rest, and aborts if the process has changed", async () => {
   const { asked: batches, socket } = createFakeHaproxy("3.2.26", 0);
   const rejectedStep = step("nobody", "weight 1");
-  await expect(performSteps(socket, [rejectedStep, removal])).rejects.toThrow(
+  await expect(applyRuntimeSteps(socket, [rejectedStep, removal])).rejects.toThrow(
     'rejected "set server web/nobody weight 1": No such server.',
   );
   expect(batches.at(-1)).toContain(removal.commands[0]);
-  await expect(performSteps(socket, [removal], "7@8")).rejects.toThrow(
+  await expect(applyRuntimeSteps(socket, [removal], "7@8")).rejects.toThrow(
     "process 7@9, previously 7@8",
   );
 });

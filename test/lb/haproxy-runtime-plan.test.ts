@@ -2,22 +2,22 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import { type DrainStartTimes, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
+import { type DrainStartTimes, planRuntimeUpdates } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
-  buildNamedLines,
+  buildNamedServerLines,
   parseServerLines,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
-import { openProxy } from "../../src/lb/load-balancer.js";
+import { openProxyDriver } from "../../src/lb/load-balancer.js";
 import {
   type AdminState,
   type AdminStateCause,
-  failedObservation,
+  createFailedObservation,
+  type DesiredServer,
+  getServerKey,
   type LiveServer,
-  type Server,
-  serverKey,
 } from "../../src/lb/model.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -26,7 +26,7 @@ import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import "../support/seed.js";
 
 /** Parses a desired server such as `web1 10.0.0.1` or `web1 10.0.0.1 drain suspected 50`. */
-function member(text: string): Server {
+function member(text: string): DesiredServer {
   const [node = "", ip = "", admission = "ready", cause = "alive", weight = "100"] =
     text.split(" ");
   return {
@@ -72,7 +72,7 @@ function plan({
     },
     desired: { name: "web", servers: members.map(member) },
   };
-  return planSlots(now, [pool], served.map(liveServer), drains ?? new Map());
+  return planRuntimeUpdates(now, [pool], served.map(liveServer), drains ?? new Map());
 }
 
 function commands(scenario: Scenario): readonly string[] {
@@ -336,10 +336,10 @@ test("plans no changes for an unreachable proxy", async () => {
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
   const deps = { log: new RecordedLog(), now: () => 0, stateStore: createMemoryStore() };
   const proxies = await Promise.all(
-    readLbConfig(file).balancers.map((config) => openProxy(config, deps)),
+    readLbConfig(file).balancers.map((config) => openProxyDriver(config, deps)),
   );
   const plans = proxies.map((proxy) =>
-    proxy.plan(0, sampleDesiredState({ web1: "ready" }), "", failedObservation(error)),
+    proxy.plan(0, sampleDesiredState({ web1: "ready" }), "", createFailedObservation(error)),
   );
   expect(plans).toEqual([
     { steps: [], reload: undefined, waits: [error], recheckAfter: undefined },
@@ -367,11 +367,11 @@ class ModelReconciler {
   }
 
   /** Runs one reconciliation. Returns true if nothing was left to do. */
-  reconcile(servers: readonly Server[]): boolean {
+  reconcile(servers: readonly DesiredServer[]): boolean {
     const desired = { name: "web", servers };
     const before = this.model.observed("web", this.lines);
     const assigned = this.#dynamic
-      ? buildNamedLines(servers, "check", true, this.lines)
+      ? buildNamedServerLines(servers, "check", true, this.lines)
       : assignSlots({
           ...{ pool: desired, lines: this.lines, served: before, slots: 2, options: "" },
           ...{ canShrink: false, cooldown: 0 },
@@ -379,7 +379,7 @@ class ModelReconciler {
     const same = JSON.stringify(assigned) === JSON.stringify(this.lines);
     this.lines = assigned;
     const observed = this.model.observed("web", assigned);
-    const { steps, reload, waits, drains } = planSlots(
+    const { steps, reload, waits, drains } = planRuntimeUpdates(
       this.model.now,
       [
         {
@@ -425,7 +425,7 @@ const anyMembers = fc.uniqueArray(
 );
 
 type ModelEvent =
-  | { readonly kind: "members"; readonly servers: readonly Server[] }
+  | { readonly kind: "members"; readonly servers: readonly DesiredServer[] }
   | { readonly kind: "begin" | "end"; readonly choice: number }
   | { readonly kind: "round"; readonly after: number };
 
@@ -458,7 +458,7 @@ function runUntilConverged(
   events: readonly ModelEvent[],
   onlyOne: boolean,
 ): void {
-  let servers: readonly Server[] = [];
+  let servers: readonly DesiredServer[] = [];
   for (const event of events) {
     if (event.kind === "members") servers = onlyOne ? withOneReady(event.servers) : event.servers;
     else if (event.kind === "round") {
@@ -475,10 +475,10 @@ function runUntilConverged(
   }
   const { model, lines } = balancer;
   const ready = model.observed("web", lines).filter(({ state }) => state === "ready");
-  expect(ready.map(serverKey).sort()).toEqual(
+  expect(ready.map(getServerKey).sort()).toEqual(
     servers
       .filter(({ admission }) => admission === "ready")
-      .map(serverKey)
+      .map(getServerKey)
       .sort(),
   );
   for (const { name, ip, port, disabled } of lines) {
@@ -487,7 +487,7 @@ function runUntilConverged(
   }
 }
 
-function withOneReady(servers: readonly Server[]): readonly Server[] {
+function withOneReady(servers: readonly DesiredServer[]): readonly DesiredServer[] {
   const first = servers.find(({ admission }) => admission === "ready");
   return servers.map((server) =>
     server.admission !== "ready" || server === first ? server : { ...server, admission: "drain" },
@@ -544,7 +544,7 @@ describe("planSlots: dynamic servers", () => {
       ...{ drainLimit: 10_000, dynamic: { defaults } },
       desired: { name: "web", servers: members.map(member) },
     };
-    return planSlots(0, [pool], served.map(liveServer), scenario.drains ?? new Map());
+    return planRuntimeUpdates(0, [pool], served.map(liveServer), scenario.drains ?? new Map());
   }
 
   test("adds a server with its default options and enables checks before making it ready", () => {

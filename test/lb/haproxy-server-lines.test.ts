@@ -1,15 +1,15 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  buildNamedLines,
+  buildNamedServerLines,
   computeSlotShape,
-  generatedNamePattern,
+  generatedServerNamePattern,
   parseServerLine,
   parseServerLines,
   renderServerLine,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
-import { type Server, serverKey } from "../../src/lb/model.js";
+import { type DesiredServer, getServerKey } from "../../src/lb/model.js";
 import "../support/seed.js";
 
 const web1: ServerLine = {
@@ -92,12 +92,12 @@ test("the slot shape ignores address, weight, state and owner, but not options",
 });
 
 describe("buildNamedLines", () => {
-  const server = (node: string, ip: string): Server => {
+  const server = (node: string, ip: string): DesiredServer => {
     return { node, ip, port: 80, weight: 1, admission: "ready", cause: "alive", tags: new Map() };
   };
 
   test("names a server after its node and gives each address its own name and ID", () => {
-    const [first, second] = buildNamedLines(
+    const [first, second] = buildNamedServerLines(
       [server("web1", "10.0.0.1"), server("web1", "10.0.0.2")],
       "",
       true,
@@ -109,11 +109,11 @@ describe("buildNamedLines", () => {
 
   test("derives the same names and IDs on every balancer", () => {
     const servers = ["web1", "web2", "web3"].map((node, index) => server(node, `10.0.0.${index}`));
-    expect(buildNamedLines(servers, "", true)).toEqual(
-      buildNamedLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
+    expect(buildNamedServerLines(servers, "", true)).toEqual(
+      buildNamedServerLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
     );
-    const [alone] = buildNamedLines(servers.slice(1, 2), "", true);
-    expect(buildNamedLines(servers, "", true)[1]).toEqual(alone);
+    const [alone] = buildNamedServerLines(servers.slice(1, 2), "", true);
+    expect(buildNamedServerLines(servers, "", true)[1]).toEqual(alone);
   });
 
   test("never duplicates a name or ID, or reuses the ID of an existing server", () => {
@@ -122,18 +122,18 @@ describe("buildNamedLines", () => {
       fc
         .tuple(nodes, fc.integer({ min: 1, max: 9 }))
         .map(([node, last]) => server(node, `10.0.0.${last}`)),
-      { selector: serverKey, maxLength: 20 },
+      { selector: getServerKey, maxLength: 20 },
     );
     fc.assert(
       fc.property(servers, servers, (before, after) => {
-        const taken = buildNamedLines(before, "", true);
-        const lines = buildNamedLines(after, "", true, taken);
-        const used = new Map(taken.map((line) => [line.id, serverKey(line)]));
+        const taken = buildNamedServerLines(before, "", true);
+        const lines = buildNamedServerLines(after, "", true, taken);
+        const used = new Map(taken.map((line) => [line.id, getServerKey(line)]));
         expect(new Set(lines.map(({ name }) => name)).size).toBe(after.length);
         expect(new Set(lines.map(({ id }) => id)).size).toBe(after.length);
         for (const line of lines) {
-          expect(line.name).toMatch(generatedNamePattern);
-          expect(used.get(line.id) ?? serverKey(line)).toBe(serverKey(line));
+          expect(line.name).toMatch(generatedServerNamePattern);
+          expect(used.get(line.id) ?? getServerKey(line)).toBe(getServerKey(line));
         }
       }),
     );

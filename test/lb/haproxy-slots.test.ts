@@ -5,12 +5,21 @@ import {
   renderServerLine,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
-import { assignSlots, findNodesWithoutSlot, type SlotRequest } from "../../src/lb/haproxy/slots.js";
-import { type AdminState, type LiveServer, type Server, serverKey } from "../../src/lb/model.js";
+import {
+  assignSlots,
+  findNodesWithoutSlot,
+  type SlotAssignmentRequest,
+} from "../../src/lb/haproxy/slots.js";
+import {
+  type AdminState,
+  type DesiredServer,
+  getServerKey,
+  type LiveServer,
+} from "../../src/lb/model.js";
 import "../support/seed.js";
 
 /** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */
-function member(text: string): Server {
+function member(text: string): DesiredServer {
   const [node = "", ip = "", admission = "ready"] = text.split(" ");
   const rest = { port: 80, weight: 100, cause: "alive", tags: new Map() } as const;
   return { node, ip, admission: admission as AdminState, ...rest };
@@ -28,7 +37,7 @@ function assign(
   members: readonly string[],
   lines: readonly string[],
   served: readonly string[] | undefined,
-  overrides: Partial<SlotRequest> = {},
+  overrides: Partial<SlotAssignmentRequest> = {},
 ): readonly ServerLine[] {
   return assignSlots({
     pool: { name: "web", servers: members.map(member) },
@@ -263,18 +272,18 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
           });
           const owned = lines.filter(({ node, disabled }) => node !== undefined && !disabled);
           expect(findNodesWithoutSlot(pool, lines)).toEqual([]);
-          expect(new Set(owned.map(serverKey)).size).toBe(owned.length);
-          expect(owned.map(serverKey).sort()).toEqual(
+          expect(new Set(owned.map(getServerKey)).size).toBe(owned.length);
+          expect(owned.map(getServerKey).sort()).toEqual(
             servers
               .filter(({ admission }) => admission === "ready")
-              .map(serverKey)
+              .map(getServerKey)
               .sort(),
           );
-          const wanted = new Set(servers.map(serverKey));
+          const wanted = new Set(servers.map(getServerKey));
           for (const line of lines) {
             const previous = before.get(line.name);
-            if (previous?.node !== undefined && wanted.has(serverKey(previous))) {
-              expect(serverKey(line)).toBe(serverKey(previous));
+            if (previous?.node !== undefined && wanted.has(getServerKey(previous))) {
+              expect(getServerKey(line)).toBe(getServerKey(previous));
             }
             if (previous !== undefined && busy.has(line.name)) {
               expect([line.ip, line.port]).toEqual([previous.ip, previous.port]);

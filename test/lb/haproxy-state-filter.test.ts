@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { listConfigServers } from "../../src/lb/haproxy/config-servers.js";
-import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
+import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { filterServerStates } from "../../src/lb/haproxy/state-filter.js";
 import type { AdminState } from "../../src/lb/model.js";
 
@@ -24,8 +24,8 @@ function formatRow({ name = "s01", addr = "10.0.0.1", port = 80, op = 2, ...rest
 }
 
 function filterRows(line: string, admission: AdminState | undefined, ...states: State[]) {
-  const config = new ParsedConfig(`backend web\n  ${line}\n`, { variables: {} });
-  const targets = listConfigServers(config).map((server) => ({ ...server, admission }));
+  const config = new ParsedHaproxyConfig(`backend web\n  ${line}\n`, { variables: {} });
+  const targets = listDeclaredServers(config).map((server) => ({ ...server, admission }));
   const text = filterServerStates(["1", header, ...states.map(formatRow), ""].join("\n"), targets);
   return text?.split("\n").slice(2, -1);
 }

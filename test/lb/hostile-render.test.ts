@@ -4,12 +4,12 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { findBlocks } from "../../src/lb/file/marker.js";
+import { findManagedBlocks } from "../../src/lb/file/marker.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
-import { openProxy } from "../../src/lb/load-balancer.js";
+import { openProxyDriver } from "../../src/lb/load-balancer.js";
 import type { DesiredState, LbMember } from "../../src/lb/model.js";
 import { parseUpstreamServers } from "../../src/lb/nginx/lines.js";
-import { Policy } from "../../src/lb/policy/policy.js";
+import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { hostileMembers, unrelatedMembers } from "../bundled-handlers/hostile.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -129,7 +129,7 @@ function createConfig(kind: string, directory: string, overrides: object): Balan
 }
 
 function decideDesiredState(config: BalancerConfig, view: readonly LbMember[]): DesiredState {
-  const policy = new Policy(config, { settleTime: 0, settleLimit: 0 });
+  const policy = new BalancerPolicy(config, { settleTime: 0, settleLimit: 0 });
   const health = { isolated: false, awareness: 0 };
   const clusterView = { self: "edge", members: view, health, joined: true };
   const { desired } = policy.decide(1, clusterView, { result: () => "unknown" });
@@ -147,7 +147,7 @@ async function render(
   desired: DesiredState,
 ): Promise<string> {
   const stateStore = { read: () => undefined, write: () => {} };
-  const proxy = await openProxy(config, { log: new RecordedLog(), now: () => 0, stateStore });
+  const proxy = await openProxyDriver(config, { log: new RecordedLog(), now: () => 0, stateStore });
   return proxy.render(current, desired, unreachableObservation);
 }
 
@@ -187,7 +187,7 @@ describe("rendering with malicious member names and tags", () => {
           const desired = decideDesiredState(config, view);
           expectValidServers(desired, view);
           const rendered = await render(config, file, desired);
-          const [block] = findBlocks(rendered, ["web"]);
+          const [block] = findManagedBlocks(rendered, ["web"]);
           const blockLines = block?.lines ?? [];
           const parsed = parseServerLines(blockLines).flatMap((line) =>
             line.node === undefined ? [] : [`${line.node} ${line.ip} ${line.port} ${line.weight}`],
@@ -213,7 +213,7 @@ describe("rendering with malicious member names and tags", () => {
       fc.asyncProperty(anyMembers, async (view) => {
         const desired = decideDesiredState(config, view);
         const rendered = await render(config, configWithMarkers, desired);
-        const blockLines = findBlocks(rendered, ["web"])[0]?.lines ?? [];
+        const blockLines = findManagedBlocks(rendered, ["web"])[0]?.lines ?? [];
         const parsed = parseUpstreamServers("web", blockLines).map(
           (server) => `${server.node} ${server.ip} ${server.port} ${server.weight}`,
         );

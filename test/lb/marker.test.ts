@@ -1,7 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { copyBlocks, findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
+import {
+  copyManagedBlocks,
+  findManagedBlocks,
+  replaceManagedBlocks,
+} from "../../src/lb/file/marker.js";
 import { anyCharacter } from "../support/seed.js";
 
 const file = `backend web
@@ -14,7 +18,7 @@ backend api
 \t# gossipd end api`;
 
 test("finds each pool's block with its lines and indentation", () => {
-  expect(findBlocks(file, ["api", "web"])).toEqual([
+  expect(findManagedBlocks(file, ["api", "web"])).toEqual([
     { name: "web", line: 3, indent: "  ", lines: ["  server old 10.0.0.9:80"] },
     { name: "api", line: 7, indent: "\t", lines: [] },
   ]);
@@ -25,7 +29,7 @@ test("indents new lines like the marker and preserves all other text", () => {
     ["api", ["server s01 10.0.0.1:80", "", "server s02 10.0.0.2:80"]],
     ["web", []],
   ]);
-  expect(replaceBlocks(file, blocks)).toBe(`backend web
+  expect(replaceManagedBlocks(file, blocks)).toBe(`backend web
   balance leastconn
   # gossipd begin web
   # gossipd end web
@@ -39,7 +43,7 @@ backend api
 
 test("uses the line ending of the begin marker for new lines", () => {
   const text = "a\r\n  # gossipd begin\r\n  x\n  # gossipd end\r\n\rb\n";
-  expect(replaceBlocks(text, new Map([["web", ["y"]]]))).toBe(
+  expect(replaceManagedBlocks(text, new Map([["web", ["y"]]]))).toBe(
     "a\r\n  # gossipd begin\r\n  y\r\n  # gossipd end\r\n\rb\n",
   );
 });
@@ -48,21 +52,21 @@ describe("unnamed markers", () => {
   const unnamedMarkers =
     "# gossipd begin\n# gossipd end\n# gossipd begin generation\n# gossipd end generation\n";
   test("assigns unnamed markers to the only pool, never to an optional block", () => {
-    expect(findBlocks(unnamedMarkers, ["web"]).map(({ name }) => name)).toEqual(["web"]);
+    expect(findManagedBlocks(unnamedMarkers, ["web"]).map(({ name }) => name)).toEqual(["web"]);
     const blocks = new Map([
       ["web", ["a"]],
       ["generation", ["b"]],
     ]);
-    expect(replaceBlocks(unnamedMarkers, blocks, { optional: ["generation"] })).toBe(
+    expect(replaceManagedBlocks(unnamedMarkers, blocks, { optional: ["generation"] })).toBe(
       "# gossipd begin\na\n# gossipd end\n# gossipd begin generation\nb\n# gossipd end generation\n",
     );
     const withoutOptionalBlock = "# gossipd begin\n# gossipd end\n";
-    expect(replaceBlocks(withoutOptionalBlock, blocks, { optional: ["generation"] })).toBe(
+    expect(replaceManagedBlocks(withoutOptionalBlock, blocks, { optional: ["generation"] })).toBe(
       "# gossipd begin\na\n# gossipd end\n",
     );
   });
   test("rejects unnamed markers when there are two pools", () => {
-    expect(() => findBlocks(unnamedMarkers, ["web", "api"])).toThrow(
+    expect(() => findManagedBlocks(unnamedMarkers, ["web", "api"])).toThrow(
       "no managed block for web, api",
     );
   });
@@ -102,13 +106,17 @@ test.for([
       "f.cfg has two managed blocks for pool web, a named one on line 1 and an unnamed one on line 3; remove one",
   },
 ])("rejects invalid markers with: $error", ({ text, error }) => {
-  expect(() => findBlocks(text, ["web"], { file: "f.cfg" })).toThrow(new OperatorError(error));
+  expect(() => findManagedBlocks(text, ["web"], { file: "f.cfg" })).toThrow(
+    new OperatorError(error),
+  );
 });
 
 test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
   "rejects the block line %j, which contains a newline or a marker",
   (line) => {
-    expect(() => replaceBlocks(file, new Map([["web", [line]]]))).toThrow("must be a single line");
+    expect(() => replaceManagedBlocks(file, new Map([["web", [line]]]))).toThrow(
+      "must be a single line",
+    );
   },
 );
 
@@ -142,9 +150,9 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
           ["api", api],
           ["web", web],
         ]);
-        const once = replaceBlocks(buildFile(old, []), blocks);
+        const once = replaceManagedBlocks(buildFile(old, []), blocks);
         expect(once).toBe(buildFile(web, api));
-        expect(replaceBlocks(once, blocks)).toBe(once);
+        expect(replaceManagedBlocks(once, blocks)).toBe(once);
       },
     ),
     { seed: 1 },
@@ -154,8 +162,8 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
 test("copyBlocks copies blocks from another text and keeps the unmanaged lines", () => {
   const text = "mine\n  # gossipd begin web\n  server b\n  # gossipd end web\nnew\n";
   const source = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
-  expect(copyBlocks(text, source, ["web"])).toBe(
+  expect(copyManagedBlocks(text, source, ["web"])).toBe(
     "mine\n  # gossipd begin web\n  server a\n\n    # why\n  # gossipd end web\nnew\n",
   );
-  expect(copyBlocks(text, text, ["web"])).toBe(text);
+  expect(copyManagedBlocks(text, text, ["web"])).toBe(text);
 });

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { confirmGeneration } from "../../src/lb/nginx/reload.js";
+import { waitForConfigGeneration } from "../../src/lb/nginx/reload.js";
 
 const [older, newer] = ["0123456789ab", "ba9876543210"];
 
@@ -35,7 +35,7 @@ test("confirms a generation after five consecutive matching responses", async ()
     older,
     `${newer}\n`,
   ]);
-  await confirmGeneration(url, text, 20_000);
+  await waitForConfigGeneration(url, text, 20_000);
   expect(requestCount()).toBe(6 + 5);
 });
 
@@ -45,11 +45,11 @@ test.for([
   ["x".repeat(100_000), 'did not return the new config generation (last result: "xxxx'],
 ])("rejects a response that is not the file's generation: %s", async ([body, message]) => {
   const { url } = await startGenerationServer([body as string]);
-  await expect(confirmGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
+  await expect(waitForConfigGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
 });
 
 test("reports the connection error when nothing listens", async () => {
-  const refused = confirmGeneration("http://127.0.0.1:1/", text, 50);
+  const refused = waitForConfigGeneration("http://127.0.0.1:1/", text, 50);
   await expect(refused).rejects.toThrow(
     "http://127.0.0.1:1/ did not return the new config generation (last result: connect ECONNREFUSED",
   );

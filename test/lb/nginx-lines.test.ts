@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import type { Server } from "../../src/lb/model.js";
+import type { DesiredServer } from "../../src/lb/model.js";
 import {
-  computeGeneration,
+  computeConfigGeneration,
   parseUpstreamServers,
   renderUpstreamLines,
 } from "../../src/lb/nginx/lines.js";
 
-function server(node: string, overrides: Partial<Server> = {}): Server {
+function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {
     ip: "10.0.0.1",
     port: 80,
@@ -17,7 +17,7 @@ function server(node: string, overrides: Partial<Server> = {}): Server {
   return { node, tags: new Map(), ...defaults, ...overrides };
 }
 
-const pool = (...servers: Server[]) => ({ name: "web", servers });
+const pool = (...servers: DesiredServer[]) => ({ name: "web", servers });
 
 test("renders a server line with weight, options and owner", () => {
   const servers = pool(
@@ -81,7 +81,9 @@ test("the generation depends only on the lines, not on the pool order", () => {
     ["api", ["b"]],
   ]);
   const reordered = new Map([...lines].reverse());
-  expect(computeGeneration(lines)).toMatch(/^[0-9a-f]{12}$/);
-  expect(computeGeneration(reordered)).toBe(computeGeneration(lines));
-  expect(computeGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(computeGeneration(lines));
+  expect(computeConfigGeneration(lines)).toMatch(/^[0-9a-f]{12}$/);
+  expect(computeConfigGeneration(reordered)).toBe(computeConfigGeneration(lines));
+  expect(computeConfigGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(
+    computeConfigGeneration(lines),
+  );
 });

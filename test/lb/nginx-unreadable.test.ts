@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { validateNginxConfig } from "../../src/lb/nginx/check.js";
-import { findInstallation } from "../../src/lb/nginx/installation.js";
+import { findNginxInstallation } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 const binary = "true";
@@ -23,7 +23,7 @@ function createConfigFiles() {
 test("throws OperatorError for an unreadable main file", async () => {
   const { file, loop } = createConfigFiles();
   const launch = { process: undefined, program: undefined, mainFile: undefined };
-  const found = findInstallation({ binary, mainFile: loop }, file, "", launch, timeout);
+  const found = findNginxInstallation({ binary, mainFile: loop }, file, "", launch, timeout);
   await expect(found).rejects.toThrow(OperatorError);
   await expect(found).rejects.toThrow(`cannot read ${loop}: too many levels of symbolic links`);
 });

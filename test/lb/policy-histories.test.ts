@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type RandomSource, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
-import type { LbMember, Server } from "../../src/lb/model.js";
-import { maxSuspendedServers } from "../../src/lb/policy/admin-states.js";
+import type { DesiredServer, LbMember } from "../../src/lb/model.js";
+import { computeMaxSuspendedServers } from "../../src/lb/policy/admin-states.js";
 import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import {
   eligibleMembers,
@@ -155,7 +155,7 @@ class PolicySimulation {
   }
 
   /** Asserts that exactly the eligible members are served, unless a known cause applies. */
-  #expectEligibleServed(servers: readonly Server[], summary: string): void {
+  #expectEligibleServed(servers: readonly DesiredServer[], summary: string): void {
     const allowed = new Set(eligibleMembers(this.cluster.members));
     const causes = new Map<string, string[]>();
     for (const { node, admission, cause } of servers) {
@@ -179,13 +179,13 @@ class PolicySimulation {
     }
   }
 
-  #expectSuspectLimit(servers: readonly Server[], summary: string): void {
+  #expectSuspectLimit(servers: readonly DesiredServer[], summary: string): void {
     const pool = this.harness.config.pools[0] ?? webPool;
     const suspected = servers.filter(({ cause }) => cause === "suspected").length;
     const inRotation = servers.filter(
       ({ admission, cause }) => admission === "ready" || cause === "suspected",
     );
-    const limit = maxSuspendedServers(inRotation.length, pool.maxSuspects);
+    const limit = computeMaxSuspendedServers(inRotation.length, pool.maxSuspects);
     expect(suspected, `suspected: ${summary}`).toBeLessThanOrEqual(limit);
   }
 }
@@ -200,7 +200,7 @@ function wantsOut({ status, tags }: LbMember): boolean {
   return status === "alive" && out;
 }
 
-function isValidServer({ ip, node, port, tags, weight }: Server): boolean {
+function isValidServer({ ip, node, port, tags, weight }: DesiredServer): boolean {
   return (
     /^web\d+$/.test(node) &&
     /^10\.\d+\.\d+\.\d+$/.test(ip) &&

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
-import { Policy } from "../../src/lb/policy/policy.js";
+import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import {
   createView,
   edgeConfig,
@@ -751,14 +751,14 @@ describe("Policy: warm-up", () => {
 
   test("ignores invalid saved state", () => {
     for (const junk of [null, 7, "x", [], { version: 1, pools: { web: [{ node: "$(x)" }, 3] } }]) {
-      const policy = new Policy(edgeConfig, { settleTime: 0, settleLimit: 0 }, junk);
+      const policy = new BalancerPolicy(edgeConfig, { settleTime: 0, settleLimit: 0 }, junk);
       const decision = policy.decide(0, createView(webMembers(2)), { result: () => "unknown" });
       expect(serverStates(decision)).toEqual(["web1 ready alive", "web2 ready alive"]);
     }
   });
 
   test("skips the warm-up when both settle times are 0", () => {
-    const policy = new Policy(edgeConfig, { settleTime: 0, settleLimit: 0 });
+    const policy = new BalancerPolicy(edgeConfig, { settleTime: 0, settleLimit: 0 });
     const decision = policy.decide(0, createView(webMembers(2)), { result: () => "unknown" });
     expect(decision.desired.frozen).toBe(false);
   });

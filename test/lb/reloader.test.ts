@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { routesToDeadServer } from "../../src/lb/machine/reloader.js";
+import { isRoutingToDeadServer } from "../../src/lb/machine/reloader.js";
 import type { AdminState, DesiredState, LiveServer, ProxyObservation } from "../../src/lb/model.js";
 
 const desired = (admission: AdminState): DesiredState =>
@@ -20,5 +20,5 @@ test.for<[string, AdminState, Partial<LiveServer>, boolean]>([
   ["is out, and another is served", "out", { port: 81 }, false],
   ["is out, and served in another pool", "out", { pool: "api" }, false],
 ])("routesToDeadServer for a server that %s", ([, admission, traits, expected]) => {
-  expect(routesToDeadServer(desired(admission), observed(traits))).toBe(expected);
+  expect(isRoutingToDeadServer(desired(admission), observed(traits))).toBe(expected);
 });

@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { renderTemplate } from "../../src/lb/file/template.js";
-import type { DesiredState, Server } from "../../src/lb/model.js";
+import type { DesiredServer, DesiredState } from "../../src/lb/model.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-function server(node: string, ip: string, overrides: Partial<Server> = {}): Server {
+function server(node: string, ip: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = { port: 80, weight: 100, admission: "ready", cause: "alive" } as const;
   return { node, ip, tags: new Map(), ...defaults, ...overrides };
 }
@@ -23,7 +23,7 @@ const servers = [
   server("web3", "10.0.0.3", { admission: "drain", tags: new Map([["zone", "a"]]) }),
 ];
 
-function desired(web: readonly Server[] = servers): DesiredState {
+function desired(web: readonly DesiredServer[] = servers): DesiredState {
   const pools = [
     { name: "web", servers: web },
     { name: "api", servers: [] },

@@ -3,7 +3,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
-import { computeTrackValue, TrackFile } from "../../src/lb/report/track-file.js";
+import {
+  computeKeepalivedTrackValue,
+  KeepalivedTrackFile,
+} from "../../src/lb/report/track-file.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const balancer = (condition: BalancerStatus["condition"], process: string | null): BalancerStatus =>
@@ -31,13 +34,13 @@ test.for([
   },
   { title: "a start", balancers: [balancer("warming up", null)], value: 0, preferred: 20 },
 ])("tracks $title as $value, or $preferred when preferred", ({ balancers, value, preferred }) => {
-  expect(computeTrackValue(balancers, false)).toBe(value);
-  expect(computeTrackValue(balancers, true)).toBe(preferred);
+  expect(computeKeepalivedTrackValue(balancers, false)).toBe(value);
+  expect(computeKeepalivedTrackValue(balancers, true)).toBe(preferred);
 });
 
 test("ranks a draining node below normal nodes and above unfit ones", () => {
-  expect(computeTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
-  expect(computeTrackValue([balancer("failed", null)], false, true)).toBe(-254);
+  expect(computeKeepalivedTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
+  expect(computeKeepalivedTrackValue([balancer("failed", null)], false, true)).toBe(-254);
 });
 
 test("writes only changed values and retries after a failure", () => {
@@ -45,7 +48,7 @@ test("writes only changed values and retries after a failure", () => {
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const log = new RecordedLog();
   const path = join(directory, "run", "address");
-  const file = new TrackFile(path, log);
+  const file = new KeepalivedTrackFile(path, log);
   for (let count = 0; count < 3; count += 1) file.set(0);
   expect(log.lines.map(({ message }) => message)).toEqual(["failed to write track file"]);
   mkdirSync(join(directory, "run"));

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   filterTemplateTags,
-  oneLine,
+  sanitizeLine,
   validateIp,
   validateNodeName,
   validatePort,
@@ -133,11 +133,11 @@ test("accepts only single printable tokens as template tag values", () => {
 test("oneLine turns arbitrary text into one printable line of bounded length", () => {
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
-      const line = oneLine(text, limit);
+      const line = sanitizeLine(text, limit);
       expect(line).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
       expect([...line].length).toBeLessThanOrEqual(limit + 3);
     }),
     { seed: 1 },
   );
-  expect(oneLine(" a\r\n\tb \u202e ")).toBe("a b ?");
+  expect(sanitizeLine(" a\r\n\tb \u202e ")).toBe("a b ?");
 });

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isInNetwork, parseNetwork, pickHost } from "../../src/lb/ipv4-network.js";
-import { formatVipClaim, nextTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
+import { isInNetwork, parseIpv4Network, pickHostAddress } from "../../src/lb/ipv4-network.js";
+import { formatVipClaim, getNextElectionTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
 
 test("round-trips a claim through format and parse", () => {
   const claim = { address: "192.0.2.10", state: "yields", term: 7 } as const;
@@ -28,22 +28,24 @@ test("yields a valid next term for arbitrary tag values", () => {
     fc.property(fc.string(), (text) => {
       const term = parseVipClaim(text)?.term ?? 0;
       expect(
-        parseVipClaim(formatVipClaim({ address: "a", state: "holds", term: nextTerm([term]) })),
+        parseVipClaim(
+          formatVipClaim({ address: "a", state: "holds", term: getNextElectionTerm([term]) }),
+        ),
       ).toBeDefined();
     }),
   );
-  expect(nextTerm([])).toBe(1);
-  expect(nextTerm([3, 9, 4])).toBe(10);
-  expect(nextTerm([2 ** 40])).toBe(2 ** 40);
+  expect(getNextElectionTerm([])).toBe(1);
+  expect(getNextElectionTerm([3, 9, 4])).toBe(10);
+  expect(getNextElectionTerm([2 ** 40])).toBe(2 ** 40);
 });
 
 test("parses a CIDR network and picks hosts between its network and broadcast addresses", () => {
-  const network = parseNetwork("172.31.72.100/24");
+  const network = parseIpv4Network("172.31.72.100/24");
   expect(network).toEqual({ base: 0xac_1f_48_00, prefix: 24 });
   if (network === undefined) return;
   expect(isInNetwork("172.31.72.1", network)).toBe(true);
   expect(isInNetwork("172.31.73.1", network)).toBe(false);
-  expect([pickHost(network, 0), pickHost(network, 0.999_99)]).toEqual([
+  expect([pickHostAddress(network, 0), pickHostAddress(network, 0.999_99)]).toEqual([
     "172.31.72.1",
     "172.31.72.254",
   ]);
@@ -54,6 +56,6 @@ test("parses a CIDR network and picks hosts between its network and broadcast ad
     "1.2.3.4/33",
     "::1/64",
   ]) {
-    expect(parseNetwork(text)).toBeUndefined();
+    expect(parseIpv4Network(text)).toBeUndefined();
   }
 });

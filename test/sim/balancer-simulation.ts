@@ -5,7 +5,7 @@ import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../src/base/units.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { Balancer } from "../../src/lb/machine/balancer.js";
-import type { Task, TaskOutcome } from "../../src/lb/machine/coroutine.js";
+import type { BalancerTask, TaskOutcome } from "../../src/lb/machine/coroutine.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
@@ -295,7 +295,7 @@ export class BalancerSimulation {
     this.#balancer?.update({ self: "lb1", members, health, joined: members.length > 1 }, 0);
   }
 
-  #execute(generation: number, task: Task, done: (outcome: TaskOutcome) => void): void {
+  #execute(generation: number, task: BalancerTask, done: (outcome: TaskOutcome) => void): void {
     const isFaulty = this.world.now < this.#faultsUntil;
     const isLate = isFaulty && randomIntBelow(this.#random, 4) === 0;
     const faultMode = isFaulty ? randomIntBelow(this.#random, 4) : 3;
@@ -312,7 +312,7 @@ export class BalancerSimulation {
    * Runs a task. With `faultMode` 0 it fails without effect; with 1 a change takes effect but
    * reports a failure.
    */
-  #runWithFault(task: Task, faultMode: number): TaskOutcome {
+  #runWithFault(task: BalancerTask, faultMode: number): TaskOutcome {
     const failure = { error: new OperatorError(`no answer to ${task.do}`) };
     const isChange = task.do === "perform" || task.do === "reload";
     if (task.do !== "probe" && task.do !== "observe" && faultMode === 0) return failure;
@@ -324,7 +324,7 @@ export class BalancerSimulation {
     }
   }
 
-  #runTask(task: Task): unknown {
+  #runTask(task: BalancerTask): unknown {
     const { proxy } = this;
     switch (task.do) {
       case "observe":

@@ -6,10 +6,10 @@ import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";
 import type {
   AdminState,
+  DesiredServer,
   DesiredState,
   ProxyObservation,
   ProxyPlan,
-  Server,
 } from "../../src/lb/model.js";
 import type { StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -26,7 +26,7 @@ export interface TestMember {
 /** Builds a desired state with a single pool, `web`. */
 export function makeDesiredState(members: readonly TestMember[]): DesiredState {
   const servers = members
-    .map(({ node, ip, port, admission = "ready", weight = 100 }): Server => {
+    .map(({ node, ip, port, admission = "ready", weight = 100 }): DesiredServer => {
       const cause = admission === "ready" ? "alive" : admission === "drain" ? "draining" : "failed";
       return { node, ip, port, weight, admission, cause, tags: new Map() };
     })

@@ -5,7 +5,7 @@ import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import { isSuccessReply } from "../../src/lb/haproxy/runtime-perform.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import type { Server } from "../../src/lb/model.js";
+import type { DesiredServer } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";
 import { desiredServer, SlotRunner, type SlotRunnerOptions } from "./slot-runner.js";
 import { holdRequests, startLoad } from "./start-load.js";
@@ -187,7 +187,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     });
     const joins: number[] = [];
     const leaves: number[] = [];
-    let pool: readonly Server[] = stable;
+    let pool: readonly DesiredServer[] = stable;
     for (let round = 0; round < (isFullRun ? 5 : 2); round += 1) {
       for (const web of webs.slice(2)) {
         pool = [...pool, desiredServer(web)];

@@ -2,7 +2,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { estimateFileDescriptors } from "../../src/lb/haproxy/check.js";
-import { ParsedConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { getInfoField } from "../../src/lb/haproxy/responses.js";
 import { missingPrograms } from "../support/programs.js";
 import {
@@ -195,8 +195,8 @@ testWithHaproxy(
       );
     const needed = estimateFileDescriptors(
       await info(),
-      new ParsedConfig(before),
-      new ParsedConfig(text),
+      new ParsedHaproxyConfig(before),
+      new ParsedHaproxyConfig(text),
     );
     harness.write(text);
     await harness.converge(desired);

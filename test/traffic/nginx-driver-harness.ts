@@ -5,7 +5,12 @@ import { onTestFinished } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import type { DesiredState, Pool, ProxyObservation, Server } from "../../src/lb/model.js";
+import type {
+  DesiredPool,
+  DesiredServer,
+  DesiredState,
+  ProxyObservation,
+} from "../../src/lb/model.js";
 import { NginxDriver } from "../../src/lb/nginx/nginx.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -107,7 +112,7 @@ export class NginxDriverHarness {
    * Runs one reconciliation and returns the resulting live state. If a step throws, nothing is
    * rolled back.
    */
-  async apply(servers: readonly Server[]): Promise<ProxyObservation> {
+  async apply(servers: readonly DesiredServer[]): Promise<ProxyObservation> {
     const desired = makeDesiredState(servers);
     const before = await this.proxy.observe();
     const live = await this.store.read();
@@ -128,7 +133,7 @@ export class NginxDriverHarness {
   }
 
   /** Returns the reason why nginx needs a reload, or undefined if it does not. */
-  async getReloadReason(servers: readonly Server[]): Promise<string | undefined> {
+  async getReloadReason(servers: readonly DesiredServer[]): Promise<string | undefined> {
     const desired = makeDesiredState(servers);
     const observed = await this.proxy.observe();
     const text = await this.proxy.render(await this.store.read(), desired, observed);
@@ -140,13 +145,13 @@ export function makeServer(
   node: string,
   ip: string,
   port: number,
-  overrides: Partial<Server> = {},
-): Server {
+  overrides: Partial<DesiredServer> = {},
+): DesiredServer {
   const defaults = { weight: 100, admission: "ready", cause: "alive", tags: new Map() } as const;
   return { node, ip, port, ...defaults, ...overrides };
 }
 
-function makeDesiredState(servers: readonly Server[], name = "web"): DesiredState {
-  const pools: Pool[] = [{ name, servers }];
+function makeDesiredState(servers: readonly DesiredServer[], name = "web"): DesiredState {
+  const pools: DesiredPool[] = [{ name, servers }];
   return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
 }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
-import type { Server } from "../../src/lb/model.js";
+import type { DesiredServer } from "../../src/lb/model.js";
 import { findNginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
@@ -25,8 +25,8 @@ async function startWebServer(name: string): Promise<WebProcess> {
 
 function toServer(
   { name, ip: address, port }: WebProcess,
-  overrides: Partial<Server> = {},
-): Server {
+  overrides: Partial<DesiredServer> = {},
+): DesiredServer {
   return makeServer(name, address, port, overrides);
 }
 

@@ -1,12 +1,12 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { timeUntil } from "#harness/waiting.js";
-import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
-import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
-import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
+import { findManagedBlocks, replaceManagedBlocks } from "../../src/lb/file/marker.js";
+import { type HaproxyPoolLayout, observeHaproxy } from "../../src/lb/haproxy/observe.js";
+import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-perform.js";
 import {
   type DrainStartTimes,
-  planSlots,
+  planRuntimeUpdates,
   type RuntimePlan,
 } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
@@ -17,7 +17,12 @@ import {
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import type { AdminState, AdminStateCause, ProxyObservation, Server } from "../../src/lb/model.js";
+import type {
+  AdminState,
+  AdminStateCause,
+  DesiredServer,
+  ProxyObservation,
+} from "../../src/lb/model.js";
 import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haproxy.js";
 
 export interface SlotRunnerOptions {
@@ -50,7 +55,7 @@ export class SlotRunner {
 
   get lines(): readonly ServerLine[] {
     const { pool } = this.#options;
-    const [block] = findBlocks(readFileSync(this.haproxy.layout.config, "utf8"), [pool]);
+    const [block] = findManagedBlocks(readFileSync(this.haproxy.layout.config, "utf8"), [pool]);
     return parseServerLines(block?.lines ?? []);
   }
 
@@ -59,7 +64,7 @@ export class SlotRunner {
   }
 
   /** Observes the proxy, writes the file and performs the next steps. Returns the plan. */
-  async reconcile(servers: readonly Server[]): Promise<RuntimePlan> {
+  async reconcile(servers: readonly DesiredServer[]): Promise<RuntimePlan> {
     const { pool, slots, rest, exclusive, drainLimit } = this.#options;
     const desired = { name: pool, servers };
     const observed = await this.observe();
@@ -83,16 +88,16 @@ export class SlotRunner {
       const waits = [observed.error];
       return { steps: [], reload: undefined, waits, recheckAfter: undefined, drains: this.#drains };
     }
-    const plan = planSlots(performance.now(), [planned], observed.servers, this.#drains);
+    const plan = planRuntimeUpdates(performance.now(), [planned], observed.servers, this.#drains);
     this.#drains = plan.drains;
-    await performSteps(this.socket, plan.steps);
+    await applyRuntimeSteps(this.socket, plan.steps);
     this.completedSteps.push(...plan.steps.map(({ description }) => description));
     if (plan.reload !== undefined) await this.reload();
     return plan;
   }
 
   /** Reconciles until the plan is empty. */
-  async converge(servers: readonly Server[]): Promise<void> {
+  async converge(servers: readonly DesiredServer[]): Promise<void> {
     for (let rounds = 0; rounds < 2_000; rounds += 1) {
       const { steps, waits, reload, recheckAfter } = await this.reconcile(servers);
       if (steps.length === 0 && waits.length === 0 && reload === undefined) return;
@@ -119,7 +124,7 @@ export class SlotRunner {
     this.reloads += 1;
   }
 
-  #pool(): RuntimePool {
+  #pool(): HaproxyPoolLayout {
     const { pool } = this.#options;
     return { pool, backend: pool, lines: this.lines };
   }
@@ -128,7 +133,7 @@ export class SlotRunner {
     const { config } = this.haproxy.layout;
     const text = readFileSync(config, "utf8");
     const blocks = new Map([[this.#options.pool, lines.map(renderServerLine)]]);
-    writeFileSync(config, replaceBlocks(text, blocks));
+    writeFileSync(config, replaceManagedBlocks(text, blocks));
   }
 }
 
@@ -138,7 +143,7 @@ export function desiredServer(
   admission: AdminState = "ready",
   cause: AdminStateCause = "alive",
   weight = 100,
-): Server {
+): DesiredServer {
   const { name, ip, port } = web;
   return { node: name, ip, port, weight, admission, cause, tags: new Map() };
 }

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import { trackValues } from "#lb/report/track-file.js";
+import { keepalivedTrackValues } from "#lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { sendSocketCommand } from "./support/haproxy.js";
@@ -64,21 +64,21 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
   test("a planned handover affects only requests in flight, and the address does not move back", async () => {
     for (let round = 0; round < 2; round += 1) {
       const to = pair.peerOf(await pair.findHolder());
-      const { lost } = await moveAddress(to, () => to.track.set(trackValues.preferred));
+      const { lost } = await moveAddress(to, () => to.track.set(keepalivedTrackValues.preferred));
       // Connections do not move with the address, so each client can lose the one that it has open.
       expect(lost.length).toBeLessThanOrEqual(clients);
       // The new holder resets such a connection. A timeout would mean that nobody held the address.
       expect(lost.filter(({ failure }) => failure === "timeout")).toEqual([]);
-      await expectNoMove(to, () => to.track.set(trackValues.normal));
+      await expectNoMove(to, () => to.track.set(keepalivedTrackValues.normal));
     }
   });
 
   test("an unfit balancer releases the virtual IP and can take it back after recovering", async () => {
     const from = await pair.findHolder();
     const to = pair.peerOf(from);
-    await moveAddress(to, () => from.track.set(trackValues.unfit));
-    from.track.set(trackValues.normal);
-    await moveAddress(from, () => to.track.set(trackValues.unfit));
+    await moveAddress(to, () => from.track.set(keepalivedTrackValues.unfit));
+    from.track.set(keepalivedTrackValues.normal);
+    await moveAddress(from, () => to.track.set(keepalivedTrackValues.unfit));
   });
 
   test("fails over when a balancer's link goes down and has one holder after it returns", async () => {

@@ -1,7 +1,7 @@
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { NamingConfig } from "../../dns/name-index.js";
-import type { Selector } from "../../lb/selector.js";
+import type { TagSelector } from "../../lb/selector.js";
 import { parseListenAddress } from "../net/addresses.js";
 import { type IpRange, parseIpRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
@@ -64,7 +64,7 @@ export async function parseDnsNaming({
       `dns_domain ${dnsDomain}: .local is reserved for multicast DNS; choose another domain`,
     );
   }
-  const services = new Map<string, Selector>();
+  const services = new Map<string, TagSelector>();
   for (const [name, text] of Object.entries(dnsServices)) {
     const key = name.toLowerCase();
     const errorPrefix = `dns_services ${name}`;

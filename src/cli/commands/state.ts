@@ -7,8 +7,8 @@ import { pluralize } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   type BalancerAck,
-  type BalancerCluster,
-  type DrainTarget,
+  type BalancerAckDeps,
+  type DrainTargetState,
   waitForBalancerAcks,
 } from "../../lb/acknowledgement.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -156,7 +156,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function createBalancerCluster(agent: RpcClient): BalancerCluster {
+function createBalancerCluster(agent: RpcClient): BalancerAckDeps {
   const balancerFilter = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
     now: () => performance.now(),
@@ -171,7 +171,10 @@ function formatBalancerName({ balancer, member }: BalancerAck): string {
   return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
-function describeAcknowledgement({ done, inUse, state }: BalancerAck, target: DrainTarget): string {
+function describeAcknowledgement(
+  { done, inUse, state }: BalancerAck,
+  target: DrainTargetState,
+): string {
   if (state === undefined) return "no response";
   if (state === "unknown") return "unknown (cannot query the proxy)";
   if (state === "out" && target === "serving" && done) return "out (not in any pool)";

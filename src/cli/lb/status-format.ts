@@ -5,10 +5,10 @@ import { formatTruncatedList, pluralize } from "../../base/phrases.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
-  LastReconcile,
   LbStatus,
-  NextAction,
+  NextBalancerAction,
   PoolStatus,
+  ReconcileSummary,
   ServerStatus,
   VirtualIpStatus,
 } from "../../lb/report/status.js";
@@ -118,18 +118,18 @@ function formatVersion(
   return `${version} desired, ${written ?? "none"} on disk, ${applied ?? "none"} fully applied`;
 }
 
-function formatLastSync(last: LastReconcile, now: string): string {
+function formatLastSync(last: ReconcileSummary, now: string): string {
   const method = { none: "", runtime: " via runtime API", reload: " via reload" }[last.way];
   const duration = formatDuration(last.tookMillis);
   return `${formatTimeSpan(last.at, now)} ago, ${last.result}${method}, took ${duration} (trigger: ${last.cause})`;
 }
 
-function formatLastError(last: LastReconcile, now: string): string | null {
+function formatLastError(last: ReconcileSummary, now: string): string | null {
   if (last.lastError === null || last.failedAt === null) return null;
   return `${last.lastError}, ${formatTimeSpan(last.failedAt, now)} ago`;
 }
 
-function formatNextAction(next: NextAction, now: string): string {
+function formatNextAction(next: NextBalancerAction, now: string): string {
   const when = next.at === null ? "" : `in ${formatTimeSpan(now, next.at)}: `;
   return `${when}${next.what} (waiting for ${next.waitsFor})`;
 }

@@ -2,18 +2,18 @@ import { countOccurrences, groupBy } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import {
+  type LbStatusResponse,
   parseStatusResponses,
   parseVirtualIpResponse,
-  type StatusResponse,
 } from "../../lb/queries.js";
 import {
   describeStaleness,
   formatStatusAge,
+  getStatusFilePath,
   isBalancerHealthy,
   isPidRunning,
   readAgentLbStatus,
   readLbStatus,
-  statusFilePath,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
@@ -84,7 +84,7 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
 async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LbStatus> {
   if (getLbConfigPath(args, terminal) !== undefined) {
     const { stateDir } = await loadLbConfig(args, terminal);
-    return readLbStatus(statusFilePath(stateDir));
+    return readLbStatus(getStatusFilePath(stateDir));
   }
   const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
   const status = readAgentLbStatus(stats);
@@ -93,7 +93,7 @@ async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LbStatu
 }
 
 /** The status that one member reported for one of its balancers. */
-interface BalancerRow extends StatusResponse {
+interface BalancerRow extends LbStatusResponse {
   readonly member: string;
 }
 

@@ -4,7 +4,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type LbMember, toLbMember } from "../../lb/model.js";
-import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
+import { type WarmUpConfig, WarmUpGate } from "../../lb/policy/warm-up.js";
 import { handleLbQuery, lbQueryNames } from "../../lb/queries.js";
 import { vipClaimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
@@ -99,7 +99,7 @@ const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const shutdownTimeout: Millis = 1_000;
 
-export interface SidecarDeps extends SettleConfig, Pick<LbHost, "after" | "log" | "now"> {
+export interface SidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log" | "now"> {
   readonly connect: () => Promise<RpcClient>;
   readonly balancer: Pick<
     LoadBalancer,
@@ -130,7 +130,7 @@ export class Sidecar {
   /** The last accepted member list, or undefined if there has been none. */
   #accepted: readonly LbMember[] | undefined;
   /** Set after a reconnect, until the agent's member list is stable enough to accept. */
-  #warmUp: WarmUp | undefined;
+  #warmUp: WarmUpGate | undefined;
   #pendingRead: Promise<void> | undefined;
   #needsRefresh = false;
   #hasWarnedAlone = false;
@@ -181,7 +181,7 @@ export class Sidecar {
       const stats = await agent.stats();
       this.#self = getNodeName(stats);
       this.#agent = agent;
-      this.#warmUp = this.#accepted && new WarmUp(this.#deps);
+      this.#warmUp = this.#accepted && new WarmUpGate(this.#deps);
       log.info({ member: this.#self }, "connected to agent");
       await this.#refresh(agent);
       // A failure to set the balancer tag is not fatal. Draining members then do not wait for this

@@ -10,25 +10,25 @@ import { decodeLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerKeys,
+  keysByProxyKind,
+  lbTopLevelKeys,
   maxBalancers,
   type poolKeys,
-  proxyKeys,
-  topLevelKeys,
 } from "./config-keys.js";
 import {
   ConfigLocation,
-  type Decoded,
   type DecodedKeys,
+  type DecodeResult,
   type Decoder,
   decodeFields,
   describeValue,
-  invalid,
+  invalidValue,
   type JsonObject,
-  keyNames,
-  list,
+  listDecoder,
+  listJsonKeyNames,
   rejectUnknownKeys,
 } from "./decode.js";
-import { isIdentifier, oneOf } from "./decoders.js";
+import { enumDecoder, isIdentifier } from "./decoders.js";
 
 /** Maximum number of errors that are reported at once. */
 const maxErrors = 50;
@@ -36,7 +36,7 @@ const maxErrors = 50;
 type PoolKeys = DecodedKeys<typeof poolKeys>;
 type CommonKeys = DecodedKeys<typeof balancerKeys>;
 
-const proxyKinds = Object.keys(proxyKeys) as ProxyKind[];
+const proxyKinds = Object.keys(keysByProxyKind) as ProxyKind[];
 
 /** The key that holds the load balancer configuration in an agent config file. */
 const agentSectionKey = "load_balancer";
@@ -50,7 +50,7 @@ const agentSectionKey = "load_balancer";
 export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
   const errorPrefix = `Cannot read load balancer config ${path}`;
   const text = withErrorPrefix(errorPrefix, () => readTextFile(path));
-  const knownKeys = new Set([...keyNames(topLevelKeys), "balancers", agentSectionKey]);
+  const knownKeys = new Set([...listJsonKeyNames(lbTopLevelKeys), "balancers", agentSectionKey]);
   warnAboutTrailingData({ path, text, knownKeys }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const baseDir = dirname(resolve(path));
@@ -69,28 +69,28 @@ export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
 export function decodeLbConfig(value: unknown, source: string, baseDir = process.cwd()): LbConfig {
   const errors: string[] = [];
   const config = decodeTopLevel(value, new ConfigLocation("", baseDir, errors));
-  if (config !== invalid && errors.length === 0) return config;
+  if (config !== invalidValue && errors.length === 0) return config;
   const lines = errors.slice(0, maxErrors).map((message) => `${source}: ${message}`);
   if (errors.length > maxErrors)
     lines.push(`${source}: and ${pluralize(errors.length - maxErrors, "more error")}`);
   throw new OperatorError(lines.join("\n"));
 }
 
-function decodeTopLevel(value: unknown, location: ConfigLocation): Decoded<LbConfig> {
+function decodeTopLevel(value: unknown, location: ConfigLocation): DecodeResult<LbConfig> {
   if (!isObject(value))
     return location.reject(
       `expected an object such as {"balancers": [...]}, got ${describeValue(value)}`,
     );
-  rejectUnknownKeys(value, [...keyNames(topLevelKeys), "balancers"], location);
-  const top = decodeFields(topLevelKeys, value, location);
+  rejectUnknownKeys(value, [...listJsonKeyNames(lbTopLevelKeys), "balancers"], location);
+  const top = decodeFields(lbTopLevelKeys, value, location);
   const raw = getJsonField(value, "balancers");
   const balancersLocation = location.key("balancers");
   if (raw === undefined)
     return balancersLocation.reject(
       "required key is missing (expected a list of at least one balancer)",
     );
-  const balancers = list(balancerDecoder, 1, maxBalancers).decode(raw, balancersLocation);
-  if (top === invalid || balancers === invalid) return invalid;
+  const balancers = listDecoder(balancerDecoder, 1, maxBalancers).decode(raw, balancersLocation);
+  if (top === invalidValue || balancers === invalidValue) return invalidValue;
   if (top.settleTime > top.settleLimit) {
     return location.key("settle_time").reject("must not be longer than settle_limit");
   }
@@ -125,14 +125,16 @@ const balancerDecoder: Decoder<BalancerConfig> = {
     if (!isObject(value)) return location.reject(`expected an object, got ${describeValue(value)}`);
     const common = decodeFields(balancerKeys, value, location);
     const kind = resolveProxyKind(value, location);
-    if (kind === invalid) {
-      const all = proxyKinds.flatMap((proxyKind) => keyNames<unknown>(proxyKeys[proxyKind]));
-      rejectUnknownKeys(value, ["kind", ...keyNames(balancerKeys), ...all], location);
-      return invalid;
+    if (kind === invalidValue) {
+      const all = proxyKinds.flatMap((proxyKind) =>
+        listJsonKeyNames<unknown>(keysByProxyKind[proxyKind]),
+      );
+      rejectUnknownKeys(value, ["kind", ...listJsonKeyNames(balancerKeys), ...all], location);
+      return invalidValue;
     }
     rejectInvalidKeys(value, kind, location);
-    const specific = decodeFields<object>(proxyKeys[kind], value, location);
-    if (common === invalid || specific === invalid) return invalid;
+    const specific = decodeFields<object>(keysByProxyKind[kind], value, location);
+    if (common === invalidValue || specific === invalidValue) return invalidValue;
     return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
   },
 };
@@ -140,12 +142,12 @@ const balancerDecoder: Decoder<BalancerConfig> = {
 /**
  * Returns the explicit `kind`, or infers it from the presence of `reload` or from the config file.
  */
-function resolveProxyKind(value: JsonObject, location: ConfigLocation): Decoded<ProxyKind> {
+function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeResult<ProxyKind> {
   const raw = getJsonField(value, "kind");
-  if (raw !== undefined) return oneOf(...proxyKinds).decode(raw, location.key("kind"));
+  if (raw !== undefined) return enumDecoder(...proxyKinds).decode(raw, location.key("kind"));
   if (getJsonField(value, "reload") !== undefined) return "command";
   const file = getJsonField(value, "config");
-  if (typeof file !== "string") return invalid;
+  if (typeof file !== "string") return invalidValue;
   const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
   const message = `cannot detect the proxy type from the name or content of ${describeValue(file)}; set it to one of ${choice}`;
   return detectProxyKind(resolve(location.baseDir, file)) ?? location.key("kind").reject(message);
@@ -153,11 +155,15 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): Decoded<
 
 /** Reports unknown keys and keys that belong to another kind of proxy. */
 function rejectInvalidKeys(value: JsonObject, kind: ProxyKind, location: ConfigLocation): void {
-  const allowed = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
+  const allowed = [
+    "kind",
+    ...listJsonKeyNames(balancerKeys),
+    ...listJsonKeyNames<unknown>(keysByProxyKind[kind]),
+  ];
   const rest: Record<string, unknown> = {};
   for (const [key, item] of Object.entries(value)) {
     const owners = proxyKinds.filter((candidate) =>
-      keyNames<unknown>(proxyKeys[candidate]).includes(key),
+      listJsonKeyNames<unknown>(keysByProxyKind[candidate]).includes(key),
     );
     if (allowed.includes(key) || owners.length === 0) rest[key] = item;
     else if (item !== null)
@@ -172,7 +178,7 @@ function buildBalancerConfig(
   common: CommonKeys,
   proxy: ProxyConfig,
   location: ConfigLocation,
-): Decoded<BalancerConfig> {
+): DecodeResult<BalancerConfig> {
   const { governor, damping } = common;
   const poolsLocation = location.key("pools");
   const pools = common.pools.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
@@ -189,12 +195,12 @@ function buildBalancerConfig(
         .key("suppress")
         .reject(`must not exceed ceiling (${ceiling}), got ${suppress}`);
   }
-  if (!pools.every((pool) => pool !== invalid)) return invalid;
+  if (!pools.every((pool) => pool !== invalidValue)) return invalidValue;
   rejectDuplicates(pools, "name", poolsLocation);
   return { ...common, name: common.name ?? proxy.kind, proxy, pools };
 }
 
-function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): Decoded<PoolConfig> {
+function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult<PoolConfig> {
   const { probe, select } = pool;
   // The default name comes from the first non-negated selector term: its value, or its tag if it
   // has no value.
@@ -217,7 +223,7 @@ const maxFileBytes = 16 * 1024 * 1024;
  * if neither is conclusive.
  */
 export function detectProxyKind(file: string): ProxyKind | undefined {
-  const kind = detectKindFromContent(readTextOrEmpty(file));
+  const kind = detectProxyKindFromContent(readTextOrEmpty(file));
   if (kind !== undefined) return kind;
   const name = basename(file).toLowerCase();
   if (name.includes("haproxy")) return "haproxy";
@@ -234,7 +240,7 @@ const sectionHeaderPattern =
  * Detects the proxy kind from the section that contains the first marker or, without markers, from
  * the first section.
  */
-export function detectKindFromContent(text: string): ProxyKind | undefined {
+export function detectProxyKindFromContent(text: string): ProxyKind | undefined {
   const marker = text.search(/^[ \t]*# gossipd begin\b/m);
   const headers = [
     ...text.slice(0, marker < 0 ? undefined : marker).matchAll(sectionHeaderPattern),

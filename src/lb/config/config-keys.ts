@@ -1,24 +1,31 @@
 import { minutes, seconds } from "../../base/units.js";
-import { type ConfigSchema, list, object, optional, required, withDefault } from "./decode.js";
 import {
-  argv,
-  booleanValue,
-  duration,
-  durationRange,
-  executable,
-  filePath,
-  httpUrl,
-  identifier,
-  integer,
-  ipv4Prefix,
-  numberInRange,
-  oneOf,
-  orBoolean,
-  orFalse,
-  selector,
-  serverOptions,
-  singleLine,
-  urlPath,
+  type ConfigSchema,
+  keyWithDefault,
+  listDecoder,
+  objectDecoder,
+  optionalKey,
+  requiredKey,
+} from "./decode.js";
+import {
+  allowBoolean,
+  allowFalse,
+  booleanDecoder,
+  commandLineDecoder,
+  durationDecoder,
+  durationRangeDecoder,
+  enumDecoder,
+  executableDecoder,
+  filePathDecoder,
+  httpUrlDecoder,
+  identifierDecoder,
+  integerDecoder,
+  ipv4CidrDecoder,
+  numberDecoder,
+  selectorDecoder,
+  serverOptionsDecoder,
+  singleLineDecoder,
+  urlPathDecoder,
 } from "./decoders.js";
 
 // Defines every config key with its range, default and description. The reference in handlers/lb is
@@ -33,131 +40,138 @@ const maxPools = 256;
  */
 const serverLimit = 10_000;
 
-const tag = singleLine("a tag name");
-const fraction = numberInRange("a fraction of the pool", 0, 1);
+const tag = singleLineDecoder("a tag name");
+const fraction = numberDecoder("a fraction of the pool", 0, 1);
 
 /** Health check keys. `path` applies only if `type` is "http". */
-export const probeKeys = {
-  type: withDefault(oneOf("http", "tcp"), "http").describe(
+export const healthCheckKeys = {
+  type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
     "Health check type. `http` passes on any response to a GET with a status below 500, or on a non-HTTP response. `tcp` passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to a GET, such as PostgreSQL; otherwise only the gossip status is used.",
   ),
-  path: withDefault(urlPath, "/").describe("Path requested by the HTTP health check."),
-  timeout: withDefault(duration(10, minutes(1)), 200).describe(
+  path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
+  timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
     "Timeout for each attempt. A slower service is treated as unresponsive, including when it first joins, so choose a path that responds quickly.",
   ),
-  tries: withDefault(integer("a number of attempts", 1, 10), 2).describe(
+  tries: keyWithDefault(integerDecoder("a number of attempts", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",
   ),
 };
 
-export const exclusiveKeys = {
-  epochTag: withDefault(tag, "role_epoch").describe(
+export const exclusivePoolKeys = {
+  epochTag: keyWithDefault(tag, "role_epoch").describe(
     "Tag that holds the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
   ),
-  noPrimary: withDefault(oneOf("hold", "refuse"), "refuse").describe(
+  noPrimary: keyWithDefault(enumDecoder("hold", "refuse"), "refuse").describe(
     "What to do when no member matches: `hold` keeps the last primary unless its service is unresponsive; `refuse` empties the pool.",
   ),
 };
 
 export const poolKeys = {
-  name: optional(identifier("a name"), "the first value in `members`").describe(
+  name: optionalKey(identifierDecoder("a name"), "the first value in `members`").describe(
     "Pool name, unique within the balancer. It appears in the marker lines (`# gossipd begin NAME`) and is the name of the HAProxy backend.",
   ),
-  select: required(selector).describe(
+  select: requiredKey(selectorDecoder).describe(
     'Tag selector for the pool\'s members. For example, `role=web,zone in (a|b),!lb=off,app` matches members whose role is "web", whose zone is "a" or "b", whose lb tag is not "off", and that have an app tag.',
     "members",
   ),
-  port: optional(integer("a port", 1, 65_535), "members without the tag are rejected").describe(
-    "Service port for members that do not have the `port_tag` tag.",
-  ),
-  portTag: withDefault(tag, "port").describe("Tag that holds a member's service port."),
-  addressTag: withDefault(tag, "lb_addr").describe(
+  port: optionalKey(
+    integerDecoder("a port", 1, 65_535),
+    "members without the tag are rejected",
+  ).describe("Service port for members that do not have the `port_tag` tag."),
+  portTag: keyWithDefault(tag, "port").describe("Tag that holds a member's service port."),
+  addressTag: keyWithDefault(tag, "lb_addr").describe(
     "Tag that holds a member's service IP address, if it differs from the gossip address.",
   ),
-  weight: withDefault(integer("a weight", 0, 256), 100).describe(
+  weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
     "Weight for members that do not have the `weight_tag` tag.",
   ),
-  weightTag: withDefault(tag, "weight").describe("Tag that holds a member's weight (0 to 256)."),
-  requiredTags: withDefault(list(tag, 0, 32), []).describe(
+  weightTag: keyWithDefault(tag, "weight").describe("Tag that holds a member's weight (0 to 256)."),
+  requiredTags: keyWithDefault(listDecoder(tag, 0, 32), []).describe(
     "Tags that every member of the pool must have. A member is rejected if one is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List the tags that your template prints, so that one bad member cannot make rendering fail for the whole pool.",
   ),
-  includeSelf: withDefault(booleanValue, false).describe(
+  includeSelf: keyWithDefault(booleanDecoder, false).describe(
     "Allow the member that runs the balancer to be a server in the pool.",
   ),
-  maxServers: withDefault(integer("a number of servers", 1, serverLimit), 1_000).describe(
+  maxServers: keyWithDefault(integerDecoder("a number of servers", 1, serverLimit), 1_000).describe(
     "Maximum number of servers. Members are sorted by name, and those over the limit are rejected.",
   ),
-  exclusive: withDefault(orBoolean(object(exclusiveKeys)), undefined).describe(
+  exclusive: keyWithDefault(allowBoolean(objectDecoder(exclusivePoolKeys)), undefined).describe(
     "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with `epoch_tag` and `no_primary`.",
   ),
-  serverOptions: optional(
-    serverOptions,
+  serverOptions: optionalKey(
+    serverOptionsDecoder,
     "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
-  onSuspect: withDefault(oneOf("drain", "weight", "out", "none"), "drain").describe(
+  onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
     "Action for a suspect member. `drain` stops new requests. `weight` reduces its weight to a tenth. `out` also closes its sessions, which is fastest for requests that the proxy can retry, but drops the others if the suspicion is false. `none` does nothing.",
   ),
-  maxSuspects: withDefault(fraction, 0.25).describe(
+  maxSuspects: keyWithDefault(fraction, 0.25).describe(
     "Maximum fraction of the pool that can be taken out of rotation on suspicion. At least one server always remains.",
   ),
-  probe: withDefault(orFalse(object(probeKeys)), collectDefaults(probeKeys)).describe(
+  probe: keyWithDefault(
+    allowFalse(objectDecoder(healthCheckKeys)),
+    collectDefaults(healthCheckKeys),
+  ).describe(
     "Health check that confirms a suspicion or failure: the server is removed only if the balancer cannot reach its service either. Set to `false` to rely on gossip alone.",
   ),
-  drainLimit: withDefault(duration(0, minutes(60)), seconds(10)).describe(
+  drainLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
     "Maximum time to wait for in-flight requests on a draining server before closing its sessions.",
   ),
 };
 
-export const governorKeys = {
-  quiet: withDefault(duration(0, minutes(10)), 50).describe(
+export const reloadThrottleKeys = {
+  quiet: keyWithDefault(durationDecoder(0, minutes(10)), 50).describe(
     "Debounce period: changes are applied once no further change has arrived for this long.",
   ),
-  maxDelay: withDefault(duration(0, minutes(10)), 500).describe(
+  maxDelay: keyWithDefault(durationDecoder(0, minutes(10)), 500).describe(
     "Maximum time that debouncing can delay a change.",
   ),
-  reloadGap: withDefault(duration(0, minutes(60)), seconds(5)).describe(
+  reloadGap: keyWithDefault(durationDecoder(0, minutes(60)), seconds(5)).describe(
     "Minimum time between reloads. Changes made through the runtime API are not delayed.",
   ),
-  maxLingering: withDefault(integer("a number of processes", 1, 1_000), 5).describe(
+  maxLingering: keyWithDefault(integerDecoder("a number of processes", 1, 1_000), 5).describe(
     "Postpone reloads while at least this many old workers are still finishing connections.",
   ),
-  reloadPatience: withDefault(duration(0, minutes(60)), seconds(10)).describe(
+  reloadPatience: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
     "Maximum time that `max_lingering` can postpone a reload.",
   ),
-  retry: withDefault(durationRange(duration(10, minutes(60))), [seconds(1), seconds(30)]).describe(
+  retry: keyWithDefault(durationRangeDecoder(durationDecoder(10, minutes(60))), [
+    seconds(1),
+    seconds(30),
+  ]).describe(
     "Initial and maximum delay between retries after a failure. The delay doubles after each attempt.",
   ),
 };
 
-export const guardKeys = {
-  keepShare: withDefault(fraction, 0.5).describe(
+export const poolSafeguardKeys = {
+  keepShare: keyWithDefault(fraction, 0.5).describe(
     "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept. Members that leave gracefully are still removed.",
   ),
-  window: withDefault(duration(seconds(1)), minutes(10)).describe(
+  window: keyWithDefault(durationDecoder(seconds(1)), minutes(10)).describe(
     "Period over which the peak pool size is measured.",
   ),
-  minServers: withDefault(integer("a number of servers", 0, serverLimit), 1).describe(
+  minServers: keyWithDefault(integerDecoder("a number of servers", 0, serverLimit), 1).describe(
     "Minimum number of servers to keep when members fail.",
   ),
-  allowEmpty: withDefault(booleanValue, false).describe(
+  allowEmpty: keyWithDefault(booleanDecoder, false).describe(
     "Allow a pool to become empty when all its members have left.",
   ),
-  disputeLimit: withDefault(duration(0), minutes(5)).describe(
+  disputeLimit: keyWithDefault(durationDecoder(0), minutes(5)).describe(
     "Maximum time to keep a failed member whose service still passes every health check.",
   ),
 };
 
-export const dampingKeys = {
-  halfLife: withDefault(duration(seconds(1)), seconds(20)).describe(
+export const flapDampingKeys = {
+  halfLife: keyWithDefault(durationDecoder(seconds(1)), seconds(20)).describe(
     "Half-life of the flap penalty. Each failure, and each return after an absence, adds 1 to a member's penalty.",
   ),
-  suppress: withDefault(numberInRange("a penalty", 0.1, 1_000), 3).describe(
+  suppress: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000), 3).describe(
     "Penalty at which a flapping member is taken out of rotation.",
   ),
-  reuse: withDefault(numberInRange("a penalty", 0.01, 1_000), 1).describe(
+  reuse: keyWithDefault(numberDecoder("a penalty", 0.01, 1_000), 1).describe(
     "Penalty at which a suppressed member returns to rotation.",
   ),
-  ceiling: withDefault(numberInRange("a penalty", 0.1, 1_000_000), 8).describe(
+  ceiling: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000_000), 8).describe(
     "Maximum penalty. With the defaults, a member is suppressed for at most one minute after its last flap.",
   ),
 };
@@ -169,161 +183,172 @@ function collectDefaults<T>(shape: ConfigSchema<T>): T {
 
 /** Keys that are common to all kinds of proxy. */
 export const balancerKeys = {
-  name: optional(identifier("a name"), "its `kind`").describe(
+  name: optionalKey(identifierDecoder("a name"), "its `kind`").describe(
     "Balancer name, shown in status output and logs. Make it unique in the cluster to address this balancer individually.",
   ),
-  file: required(filePath("the path of the proxy config file")).describe(
+  file: requiredKey(filePathDecoder("the path of the proxy config file")).describe(
     "Proxy config file that the balancer manages.",
     "config",
   ),
-  template: optional(
-    filePath("the path of a template"),
+  template: optionalKey(
+    filePathDecoder("the path of a template"),
     "only the managed blocks are written",
   ).describe("LiquidJS template that generates the whole config file."),
-  pools: required(list(object(poolKeys), 1, maxPools)).describe(
+  pools: requiredKey(listDecoder(objectDecoder(poolKeys), 1, maxPools)).describe(
     "Server pools in the config file. At least one is required.",
   ),
-  governor: withDefault(object(governorKeys), collectDefaults(governorKeys)).describe(
-    "Debounce and reload throttle settings.",
-  ),
-  guard: withDefault(object(guardKeys), collectDefaults(guardKeys)).describe(
-    "Safeguards against removing too many servers.",
-  ),
-  damping: withDefault(orFalse(object(dampingKeys)), collectDefaults(dampingKeys)).describe(
-    "Flap damping settings, or `false` to disable damping.",
-  ),
-  checkTimeout: withDefault(duration(100, minutes(10)), seconds(10)).describe(
+  governor: keyWithDefault(
+    objectDecoder(reloadThrottleKeys),
+    collectDefaults(reloadThrottleKeys),
+  ).describe("Debounce and reload throttle settings."),
+  guard: keyWithDefault(
+    objectDecoder(poolSafeguardKeys),
+    collectDefaults(poolSafeguardKeys),
+  ).describe("Safeguards against removing too many servers."),
+  damping: keyWithDefault(
+    allowFalse(objectDecoder(flapDampingKeys)),
+    collectDefaults(flapDampingKeys),
+  ).describe("Flap damping settings, or `false` to disable damping."),
+  checkTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
     "Timeout for config validation. A validation that times out is killed and counts as a failure.",
   ),
-  reloadTimeout: withDefault(duration(100, minutes(10)), seconds(10)).describe(
+  reloadTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
     "Timeout for a reload.",
   ),
-  dryRun: withDefault(booleanValue, false).describe(
+  dryRun: keyWithDefault(booleanDecoder, false).describe(
     "Report planned changes in the status and log without writing or applying them.",
   ),
-  backups: withDefault(integer("a number of files", 1, 100), 5).describe(
+  backups: keyWithDefault(integerDecoder("a number of files", 1, 100), 5).describe(
     "Number of known-good config files to keep in `state_dir`.",
   ),
 };
 
 const haproxyKeys = {
-  binary: optional(
-    executable("a path or a command name"),
+  binary: optionalKey(
+    executableDecoder("a path or a command name"),
     "the binary of the running HAProxy, or else `haproxy`",
   ).describe("HAProxy binary used to validate the config."),
-  socket: optional(
-    filePath("the path of a socket"),
+  socket: optionalKey(
+    filePathDecoder("the path of a socket"),
     "the `stats socket` in the config file",
   ).describe("Path of the runtime API socket, which must have `level admin`."),
-  masterSocket: optional(
-    filePath("the path of a socket"),
+  masterSocket: optionalKey(
+    filePathDecoder("the path of a socket"),
     "taken from HAProxy's command line, unless `pid_file` is set",
   ).describe("Path of the master socket (HAProxy's `-S` argument), used for reloads."),
-  pidFile: optional(
-    filePath("the path of a file"),
+  pidFile: optionalKey(
+    filePathDecoder("the path of a file"),
     "the running HAProxy that uses the config file, or else the file's `pidfile`",
   ).describe(
     "PID file of the HAProxy master, used to reload with SIGUSR2 when there is no master socket.",
   ),
-  mode: withDefault(oneOf("auto", "slots", "dynamic", "reload"), "auto").describe(
+  mode: keyWithDefault(enumDecoder("auto", "slots", "dynamic", "reload"), "auto").describe(
     "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` uses `add server`. `reload` reloads HAProxy for every change. `auto` picks the best mode for the HAProxy version.",
   ),
-  slots: withDefault(integer("a number of slots", 1, serverLimit), 8).describe(
+  slots: keyWithDefault(integerDecoder("a number of slots", 1, serverLimit), 8).describe(
     "Initial number of free slots in a pool, and the number added when they run out.",
   ),
-  stateFile: optional(
-    filePath("the path of a file"),
+  stateFile: optionalKey(
+    filePathDecoder("the path of a file"),
     "the `server-state-file` in the config file",
   ).describe("File that preserves server state across reloads."),
-  allowBindChanges: withDefault(booleanValue, false).describe(
+  allowBindChanges: keyWithDefault(booleanDecoder, false).describe(
     "Allow reloads that change `bind` lines. If a new address is already in use, HAProxy refuses connections for about two seconds.",
   ),
-  socketTimeout: withDefault(duration(10, minutes(1)), seconds(2)).describe(
+  socketTimeout: keyWithDefault(durationDecoder(10, minutes(1)), seconds(2)).describe(
     "Timeout for responses on the runtime and master sockets.",
   ),
 };
 
 const nginxKeys = {
-  binary: optional(
-    executable("a path or a command name"),
+  binary: optionalKey(
+    executableDecoder("a path or a command name"),
     "the binary of the running nginx, or else `nginx`",
   ).describe("nginx binary used to validate the config."),
-  mainFile: optional(
-    filePath("the path of a file"),
+  mainFile: optionalKey(
+    filePathDecoder("the path of a file"),
     "`config`, or else the main config file of the running nginx",
   ).describe("Main nginx config file, if `config` is a file that it includes."),
-  pidFile: optional(
-    filePath("the path of a file"),
+  pidFile: optionalKey(
+    filePathDecoder("the path of a file"),
     "the running nginx that uses the config file, or else the `pid` in its main config file",
   ).describe("PID file of the nginx master."),
-  generation: optional(httpUrl, "none").describe(
+  generation: optionalKey(httpUrlDecoder, "none").describe(
     'URL of a location that reports which config nginx is running. The location block must contain the lines "# gossipd begin generation" and "# gossipd end generation".',
   ),
 };
 
 const commandKeys = {
-  check: optional(argv, "no validation").describe(
+  check: optionalKey(commandLineDecoder, "no validation").describe(
     "Command that validates a config file, as a list of arguments. `%f` is replaced with the file's path. No shell is used.",
   ),
-  reload: required(argv).describe("Command that reloads the proxy, as a list of arguments."),
-  confirm: optional(argv, "only the exit status of `reload` is checked").describe(
+  reload: requiredKey(commandLineDecoder).describe(
+    "Command that reloads the proxy, as a list of arguments.",
+  ),
+  confirm: optionalKey(commandLineDecoder, "only the exit status of `reload` is checked").describe(
     "Command that exits with status 0 once the proxy is running the new config.",
   ),
-  line: withDefault(singleLine("a server line"), "server %n %h weight %w").describe(
+  line: keyWithDefault(singleLineDecoder("a server line"), "server %n %h weight %w").describe(
     "Format of each server line in the managed block: `%n` is the member name, `%a` the address, `%p` the port, `%w` the weight and `%h` address:port.",
   ),
-  emptyLine: withDefault(singleLine("a line", { empty: true }), "").describe(
+  emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(
     "Line written to the managed block when the pool has no servers. If empty, no line is written.",
   ),
 };
 
 /** Additional balancer keys for each kind of proxy. */
-export const proxyKeys = { haproxy: haproxyKeys, nginx: nginxKeys, command: commandKeys };
+export const keysByProxyKind = { haproxy: haproxyKeys, nginx: nginxKeys, command: commandKeys };
 
 export const virtualIpKeys = {
-  address: required(ipv4Prefix).describe(
+  address: requiredKey(ipv4CidrDecoder).describe(
     "Virtual IP in CIDR notation. Balancers with the same address share it; balancers with different addresses are independent.",
   ),
-  interface: optional(
-    identifier("an interface"),
+  interface: optionalKey(
+    identifierDecoder("an interface"),
     "the interface whose subnet contains the address",
   ).describe("Network interface to assign the address to."),
-  port: required(integer("a port", 1, 65_535)).describe(
+  port: requiredKey(integerDecoder("a port", 1, 65_535)).describe(
     "Port that the proxy listens on. Its `bind` line must use a wildcard address, so that it accepts connections on both the virtual IP and the host's own address. Standby balancers check this port.",
   ),
-  checkPath: optional(urlPath, "a TCP check, which does not detect a hung process").describe(
+  checkPath: optionalKey(
+    urlPathDecoder,
+    "a TCP check, which does not detect a hung process",
+  ).describe(
     "Path for an HTTP check that the proxy answers itself, such as HAProxy's `monitor-uri`. Any status below 500 passes.",
   ),
-  checkInterval: withDefault(duration(50, minutes(1)), 250).describe(
+  checkInterval: keyWithDefault(durationDecoder(50, minutes(1)), 250).describe(
     "Interval between checks. The next standby takes over after two consecutive checks fail on both the virtual IP and the active node's own address.",
   ),
-  checkTimeout: withDefault(duration(10, minutes(1)), 200).describe("Timeout for each check."),
-  holdDown: withDefault(duration(0, minutes(10)), seconds(2)).describe(
+  checkTimeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
+    "Timeout for each check.",
+  ),
+  holdDown: keyWithDefault(durationDecoder(0, minutes(10)), seconds(2)).describe(
     "Time for which a balancer that involuntarily lost the address has the lowest priority. It doubles with each loss within 5 minutes, up to 1 minute.",
   ),
 };
 
 /** Top-level keys, except for `balancers`. */
-export const topLevelKeys = {
-  stateDir: withDefault(filePath("the path of a directory"), "/var/lib/gossipd/lb").describe(
-    "Directory for config backups, saved state and the status file.",
-  ),
-  interval: withDefault(duration(seconds(1)), seconds(30)).describe(
+export const lbTopLevelKeys = {
+  stateDir: keyWithDefault(
+    filePathDecoder("the path of a directory"),
+    "/var/lib/gossipd/lb",
+  ).describe("Directory for config backups, saved state and the status file."),
+  interval: keyWithDefault(durationDecoder(seconds(1)), seconds(30)).describe(
     "Interval between periodic full syncs.",
   ),
-  watchInterval: withDefault(duration(100), seconds(1)).describe(
+  watchInterval: keyWithDefault(durationDecoder(100), seconds(1)).describe(
     "Interval between checks for proxy restarts and server drift. Drift is checked less often when more than 100 servers are all ready (every 10 s for 1,000).",
   ),
-  settleTime: withDefault(duration(0, minutes(10)), seconds(1)).describe(
+  settleTime: keyWithDefault(durationDecoder(0, minutes(10)), seconds(1)).describe(
     "Time for which membership must be stable after start-up before the first change is written.",
   ),
-  settleLimit: withDefault(duration(0, minutes(60)), seconds(10)).describe(
+  settleLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
     "Maximum time to wait for stable membership, provided that the agent has joined the cluster.",
   ),
-  trackFile: optional(filePath("the path of a file"), "none").describe(
+  trackFile: optionalKey(filePathDecoder("the path of a file"), "none").describe(
     "File to write for keepalived's `track_file`. It contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
   ),
-  virtualIp: optional(object(virtualIpKeys), "none").describe(
+  virtualIp: optionalKey(objectDecoder(virtualIpKeys), "none").describe(
     "Settings for a virtual IP that fails over between balancers without keepalived.",
   ),
 };

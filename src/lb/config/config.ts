@@ -1,12 +1,12 @@
 import type {
   balancerKeys,
-  dampingKeys,
-  governorKeys,
-  guardKeys,
+  flapDampingKeys,
+  healthCheckKeys,
+  keysByProxyKind,
+  lbTopLevelKeys,
   poolKeys,
-  probeKeys,
-  proxyKeys,
-  topLevelKeys,
+  poolSafeguardKeys,
+  reloadThrottleKeys,
   virtualIpKeys,
 } from "./config-keys.js";
 import type { DecodedKeys } from "./decode.js";
@@ -16,7 +16,7 @@ import type { DecodedKeys } from "./decode.js";
 /**
  * The validated contents of the `load_balancer` section or the `-lb` file, with defaults applied.
  */
-export type LbConfig = DecodedKeys<typeof topLevelKeys> & {
+export type LbConfig = DecodedKeys<typeof lbTopLevelKeys> & {
   readonly balancers: readonly BalancerConfig[];
 };
 
@@ -35,26 +35,26 @@ export type BalancerConfig = Omit<DecodedKeys<typeof balancerKeys>, "name" | "po
   readonly pools: readonly PoolConfig[];
 };
 
-export type ProxyKind = keyof typeof proxyKeys;
-type ProxyConfigOfKind<Kind extends ProxyKind> = DecodedKeys<(typeof proxyKeys)[Kind]> & {
+export type ProxyKind = keyof typeof keysByProxyKind;
+type ProxyConfigOfKind<Kind extends ProxyKind> = DecodedKeys<(typeof keysByProxyKind)[Kind]> & {
   readonly kind: Kind;
 };
 export type HaproxyConfig = ProxyConfigOfKind<"haproxy">;
 export type NginxConfig = ProxyConfigOfKind<"nginx">;
 /** Configuration of a generic proxy, whose file is validated and reloaded by external commands. */
-export type CommandConfig = ProxyConfigOfKind<"command">;
-export type ProxyConfig = HaproxyConfig | NginxConfig | CommandConfig;
+export type CommandProxyConfig = ProxyConfigOfKind<"command">;
+export type ProxyConfig = HaproxyConfig | NginxConfig | CommandProxyConfig;
 
 export type PoolConfig = Omit<DecodedKeys<typeof poolKeys>, "name" | "probe"> & {
   readonly name: string;
-  readonly probe: ProbeConfig | undefined;
+  readonly probe: HealthCheckConfig | undefined;
 };
 
-export type ProbeConfig = Omit<DecodedKeys<typeof probeKeys>, "path" | "type"> & {
+export type HealthCheckConfig = Omit<DecodedKeys<typeof healthCheckKeys>, "path" | "type"> & {
   /** Path of the HTTP check, or undefined for a TCP check. */
   readonly path: string | undefined;
 };
 
-export type ReloadThrottleConfig = DecodedKeys<typeof governorKeys>;
-export type GuardConfig = DecodedKeys<typeof guardKeys>;
-export type DampingConfig = DecodedKeys<typeof dampingKeys>;
+export type ReloadThrottleConfig = DecodedKeys<typeof reloadThrottleKeys>;
+export type PoolSafeguardConfig = DecodedKeys<typeof poolSafeguardKeys>;
+export type FlapDampingConfig = DecodedKeys<typeof flapDampingKeys>;

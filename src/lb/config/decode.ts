@@ -2,9 +2,9 @@ import { getJsonField, isObject } from "../../base/json-object.js";
 import { findClosestMatch } from "../../base/suggest.js";
 
 /** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
-export const invalid: unique symbol = Symbol("wrong");
+export const invalidValue: unique symbol = Symbol("wrong");
 
-export type Decoded<T> = T | typeof invalid;
+export type DecodeResult<T> = T | typeof invalidValue;
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -32,9 +32,9 @@ export class ConfigLocation {
   }
 
   /** Records a one-line validation error at this location and returns `invalidValue`. */
-  reject(message: string): typeof invalid {
+  reject(message: string): typeof invalidValue {
     this.#errors.push(this.path === "" ? message : `${this.path}: ${message}`);
-    return invalid;
+    return invalidValue;
   }
 
   #child(path: string): ConfigLocation {
@@ -54,7 +54,7 @@ export function describeValue(value: unknown): string {
 export interface Decoder<T> {
   /** Human-readable description of the valid values, such as `a port, 1 to 65535`. */
   readonly expects: string;
-  decode(value: unknown, location: ConfigLocation): Decoded<T>;
+  decode(value: unknown, location: ConfigLocation): DecodeResult<T>;
 }
 
 /** Definition of one config key: its decoder, default and documentation. */
@@ -85,29 +85,34 @@ function createKeyBuilder<T>(rest: Omit<ConfigKey<T>, "description" | "name">): 
   return { describe: (description, name) => ({ ...rest, description, name }) };
 }
 
-export function required<T>(decoder: Decoder<T>): KeyBuilder<T> {
+export function requiredKey<T>(decoder: Decoder<T>): KeyBuilder<T> {
   return createKeyBuilder({ decoder, fallback: undefined });
 }
 
-export function withDefault<T>(decoder: Decoder<T>, value: T): KeyBuilder<T> {
+export function keyWithDefault<T>(decoder: Decoder<T>, value: T): KeyBuilder<T> {
   return createKeyBuilder({ decoder, fallback: () => value });
 }
 
 /**
  * Defines an optional key without a default. `whenOmitted` documents the behaviour in its absence.
  */
-export function optional<T>(decoder: Decoder<T>, whenOmitted: string): KeyBuilder<T | undefined> {
+export function optionalKey<T>(
+  decoder: Decoder<T>,
+  whenOmitted: string,
+): KeyBuilder<T | undefined> {
   return createKeyBuilder({ decoder, fallback: () => undefined, whenOmitted });
 }
 
 /** Returns the JSON name of `field`. */
-export function keyName(field: string, { name }: Pick<ConfigKey<unknown>, "name">): string {
+export function getJsonKeyName(field: string, { name }: Pick<ConfigKey<unknown>, "name">): string {
   return name ?? field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** Returns the JSON names of all keys in a schema. */
-export function keyNames<T>(schema: ConfigSchema<T>): string[] {
-  return Object.entries<ConfigKey<unknown>>(schema).map(([field, key]) => keyName(field, key));
+export function listJsonKeyNames<T>(schema: ConfigSchema<T>): string[] {
+  return Object.entries<ConfigKey<unknown>>(schema).map(([field, key]) =>
+    getJsonKeyName(field, key),
+  );
 }
 
 /** Decodes the keys in `schema` from an object and ignores all other keys. */
@@ -115,10 +120,10 @@ export function decodeFields<T>(
   schema: ConfigSchema<T>,
   object: JsonObject,
   location: ConfigLocation,
-): Decoded<T> {
+): DecodeResult<T> {
   const fields: Record<string, unknown> = {};
   for (const [field, key] of Object.entries<ConfigKey<unknown>>(schema)) {
-    const name = keyName(field, key);
+    const name = getJsonKeyName(field, key);
     const value = getJsonField(object, name);
     if (value !== undefined) fields[field] = key.decoder.decode(value, location.key(name));
     else if (key.fallback !== undefined) fields[field] = key.fallback();
@@ -127,7 +132,7 @@ export function decodeFields<T>(
         .key(name)
         .reject(`required key is missing (expected ${key.decoder.expects})`);
   }
-  return Object.values(fields).includes(invalid) ? invalid : (fields as T);
+  return Object.values(fields).includes(invalidValue) ? invalidValue : (fields as T);
 }
 
 /**
@@ -152,20 +157,24 @@ export function rejectUnknownKeys(
 }
 
 /** Decodes an object that has only the keys in `schema`. */
-export function object<T>(schema: ConfigSchema<T>): Decoder<T> {
+export function objectDecoder<T>(schema: ConfigSchema<T>): Decoder<T> {
   return {
     expects: "an object",
     decode: (value, location) => {
       if (!isObject(value))
         return location.reject(`expected an object, got ${describeValue(value)}`);
       const fields = decodeFields(schema, value, location);
-      return rejectUnknownKeys(value, keyNames(schema), location) ? invalid : fields;
+      return rejectUnknownKeys(value, listJsonKeyNames(schema), location) ? invalidValue : fields;
     },
   };
 }
 
 /** Decodes an array of `min` to `max` items. */
-export function list<T>(decoder: Decoder<T>, min: number, max: number): Decoder<readonly T[]> {
+export function listDecoder<T>(
+  decoder: Decoder<T>,
+  min: number,
+  max: number,
+): Decoder<readonly T[]> {
   return {
     expects: `a list of ${min} to ${max} items, each ${decoder.expects}`,
     decode: (value, location) => {
@@ -176,7 +185,7 @@ export function list<T>(decoder: Decoder<T>, min: number, max: number): Decoder<
         return location.reject(`expected ${expected} items, got ${value.length}`);
       }
       const items = value.map((item, index) => decoder.decode(item, location.item(index)));
-      return items.every((item) => item !== invalid) ? (items as T[]) : invalid;
+      return items.every((item) => item !== invalidValue) ? (items as T[]) : invalidValue;
     },
   };
 }
@@ -184,13 +193,13 @@ export function list<T>(decoder: Decoder<T>, min: number, max: number): Decoder<
 /** Returns a decoder that passes the result of `decoder` through `refine`. */
 export function mapDecoder<From, To>(
   decoder: Decoder<From>,
-  refine: (value: From, location: ConfigLocation) => Decoded<To>,
+  refine: (value: From, location: ConfigLocation) => DecodeResult<To>,
 ): Decoder<To> {
   return {
     expects: decoder.expects,
     decode: (value, location) => {
       const decoded = decoder.decode(value, location);
-      return decoded === invalid ? invalid : refine(decoded, location);
+      return decoded === invalidValue ? invalidValue : refine(decoded, location);
     },
   };
 }

@@ -2,12 +2,12 @@ import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
-import { parseNetwork } from "../ipv4-network.js";
+import { parseIpv4Network } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
-import { type Decoder, describeValue, invalid, list, mapDecoder } from "./decode.js";
+import { type Decoder, describeValue, invalidValue, listDecoder, mapDecoder } from "./decode.js";
 
 /** Extends a decoder to accept `false`, which disables the feature. */
-export function orFalse<T>(decoder: Decoder<T>): Decoder<T | undefined> {
+export function allowFalse<T>(decoder: Decoder<T>): Decoder<T | undefined> {
   return {
     expects: `${decoder.expects}, or false`,
     decode: (value, location) => (value === false ? undefined : decoder.decode(value, location)),
@@ -15,20 +15,20 @@ export function orFalse<T>(decoder: Decoder<T>): Decoder<T | undefined> {
 }
 
 /** Extends a decoder to accept `true` (enabled with all defaults) and `false` (disabled). */
-export function orBoolean<T>(decoder: Decoder<T>): Decoder<T | undefined> {
-  return orFalse({
+export function allowBoolean<T>(decoder: Decoder<T>): Decoder<T | undefined> {
+  return allowFalse({
     expects: `true, ${decoder.expects}`,
     decode: (value, location) => decoder.decode(value === true ? {} : value, location),
   });
 }
 
 /** Decodes an integer from `min` to `max`. `label` names the value in errors, such as "a port". */
-export function integer(label: string, min: number, max: number): Decoder<number> {
-  return numberInRange(label, min, max, Number.isInteger);
+export function integerDecoder(label: string, min: number, max: number): Decoder<number> {
+  return numberDecoder(label, min, max, Number.isInteger);
 }
 
 /** Decodes a number from `min` to `max` that satisfies `isAllowed`. */
-export function numberInRange(
+export function numberDecoder(
   label: string,
   min: number,
   max: number,
@@ -47,7 +47,7 @@ export function numberInRange(
   };
 }
 
-export const booleanValue: Decoder<boolean> = {
+export const booleanDecoder: Decoder<boolean> = {
   expects: "true or false",
   decode: (value, location) =>
     typeof value === "boolean"
@@ -56,7 +56,7 @@ export const booleanValue: Decoder<boolean> = {
 };
 
 /** Decodes one of a fixed set of strings. */
-export function oneOf<T extends string>(...choices: readonly T[]): Decoder<T> {
+export function enumDecoder<T extends string>(...choices: readonly T[]): Decoder<T> {
   const quoted = choices.map((choice) => `"${choice}"`);
   const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
   return {
@@ -69,7 +69,7 @@ export function oneOf<T extends string>(...choices: readonly T[]): Decoder<T> {
 }
 
 /** Decodes a duration in Go syntax, such as "1.5s". */
-export function duration(min: Millis, max: Millis = maxTimerDelay): Decoder<Millis> {
+export function durationDecoder(min: Millis, max: Millis = maxTimerDelay): Decoder<Millis> {
   const upTo = max === maxTimerDelay ? "or more" : `to ${formatDuration(max)}`;
   const range = `${formatDuration(min)} ${upTo}`;
   return {
@@ -100,7 +100,7 @@ const maxStringLength = 4_096;
  * Decodes a single-line string. Control characters are rejected, because a terminal or a proxy
  * config would interpret them.
  */
-export function singleLine(expects: string, { empty = false } = {}): Decoder<string> {
+export function singleLineDecoder(expects: string, { empty = false } = {}): Decoder<string> {
   return {
     expects,
     decode: (value, location) => {
@@ -135,9 +135,13 @@ function withValidation(
 }
 
 /** Decodes an identifier that is safe in proxy configs, file names and tags. */
-export function identifier(label: string): Decoder<string> {
+export function identifierDecoder(label: string): Decoder<string> {
   const expects = `${label} of up to 64 letters, digits, ".", "_" or "-"`;
-  return withValidation(singleLine(expects), isIdentifier, `is invalid (expected ${expects})`);
+  return withValidation(
+    singleLineDecoder(expects),
+    isIdentifier,
+    `is invalid (expected ${expects})`,
+  );
 }
 
 /**
@@ -149,19 +153,19 @@ export function isIdentifier(text: string): boolean {
 }
 
 /** Decodes a path. Relative paths are resolved against the directory of the config file. */
-export function filePath(expects: string): Decoder<string> {
-  return mapDecoder(singleLine(expects), (name, { baseDir }) => resolve(baseDir, name));
+export function filePathDecoder(expects: string): Decoder<string> {
+  return mapDecoder(singleLineDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
 }
 
 /** Decodes the path of an executable, or a bare name to look up in PATH. */
-export function executable(expects: string): Decoder<string> {
-  return mapDecoder(singleLine(expects), (name, { baseDir }) =>
+export function executableDecoder(expects: string): Decoder<string> {
+  return mapDecoder(singleLineDecoder(expects), (name, { baseDir }) =>
     name.includes("/") ? resolve(baseDir, name) : name,
   );
 }
 
 /** Decodes a command as an array of the program and its arguments. */
-export const argv: Decoder<readonly string[]> = {
+export const commandLineDecoder: Decoder<readonly string[]> = {
   expects: 'a command as a list, such as ["nginx", "-t"]',
   decode: (value, location) => {
     if (typeof value === "string") {
@@ -169,16 +173,19 @@ export const argv: Decoder<readonly string[]> = {
         `expected a list such as ["program", "argument"], got ${describeValue(value)}; commands are not run through a shell`,
       );
     }
-    const args = list(singleLine("an argument", { empty: true }), 1, 100).decode(value, location);
-    if (args === invalid) return invalid;
-    const first = executable("a program").decode(args[0], location.item(0));
-    return first === invalid ? invalid : [first, ...args.slice(1)];
+    const args = listDecoder(singleLineDecoder("an argument", { empty: true }), 1, 100).decode(
+      value,
+      location,
+    );
+    if (args === invalidValue) return invalidValue;
+    const first = executableDecoder("a program").decode(args[0], location.item(0));
+    return first === invalidValue ? invalidValue : [first, ...args.slice(1)];
   },
 };
 
 /** Decodes a `[min, max]` pair of durations. */
-export function durationRange(decoder: Decoder<Millis>): Decoder<readonly [Millis, Millis]> {
-  const { decode } = mapDecoder(list(decoder, 2, 2), ([low = 0, high = 0], location) =>
+export function durationRangeDecoder(decoder: Decoder<Millis>): Decoder<readonly [Millis, Millis]> {
+  const { decode } = mapDecoder(listDecoder(decoder, 2, 2), ([low = 0, high = 0], location) =>
     low <= high
       ? ([low, high] as const)
       : location.reject("the first duration must not be longer than the second"),
@@ -186,35 +193,35 @@ export function durationRange(decoder: Decoder<Millis>): Decoder<readonly [Milli
   return { expects: 'two durations, such as ["1s", "30s"]', decode };
 }
 
-export const selector = mapDecoder(
-  singleLine('a selector such as "role=web"'),
+export const selectorDecoder = mapDecoder(
+  singleLineDecoder('a selector such as "role=web"'),
   (value, location) => {
     const parsed = catchOperatorError(() => parseSelector(value));
     return parsed instanceof Error ? location.reject(parsed.message) : parsed;
   },
 );
 
-export const serverOptions = withValidation(
-  singleLine('server options such as "check inter 1s"', { empty: true }),
+export const serverOptionsDecoder = withValidation(
+  singleLineDecoder('server options such as "check inter 1s"', { empty: true }),
   (value) => !value.includes("#"),
   'must not contain "#", which starts a comment',
 );
 
 /** Decodes an `http://` URL that the proxy itself serves. */
-export const httpUrl = withValidation(
-  { ...singleLine("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
+export const httpUrlDecoder = withValidation(
+  { ...singleLineDecoder("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
   (value) => URL.canParse(value) && new URL(value).protocol === "http:",
   "is not a valid http:// URL",
 );
 
-export const urlPath = withValidation(
-  { ...singleLine("a path"), expects: 'a URL path such as "/health"' },
+export const urlPathDecoder = withValidation(
+  { ...singleLineDecoder("a path"), expects: 'a URL path such as "/health"' },
   (value) => /^\/[!-~]*$/.test(value),
   'is not a valid URL path (for example "/health")',
 );
 
-export const ipv4Prefix = withValidation(
-  singleLine("an IPv4 address in CIDR notation, such as 192.0.2.10/24"),
-  (value) => parseNetwork(value) !== undefined,
+export const ipv4CidrDecoder = withValidation(
+  singleLineDecoder("an IPv4 address in CIDR notation, such as 192.0.2.10/24"),
+  (value) => parseIpv4Network(value) !== undefined,
   'is not an IPv4 address in CIDR notation (for example "192.0.2.10/24")',
 );

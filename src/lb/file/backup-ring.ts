@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { type Disk, readBytes, writePrivateFile } from "./disk.js";
+import { type FileSystemOps, readFileIfExists, writePrivateFile } from "./disk.js";
 
 /**
  * Keeps earlier versions of a file in a dedicated directory. Versions that the proxy loaded are
@@ -12,20 +12,25 @@ import { type Disk, readBytes, writePrivateFile } from "./disk.js";
 export class BackupRing {
   readonly #directory: string;
   readonly #capacity: number;
-  readonly #disk: Disk;
+  readonly #disk: FileSystemOps;
   /** File names of the backups, oldest first. */
   #names: readonly string[];
   /** The last confirmed contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
-  private constructor(directory: string, capacity: number, disk: Disk, names: readonly string[]) {
+  private constructor(
+    directory: string,
+    capacity: number,
+    disk: FileSystemOps,
+    names: readonly string[],
+  ) {
     this.#directory = directory;
     this.#capacity = Math.max(1, capacity);
     this.#disk = disk;
     this.#names = names;
   }
 
-  static async open(directory: string, capacity: number, disk: Disk): Promise<BackupRing> {
+  static async open(directory: string, capacity: number, disk: FileSystemOps): Promise<BackupRing> {
     await disk.mkdir(directory, { recursive: true, mode: 0o700 });
     const entries = await disk.readdir(directory);
     for (const entry of entries.filter((name) => name.endsWith(".tmp"))) {
@@ -76,7 +81,9 @@ export class BackupRing {
   }
 
   async #readBackup(name: string | undefined): Promise<Buffer | undefined> {
-    return name === undefined ? undefined : readBytes(this.#disk, join(this.#directory, name));
+    return name === undefined
+      ? undefined
+      : readFileIfExists(this.#disk, join(this.#directory, name));
   }
 }
 

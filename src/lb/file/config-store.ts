@@ -6,15 +6,15 @@ import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/in-place.j
 import { decodeLossless, encodeFileText, type FileEncoding } from "../../system/text-encoding.js";
 import { BackupRing } from "./backup-ring.js";
 import {
-  changeStamp,
-  type Disk,
-  ignoreMissing,
-  readBytes,
-  realDisk,
+  type FileSystemOps,
+  getFileChangeStamp,
+  getTemporaryPath,
+  ignoreMissingFile,
+  nodeFileSystem,
+  readFileIfExists,
   resolveSymlinks,
   syncDirectory,
-  temporaryPath,
-  toDiskError,
+  toFileSystemError,
   writeNewFile,
   writePrivateFile,
 } from "./disk.js";
@@ -26,7 +26,7 @@ export interface ConfigStoreOptions {
   readonly directory: string;
   /** Number of backups to keep. */
   readonly backups: number;
-  readonly disk?: Disk;
+  readonly disk?: FileSystemOps;
 }
 
 interface StagedFile {
@@ -55,7 +55,7 @@ export class ConfigStore {
   readonly #directory: string;
   readonly #fallbackStagingPath: string;
   readonly #journal: string;
-  readonly #disk: Disk;
+  readonly #disk: FileSystemOps;
   readonly #ring: BackupRing;
   #staged: StagedFile | undefined;
   /** Contents at the last read, on which the staged text is based. */
@@ -70,7 +70,7 @@ export class ConfigStore {
   /** Encoding detected at the last read, which writes preserve. */
   #encoding: FileEncoding = "utf8";
 
-  private constructor(options: ConfigStoreOptions, disk: Disk, ring: BackupRing) {
+  private constructor(options: ConfigStoreOptions, disk: FileSystemOps, ring: BackupRing) {
     this.#file = options.file;
     this.#directory = options.directory;
     this.#fallbackStagingPath = join(options.directory, basename(options.file));
@@ -81,7 +81,7 @@ export class ConfigStore {
 
   /** Creates the directory, removes stale temporary files and finishes an interrupted write. */
   static async open(options: ConfigStoreOptions): Promise<ConfigStore> {
-    const { disk = realDisk, directory, file, backups } = options;
+    const { disk = nodeFileSystem, directory, file, backups } = options;
     try {
       await disk.mkdir(directory, { recursive: true, mode: 0o700 });
       const ring = await BackupRing.open(join(directory, "backups"), backups, disk);
@@ -91,7 +91,7 @@ export class ConfigStore {
       await store.#replayJournal().catch(() => {});
       return store;
     } catch (error) {
-      throw toDiskError(`cannot store backups of ${file} in ${directory}`, error);
+      throw toFileSystemError(`cannot store backups of ${file} in ${directory}`, error);
     }
   }
 
@@ -100,7 +100,7 @@ export class ConfigStore {
     try {
       await this.#replayJournal();
       const target = await this.#resolveTarget();
-      const stamp = changeStamp(await this.#disk.stat(target).catch(ignoreMissing));
+      const stamp = getFileChangeStamp(await this.#disk.stat(target).catch(ignoreMissingFile));
       if (
         stamp !== undefined &&
         stamp === this.#cache?.stamp &&
@@ -108,14 +108,14 @@ export class ConfigStore {
       ) {
         return this.#cache.text;
       }
-      this.#lastRead = await readBytes(this.#disk, target);
+      this.#lastRead = await readFileIfExists(this.#disk, target);
       if (this.#lastRead === undefined) return undefined;
       const { text, encoding } = decodeLossless(this.#lastRead);
       this.#encoding = encoding;
       this.#cache = { stamp, bytes: this.#lastRead, text };
       return text;
     } catch (error) {
-      throw toDiskError(`cannot read ${this.#file}`, error);
+      throw toFileSystemError(`cannot read ${this.#file}`, error);
     }
   }
 
@@ -128,9 +128,9 @@ export class ConfigStore {
     const bytes = encodeFileText({ text, encoding: this.#encoding });
     try {
       const target = await this.#resolveTarget();
-      const owner = await this.#disk.stat(target).catch(ignoreMissing);
+      const owner = await this.#disk.stat(target).catch(ignoreMissingFile);
       const mode = owner === undefined ? 0o600 : owner.mode & 0o777;
-      const path = stagingPath(target);
+      const path = getStagingPath(target);
       try {
         const owned = await writeNewFile(this.#disk, path, bytes, mode, owner);
         this.#staged = { path, bytes, inPlace: !owned };
@@ -144,7 +144,7 @@ export class ConfigStore {
       return this.#staged.path;
     } catch (error) {
       await this.discard();
-      throw toDiskError(`cannot write ${this.#file}`, error, "; the file is unchanged");
+      throw toFileSystemError(`cannot write ${this.#file}`, error, "; the file is unchanged");
     }
   }
 
@@ -163,7 +163,7 @@ export class ConfigStore {
     assert(staged !== undefined, "nothing was staged");
     try {
       const target = await this.#resolveTarget();
-      const before = await readBytes(this.#disk, target);
+      const before = await readFileIfExists(this.#disk, target);
       if (!buffersEqual(before, this.#lastRead)) {
         throw new OperatorError(
           `${this.#file} was modified by another process during the update; it was not overwritten and will be read again`,
@@ -173,7 +173,7 @@ export class ConfigStore {
       await this.#install(staged, target, before);
     } catch (error) {
       await this.discard();
-      throw toDiskError(`cannot replace ${this.#file}`, error, "; the file is unchanged");
+      throw toFileSystemError(`cannot replace ${this.#file}`, error, "; the file is unchanged");
     }
     this.#lastRead = staged.bytes;
     this.#staged = undefined;
@@ -187,7 +187,7 @@ export class ConfigStore {
     try {
       if (this.#lastRead !== undefined) await this.#ring.confirm(this.#lastRead);
     } catch (error) {
-      throw toDiskError(`cannot back up ${this.#file} to ${this.#directory}`, error);
+      throw toFileSystemError(`cannot back up ${this.#file} to ${this.#directory}`, error);
     }
   }
 
@@ -211,7 +211,7 @@ export class ConfigStore {
     if (bytes === undefined) return undefined;
     try {
       const target = await this.#resolveTarget();
-      const before = await readBytes(this.#disk, target);
+      const before = await readFileIfExists(this.#disk, target);
       const good = decodeLossless(bytes);
       const onDisk = before === undefined ? undefined : decodeLossless(before);
       this.#lastRead = before;
@@ -229,7 +229,7 @@ export class ConfigStore {
       return text;
     } catch (error) {
       await this.discard();
-      throw toDiskError(`cannot restore ${this.#file}`, error);
+      throw toFileSystemError(`cannot restore ${this.#file}`, error);
     }
   }
 
@@ -241,9 +241,9 @@ export class ConfigStore {
   async #removeLeftovers(): Promise<void> {
     const target = await this.#resolveTarget().catch(() => this.#file);
     for (const path of [
-      stagingPath(target),
+      getStagingPath(target),
       this.#fallbackStagingPath,
-      temporaryPath(this.#journal),
+      getTemporaryPath(this.#journal),
     ]) {
       // Errors are ignored, because a read-only directory cannot contain our temporary files.
       await this.#disk.rm(path, { force: true }).catch(() => {});
@@ -281,7 +281,7 @@ export class ConfigStore {
       await overwrite(file, bytes, before.length);
     } catch (error) {
       await overwrite(file, before, before.length).catch((restoreError) => {
-        throw toDiskError(
+        throw toFileSystemError(
           `${this.#file} is partially written and will be completed on the next attempt`,
           restoreError,
         );
@@ -300,10 +300,10 @@ export class ConfigStore {
 
   /** Finishes an in-place write that a crash or an I/O error interrupted. */
   async #replayJournal(): Promise<void> {
-    const intended = await readBytes(this.#disk, this.#journal);
+    const intended = await readFileIfExists(this.#disk, this.#journal);
     if (intended === undefined) return;
     const target = await this.#resolveTarget();
-    const onDisk = await readBytes(this.#disk, target);
+    const onDisk = await readFileIfExists(this.#disk, target);
     const before = await this.#ring.newest();
     if (onDisk !== undefined && !onDisk.equals(intended) && !buffersEqual(onDisk, before)) {
       const torn = join(this.#directory, "torn");
@@ -316,7 +316,7 @@ export class ConfigStore {
   }
 }
 
-function stagingPath(target: string): string {
+function getStagingPath(target: string): string {
   return join(dirname(target), `.${basename(target)}.gossipd-staged`);
 }
 

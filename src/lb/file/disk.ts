@@ -9,9 +9,9 @@ import { decodeLossless } from "../../system/text-encoding.js";
  * The file system operations that the load balancer uses, injectable so that tests can make each
  * one fail. All are asynchronous, because a slow fsync must not stop the agent from acking probes.
  */
-export type Disk = typeof realDisk;
+export type FileSystemOps = typeof nodeFileSystem;
 
-export const realDisk = { mkdir, open, readdir, readlink, realpath, rename, rm, stat };
+export const nodeFileSystem = { mkdir, open, readdir, readlink, realpath, rename, rm, stat };
 
 /** Maximum size of any file that this module reads. */
 const maxFileBytes = 16 * 1024 * 1024;
@@ -20,18 +20,18 @@ const maxFileBytes = 16 * 1024 * 1024;
  * Returns a `catch` handler that maps the system error `code` to undefined and rethrows all other
  * errors.
  */
-export function ignoreCode(code: string): (error: unknown) => undefined {
+export function ignoreErrorCode(code: string): (error: unknown) => undefined {
   return (error) => {
     if (getErrnoCode(error) !== code) throw error;
   };
 }
 
-export const ignoreMissing = ignoreCode("ENOENT");
+export const ignoreMissingFile = ignoreErrorCode("ENOENT");
 
 /**
  * Wraps a system error in an OperatorError, such as `cannot write FILE: no space left on device`.
  */
-export function toDiskError(prefix: string, error: unknown, suffix = ""): OperatorError {
+export function toFileSystemError(prefix: string, error: unknown, suffix = ""): OperatorError {
   if (error instanceof OperatorError) return error;
   if (getErrnoCode(error) === undefined) throw error;
   return new OperatorError(`${prefix}: ${formatSystemError(error)}${suffix}`, { cause: error });
@@ -41,13 +41,16 @@ export function toDiskError(prefix: string, error: unknown, suffix = ""): Operat
  * Returns a file's contents, or undefined if it does not exist. Throws if the path is not a regular
  * file.
  */
-export async function readBytes(disk: Disk, path: string): Promise<Buffer | undefined> {
-  const stats = await disk.stat(path).catch(ignoreMissing);
+export async function readFileIfExists(
+  disk: FileSystemOps,
+  path: string,
+): Promise<Buffer | undefined> {
+  const stats = await disk.stat(path).catch(ignoreMissingFile);
   if (stats === undefined) return undefined;
   // Reading a FIFO would block.
   if (!stats.isFile()) throw new OperatorError(`${path} is not a regular file`);
   if (stats.size > maxFileBytes) throw new OperatorError(`${path} is larger than 16 MiB`);
-  const file = await disk.open(path, "r").catch(ignoreMissing);
+  const file = await disk.open(path, "r").catch(ignoreMissingFile);
   return file?.readFile().finally(() => file.close());
 }
 
@@ -58,15 +61,15 @@ const timestampGranularity = 100;
  * Returns a stamp that changes whenever the file does. Returns undefined if the file changed so
  * recently that another change could get the same timestamp.
  */
-export function changeStamp(stats: Stats | undefined): string | undefined {
+export function getFileChangeStamp(stats: Stats | undefined): string | undefined {
   if (stats === undefined || Date.now() - stats.ctimeMs < timestampGranularity) return undefined;
   const { dev, ino, size, ctimeMs } = stats;
   return `${dev} ${ino} ${size} ${ctimeMs}`;
 }
 
 /** Resolves a symlink, even a dangling one, so that writes replace the target and not the link. */
-export async function resolveSymlinks(disk: Disk, path: string): Promise<string> {
-  const real = await disk.realpath(path).catch(ignoreMissing);
+export async function resolveSymlinks(disk: FileSystemOps, path: string): Promise<string> {
+  const real = await disk.realpath(path).catch(ignoreMissingFile);
   if (real !== undefined) return real;
   const link = await disk.readlink(path).catch(() => undefined);
   return link === undefined ? resolve(path) : resolve(dirname(path), link);
@@ -77,7 +80,7 @@ export async function resolveSymlinks(disk: Disk, path: string): Promise<string>
  * not be changed to `owner`.
  */
 export async function writeNewFile(
-  disk: Disk,
+  disk: FileSystemOps,
   path: string,
   bytes: Uint8Array,
   mode: number,
@@ -89,7 +92,7 @@ export async function writeNewFile(
     await file.writeFile(bytes);
     const created = await file.stat();
     const { uid, gid } = owner ?? created;
-    const changeOwner = () => file.chown(uid, gid).then(() => true, ignoreCode("EPERM"));
+    const changeOwner = () => file.chown(uid, gid).then(() => true, ignoreErrorCode("EPERM"));
     const owned = (uid === created.uid && gid === created.gid) || (await changeOwner());
     await file.chmod(mode);
     await file.sync();
@@ -103,8 +106,12 @@ export async function writeNewFile(
  * Atomically replaces a private file (mode 0600). A crash leaves either the old or the new
  * contents.
  */
-export async function writePrivateFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const temporary = temporaryPath(path);
+export async function writePrivateFile(
+  disk: FileSystemOps,
+  path: string,
+  bytes: Uint8Array,
+): Promise<void> {
+  const temporary = getTemporaryPath(path);
   try {
     await writeNewFile(disk, temporary, bytes, 0o600, undefined);
     await disk.rename(temporary, path);
@@ -119,7 +126,7 @@ export async function writePrivateFile(disk: Disk, path: string, bytes: Uint8Arr
  * Returns the temporary path that {@link writePrivateFile} uses. A file left there by a crash can
  * be deleted.
  */
-export function temporaryPath(path: string): string {
+export function getTemporaryPath(path: string): string {
   return resolve(dirname(path), `.${basename(path)}.tmp`);
 }
 
@@ -127,7 +134,7 @@ export function temporaryPath(path: string): string {
  * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
  * cannot open or sync directories.
  */
-export async function syncDirectory(disk: Disk, path: string): Promise<void> {
+export async function syncDirectory(disk: FileSystemOps, path: string): Promise<void> {
   try {
     const handle = await disk.open(path, "r");
     await handle.sync().finally(() => handle.close());
@@ -156,10 +163,10 @@ export class CachedFile {
   /** Returns undefined if the file does not exist. Throws OperatorError if it is unreadable. */
   async read(): Promise<FileSnapshot | undefined> {
     try {
-      const stats = await realDisk.stat(this.path);
-      const stamp = changeStamp(stats);
+      const stats = await nodeFileSystem.stat(this.path);
+      const stamp = getFileChangeStamp(stats);
       if (stamp !== undefined && stamp === this.#stamp) return this.#snapshot;
-      const bytes = await readBytes(realDisk, this.path);
+      const bytes = await readFileIfExists(nodeFileSystem, this.path);
       this.#stamp = stamp;
       // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
@@ -168,7 +175,7 @@ export class CachedFile {
     } catch (error) {
       this.#stamp = undefined;
       if (getErrnoCode(error) === "ENOENT") return undefined;
-      throw toDiskError(`cannot read ${this.path}`, error);
+      throw toFileSystemError(`cannot read ${this.path}`, error);
     }
   }
 }

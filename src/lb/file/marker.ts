@@ -29,7 +29,7 @@ export function formatMarkers(name: string): readonly [begin: string, end: strin
  * name. Blocks with other names are ignored. Throws OperatorError if a pool has no block or the
  * markers are unbalanced.
  */
-export function findBlocks(
+export function findManagedBlocks(
   text: string,
   pools: readonly string[],
   options: MarkerOptions = {},
@@ -45,7 +45,7 @@ export function findBlocks(
  * their indentation and line ending from the begin marker. Throws in the same cases as {@link
  * findManagedBlocks}.
  */
-export function replaceBlocks(
+export function replaceManagedBlocks(
   text: string,
   blocks: ReadonlyMap<string, readonly string[]>,
   options: MarkerOptions = {},
@@ -72,19 +72,19 @@ export function replaceBlocks(
  * Returns `text` with the blocks of `pools` copied from `source`. Throws in the same cases as
  * {@link findManagedBlocks}.
  */
-export function copyBlocks(
+export function copyManagedBlocks(
   text: string,
   source: string,
   pools: readonly string[],
   options: MarkerOptions = {},
 ): string {
-  const blocks = findBlocks(source, pools, options).map(({ name, indent, lines }) => {
+  const blocks = findManagedBlocks(source, pools, options).map(({ name, indent, lines }) => {
     const dedented = lines.map((line) =>
       line.startsWith(indent) ? line.slice(indent.length) : line,
     );
     return [name, dedented] as const;
   });
-  return replaceBlocks(text, new Map(blocks), options);
+  return replaceManagedBlocks(text, new Map(blocks), options);
 }
 
 interface Marker {
@@ -121,9 +121,9 @@ function* scanMarkers(text: string): Generator<Marker> {
     const start = at === 0 ? 0 : text.lastIndexOf("\n", at - 1) + 1;
     const stop = text.indexOf("\n", at);
     next = stop < 0 ? text.length : stop + 1;
-    const found = markerLine.exec(text.slice(start, next).replace(/\r?\n$/, ""));
-    if (found === null) continue;
-    const [, indent = "", kind, name = ""] = found;
+    const match = markerLine.exec(text.slice(start, next).replace(/\r?\n$/, ""));
+    if (match === null) continue;
+    const [, indent = "", kind, name = ""] = match;
     for (; counted < start; lineNumber += 1) counted = text.indexOf("\n", counted) + 1;
     yield { isBegin: kind === "begin", name, indent, line: lineNumber, start, next };
   }
@@ -131,16 +131,16 @@ function* scanMarkers(text: string): Generator<Marker> {
 
 /** Pairs the begin and end markers in `text` and returns the pairs by name. */
 function pairMarkers(text: string, file: string): ReadonlyMap<string, MarkerPair> {
-  const found = new Map<string, MarkerPair>();
+  const pairsByName = new Map<string, MarkerPair>();
   let open: Marker | undefined;
   for (const marker of scanMarkers(text)) {
     const { name, line } = marker;
-    const problem = checkMarkerPosition(marker, open, found.get(name));
+    const problem = checkMarkerPosition(marker, open, pairsByName.get(name));
     if (problem !== undefined) throw new OperatorError(`${file}, line ${line}: ${problem}`);
-    if (open !== undefined) found.set(name, { name, begin: open, end: marker });
+    if (open !== undefined) pairsByName.set(name, { name, begin: open, end: marker });
     open = marker.isBegin ? marker : undefined;
   }
-  if (open === undefined) return found;
+  if (open === undefined) return pairsByName;
   const [begin, end] = quoteMarkers(open.name);
   throw new OperatorError(`${file}, line ${open.line}: ${begin} has no matching ${end}`);
 }
@@ -178,12 +178,12 @@ function locateBlocks(
   options: MarkerOptions,
 ): MarkerPair[] {
   const { file = "the file", optional = [] } = options;
-  const found = pairMarkers(text, file);
+  const pairsByName = pairMarkers(text, file);
   const picked: MarkerPair[] = [];
   const missing: string[] = [];
   for (const name of pools) {
-    const named = found.get(name);
-    const unnamed = pools.length === 1 ? found.get("") : undefined;
+    const named = pairsByName.get(name);
+    const unnamed = pools.length === 1 ? pairsByName.get("") : undefined;
     if (named !== undefined && unnamed !== undefined) {
       throw new OperatorError(
         `${file} has two managed blocks for pool ${name}, a named one on line ${named.begin.line} and an unnamed one on line ${unnamed.begin.line}; remove one`,
@@ -200,7 +200,7 @@ function locateBlocks(
     );
   }
   const optionalNames = optional.filter((name) => !pools.includes(name));
-  picked.push(...optionalNames.flatMap((name) => found.get(name) ?? []));
+  picked.push(...optionalNames.flatMap((name) => pairsByName.get(name) ?? []));
   return picked.sort((a, b) => a.begin.start - b.begin.start);
 }
 

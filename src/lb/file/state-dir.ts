@@ -7,13 +7,13 @@ import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessStartId } from "../../system/processes.js";
 import type { StateStore } from "../proxy.js";
 import { isPidRunning } from "../report/read-status.js";
-import { shortHash } from "../text-hash.js";
+import { computeShortHash } from "../text-hash.js";
 import {
-  ignoreCode,
-  ignoreMissing,
-  readBytes,
-  realDisk,
-  toDiskError,
+  ignoreErrorCode,
+  ignoreMissingFile,
+  nodeFileSystem,
+  readFileIfExists,
+  toFileSystemError,
   writePrivateFile,
 } from "./disk.js";
 
@@ -48,7 +48,7 @@ export class StateDir {
       return new StateDir(path, log, await lockDirectory(path));
     } catch (error) {
       const prefix = `cannot use state directory ${path}`;
-      throw toDiskError(prefix, error, '; set "state_dir" to a writable directory');
+      throw toFileSystemError(prefix, error, '; set "state_dir" to a writable directory');
     }
   }
 
@@ -75,7 +75,7 @@ export class StateDir {
     const storedFile = first.stateStore.read("file");
     // This key cannot collide with a balancer name, because names cannot contain spaces.
     if (storedFile !== undefined && storedFile !== file)
-      return openState(`${name} ${shortHash(file)}`);
+      return openState(`${name} ${computeShortHash(file)}`);
     first.stateStore.write("file", file);
     return first;
   }
@@ -85,7 +85,7 @@ export class StateDir {
    */
   async #load(path: string): Promise<unknown> {
     try {
-      const bytes = await readBytes(realDisk, path);
+      const bytes = await readFileIfExists(nodeFileSystem, path);
       if (bytes === undefined) return undefined;
       const stored: unknown = JSON.parse(bytes.toString("utf8"));
       if (isObject(stored) && stored.format === format) return stored.value;
@@ -99,7 +99,7 @@ export class StateDir {
   /** Saves a JSON value for the next run. Failures are only logged. */
   async #save(path: string, value: unknown): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
-    await writePrivateFile(realDisk, path, bytes).catch((cause: unknown) => {
+    await writePrivateFile(nodeFileSystem, path, bytes).catch((cause: unknown) => {
       const error = `cannot write ${path}: ${formatSystemError(cause)}`;
       this.#log.warn({ error }, "failed to save balancer state");
     });
@@ -143,7 +143,7 @@ export class StateDir {
 }
 
 /** Thrown when another process holds the lock on the state directory. */
-export class StateInUseError extends OperatorError {}
+export class StateDirLockedError extends OperatorError {}
 
 /** Maximum number of lock attempts. Each concurrent contender can make one attempt fail. */
 const maxLockAttempts = 100;
@@ -172,7 +172,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
     for (let attempt = 0; attempt < maxLockAttempts; attempt += 1) {
       const number = await nextLockNumber(directory);
       const path = join(directory, `lock-${number}`);
-      const isLinked = await link(tempPath, path).then(() => true, ignoreCode("EEXIST"));
+      const isLinked = await link(tempPath, path).then(() => true, ignoreErrorCode("EEXIST"));
       if (!isLinked) continue;
       const lockNumbers = await listLockNumbers(directory);
       if (Math.max(...lockNumbers) > number) {
@@ -200,12 +200,12 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
  */
 async function nextLockNumber(directory: string): Promise<number> {
   const newest = Math.max(0, ...(await listLockNumbers(directory)));
-  const text = await readFile(join(directory, `lock-${newest}`), "utf8").catch(ignoreMissing);
+  const text = await readFile(join(directory, `lock-${newest}`), "utf8").catch(ignoreMissingFile);
   const { pid, started } = tryParseJsonObject(text ?? "") ?? {};
   if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
     return newest + 1;
   const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;
-  throw new StateInUseError(message);
+  throw new StateDirLockedError(message);
 }
 
 async function listLockNumbers(directory: string): Promise<number[]> {

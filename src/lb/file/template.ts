@@ -8,18 +8,18 @@ import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/phrases.js";
 import { decodeLossless } from "../../system/text-encoding.js";
-import type { DesiredState, Pool, Server } from "../model.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {
   filterTemplateTags,
   missingValuePattern,
-  oneLine,
+  sanitizeLine,
   validateIp,
   validatePort,
 } from "../values.js";
-import { toDiskError } from "./disk.js";
+import { toFileSystemError } from "./disk.js";
 import { formatMarkers } from "./marker.js";
 
-export interface RenderRequest {
+export interface TemplateRenderRequest {
   /** Path of the template file. */
   readonly template: string;
   readonly desired: DesiredState;
@@ -59,7 +59,7 @@ const maxTags = 10_000;
  *
  * Throws OperatorError with the line number in the template.
  */
-export async function renderTemplate(request: RenderRequest): Promise<string> {
+export async function renderTemplate(request: TemplateRenderRequest): Promise<string> {
   const { template } = request;
   const text = readTemplate(template);
   const files = new Map([[text, template]]);
@@ -73,9 +73,12 @@ export async function renderTemplate(request: RenderRequest): Promise<string> {
       "Maximum call stack size exceeded",
       "the template is recursive or nested too deeply",
     );
-    throw new OperatorError(`${problem}${missingTagHint(request.desired, liquidMessage(error))}`, {
-      cause: error,
-    });
+    throw new OperatorError(
+      `${problem}${formatMissingTagHint(request.desired, getLiquidMessage(error))}`,
+      {
+        cause: error,
+      },
+    );
   }
   const rendered = String(output);
   validateOutput(rendered, template);
@@ -95,7 +98,7 @@ function readTemplate(path: string): string {
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
     throw new OperatorError(`template ${path} has more than ${maxTags} tags and outputs`);
   } catch (error) {
-    throw toDiskError(`cannot read template ${path}`, error);
+    throw toFileSystemError(`cannot read template ${path}`, error);
   }
 }
 
@@ -103,7 +106,10 @@ function readTemplate(path: string): string {
  * Creates the Liquid engine. It records each partial that it reads in `files`, which maps contents
  * to path.
  */
-async function createEngine({ template, lines }: RenderRequest, files: Map<string, string>) {
+async function createEngine(
+  { template, lines }: TemplateRenderRequest,
+  files: Map<string, string>,
+) {
   const { Liquid, Value } = await lazyImport(() => import("liquidjs"));
   const directory = dirname(resolve(template));
   const engine = new Liquid({
@@ -143,7 +149,7 @@ async function createEngine({ template, lines }: RenderRequest, files: Map<strin
       const poolLines = lines.get(String(name));
       if (poolLines === undefined) {
         throw new Error(
-          `unknown pool ${oneLine(String(name), 40)} (available: ${[...lines.keys()].join(", ")})`,
+          `unknown pool ${sanitizeLine(String(name), 40)} (available: ${[...lines.keys()].join(", ")})`,
         );
       }
       const [begin, end] = formatMarkers(String(name));
@@ -168,7 +174,7 @@ function requirePrintable(filter: string, value: unknown): string {
     if (!/[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text;
   }
   throw new Error(
-    `the ${filter} filter expects a single printable word, got ${oneLine(JSON.stringify(value) ?? "nothing", 40)}`,
+    `the ${filter} filter expects a single printable word, got ${sanitizeLine(JSON.stringify(value) ?? "nothing", 40)}`,
   );
 }
 
@@ -197,7 +203,7 @@ function createTemplateFs(directory: string, files: Map<string, string>) {
   };
 }
 
-function createTemplateContext({ desired, generation }: RenderRequest): object {
+function createTemplateContext({ desired, generation }: TemplateRenderRequest): object {
   const pools = desired.pools.map(toTemplatePool);
   return {
     pools,
@@ -210,7 +216,7 @@ function createTemplateContext({ desired, generation }: RenderRequest): object {
   };
 }
 
-function toTemplatePool({ name, servers }: Pool) {
+function toTemplatePool({ name, servers }: DesiredPool) {
   const models = servers.map(toTemplateServer);
   return {
     name,
@@ -219,8 +225,15 @@ function toTemplatePool({ name, servers }: Pool) {
   };
 }
 
-function toTemplateServer({ node, ip: addr, port, weight, admission, tags: all }: Server) {
-  const state = admission === "out" ? "maint" : admission;
+function toTemplateServer({
+  node,
+  ip: addr,
+  port,
+  weight,
+  admission: adminState,
+  tags: all,
+}: DesiredServer) {
+  const state = adminState === "out" ? "maint" : adminState;
   const tags = Object.fromEntries(filterTemplateTags(all));
   return { name: node, node, addr, port, weight, state, tags };
 }
@@ -229,7 +242,7 @@ function toTemplateServer({ node, ip: addr, port, weight, admission, tags: all }
  * Returns an error hint that names a member that lacks the tag that the template references. A
  * single such member makes the whole template fail.
  */
-function missingTagHint({ pools }: DesiredState, problem: string): string {
+function formatMissingTagHint({ pools }: DesiredState, problem: string): string {
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];
   if (tag === undefined) return "";
   const nodes = pools.flatMap(({ servers }) =>
@@ -240,9 +253,9 @@ function missingTagHint({ pools }: DesiredState, problem: string): string {
 }
 
 /** Returns Liquid's own error message without the position that Liquid appends. */
-function liquidMessage(thrown: unknown): string {
-  const original = thrown instanceof Error ? (thrown as LiquidError).originalError : undefined;
-  return oneLine(getErrorMessage(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
+function getLiquidMessage(error: unknown): string {
+  const original = error instanceof Error ? (error as LiquidError).originalError : undefined;
+  return sanitizeLine(getErrorMessage(original ?? error)).replace(/, (file:.*, )?line:.*$/, "");
 }
 
 /** Formats a template error with its file and line, without Liquid's source excerpt. */
@@ -252,11 +265,11 @@ function formatTemplateError(
   error: unknown,
 ): string {
   if (!(error instanceof Error) || !("token" in error)) {
-    return `template ${template}: ${oneLine(getErrorMessage(error))}`;
+    return `template ${template}: ${sanitizeLine(getErrorMessage(error))}`;
   }
   const { token } = error as LiquidError;
   const [line] = token.getPosition();
-  const detail = liquidMessage(error);
+  const detail = getLiquidMessage(error);
   // Some Liquid tokens lack a file name, but all carry their source text.
   const file = files.get(token.input) ?? token.file ?? template;
   return `${file === template ? template : `${template} (in ${basename(file)})`}, line ${line}: ${detail}`;
@@ -272,7 +285,7 @@ function validateOutput(text: string, template: string): void {
     const problem = findLineProblem(line);
     if (problem === undefined) continue;
     throw new OperatorError(
-      `${template}: line ${index + 1} of the output contains ${problem}: ${JSON.stringify(oneLine(line, 120))}`,
+      `${template}: line ${index + 1} of the output contains ${problem}: ${JSON.stringify(sanitizeLine(line, 120))}`,
     );
   }
   if (text.trim() === "") throw new OperatorError(`${template} rendered an empty file`);

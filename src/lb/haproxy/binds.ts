@@ -1,10 +1,10 @@
 import { formatHostPort, normalizeIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryListen } from "../../system/listening-sockets.js";
-import type { Directive } from "./parsed-config.js";
+import type { ConfigDirective } from "./parsed-config.js";
 
 /** A list of `bind` directives in file order. */
-export type Binds = readonly Directive[];
+export type BindDirectives = readonly ConfigDirective[];
 
 /** One TCP address of a `bind` line. */
 export interface ListenAddress {
@@ -24,7 +24,7 @@ const nonTcpAddress = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhtt
 const untestableOptions = ["transparent", "interface", "namespace"];
 
 /** Returns the testable TCP addresses of a `bind` directive. */
-export function parseBindAddresses({ words, line }: Directive): readonly ListenAddress[] {
+export function parseBindAddresses({ words, line }: ConfigDirective): readonly ListenAddress[] {
   if (words.slice(2).some((word) => untestableOptions.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
   return (words[1] ?? "").split(",").flatMap((spec) => {
@@ -47,17 +47,17 @@ export function parseBindAddresses({ words, line }: Directive): readonly ListenA
  * Returns a position-independent key for a `bind` directive. Directives with equal keys listen
  * identically.
  */
-export function formatBind({ words }: Directive): string {
+export function formatBind({ words }: ConfigDirective): string {
   return words.join(" ");
 }
 
 /** Inverse of {@link formatBind}. The line number is lost. */
-export function parseBind(key: string): Directive {
+export function parseBind(key: string): ConfigDirective {
   return { line: 0, words: key.split(" ") };
 }
 
 /** Returns the multiset difference of `lines` and `excluded`. */
-export function subtractBinds(lines: Binds, excluded: Binds): Binds {
+export function subtractBinds(lines: BindDirectives, excluded: BindDirectives): BindDirectives {
   const remaining = excluded.map(formatBind);
   return lines.filter((line) => {
     const index = remaining.indexOf(formatBind(line));
@@ -71,15 +71,15 @@ export function subtractBinds(lines: Binds, excluded: Binds): Binds {
  * to be loaded), plus those in `next` that the operator has loaded since. The process's
  * `listeningPorts`, if available, show which ones those are.
  */
-export function effectiveBinds(
-  live: Binds,
-  next: Binds,
+export function computeEffectiveBinds(
+  live: BindDirectives,
+  next: BindDirectives,
   listeningPorts?: ReadonlySet<number>,
-): Binds {
-  const listPorts = (bind: Directive): readonly number[] =>
+): BindDirectives {
+  const listPorts = (bind: ConfigDirective): readonly number[] =>
     parseBindAddresses(bind).map(({ port }) => port);
   const before = new Set(live.flatMap(listPorts));
-  const allPortsMatch = (bind: Directive, predicate: (port: number) => boolean): boolean =>
+  const allPortsMatch = (bind: ConfigDirective, predicate: (port: number) => boolean): boolean =>
     listPorts(bind).length > 0 && listPorts(bind).every(predicate);
   return [
     ...live.filter((bind) => !allPortsMatch(bind, (port) => listeningPorts?.has(port) === false)),
@@ -94,7 +94,7 @@ export function effectiveBinds(
  * Throws OperatorError if the `bind` directives differ from the live ones. Membership changes never
  * affect them, so a difference usually indicates a template error.
  */
-export function rejectBindChanges(next: Binds, live: Binds, file: string): void {
+export function rejectBindChanges(next: BindDirectives, live: BindDirectives, file: string): void {
   const [change] = [
     ...subtractBinds(next, live).map((bind) => `line ${bind.line}: ${quoteBind(bind)} was added`),
     ...subtractBinds(live, next).map((bind) => `${quoteBind(bind)} was removed`),
@@ -105,7 +105,7 @@ export function rejectBindChanges(next: Binds, live: Binds, file: string): void 
   );
 }
 
-function quoteBind(bind: Directive): string {
+function quoteBind(bind: ConfigDirective): string {
   return JSON.stringify(formatBind(bind).slice(0, 120));
 }
 
@@ -114,7 +114,11 @@ function quoteBind(bind: Directive): string {
  * bind it. `haproxy -c` does not test this, and a reload with an occupied address refuses all
  * connections for 2 s. Throws OperatorError.
  */
-export async function testNewBinds(next: Binds, live: Binds, file: string): Promise<void> {
+export async function verifyNewBindsAvailable(
+  next: BindDirectives,
+  live: BindDirectives,
+  file: string,
+): Promise<void> {
   const bound = live.flatMap(parseBindAddresses);
   for (const address of subtractBinds(next, live).flatMap(parseBindAddresses)) {
     if (bound.some((existing) => overlaps(address, existing))) continue;

@@ -3,11 +3,11 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
-import { oneLine } from "../values.js";
-import { listConfigServers } from "./config-servers.js";
+import { sanitizeLine } from "../values.js";
+import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyLaunchWatcher } from "./launch.js";
-import type { ParsedConfig } from "./parsed-config.js";
-import { configCheckErrorCode } from "./replies.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import { getValidationErrorCode } from "./replies.js";
 import { getInfoField } from "./responses.js";
 
 /**
@@ -35,14 +35,14 @@ export async function validateHaproxyConfig(
   if (result.timedOut) {
     throw new OperatorError(
       `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
-      { code: configCheckErrorCode(alerts) },
+      { code: getValidationErrorCode(alerts) },
     );
   }
   if (result.code === 0) return;
   const exitReason =
     result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
   throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}`, {
-    code: configCheckErrorCode(alerts),
+    code: getValidationErrorCode(alerts),
   });
 }
 
@@ -64,7 +64,7 @@ export function summarizeAlerts(output: string, staged: string, file: string): s
   if (relevant.length === 0) return "no output";
   const shown = relevant.slice(0, maxErrorLines).map((line) => {
     const plain = line.replaceAll(staged, file).replace(/^config : /, "");
-    return oneLine(plain, 300);
+    return sanitizeLine(plain, 300);
   });
   const omitted = relevant.length - shown.length;
   return shown.join("; ") + (omitted > 0 ? `; and ${omitted} more` : "");
@@ -77,7 +77,11 @@ export function summarizeAlerts(output: string, staged: string, file: string): s
  *
  * Returns undefined if `info` lacks the values, or if HAProxy will adapt to the available limit.
  */
-export function estimateFileDescriptors(info: string, live: ParsedConfig, next: ParsedConfig) {
+export function estimateFileDescriptors(
+  info: string,
+  live: ParsedHaproxyConfig,
+  next: ParsedHaproxyConfig,
+) {
   const { maxconn } = next;
   const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
   if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
@@ -88,8 +92,8 @@ export function estimateFileDescriptors(info: string, live: ParsedConfig, next: 
   return Number.isNaN(needed) ? undefined : needed;
 }
 
-function countFixedDescriptors(text: ParsedConfig): number {
-  const checks = listConfigServers(text).flatMap(({ checked, agentChecked }) => [
+function countFixedDescriptors(text: ParsedHaproxyConfig): number {
+  const checks = listDeclaredServers(text).flatMap(({ checked, agentChecked }) => [
     checked,
     agentChecked,
   ]);
@@ -112,7 +116,7 @@ export async function getFileDescriptorLimit(master: number): Promise<number | u
  * Throws OperatorError if `needed` exceeds `limit`, because HAProxy would fail to start with that
  * file.
  */
-export function checkDescriptors(
+export function checkFileDescriptorLimit(
   needed: number | undefined,
   limit: number | undefined,
   file: string,

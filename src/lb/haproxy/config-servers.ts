@@ -1,14 +1,14 @@
 import { normalizeIp } from "../../base/address.js";
-import type { CheckTransport } from "../health-check.js";
+import type { HealthCheckTransport } from "../health-check.js";
 import {
-  type Directive,
+  type ConfigDirective,
+  type ConfigSection,
   findDirectives,
-  type ParsedConfig,
-  type Section,
+  type ParsedHaproxyConfig,
 } from "./parsed-config.js";
 
 /** A server declared in the config file, whether managed or not. */
-export interface ConfigServer {
+export interface DeclaredServer {
   /** 1-based line number in the file that declares the server. */
   readonly line: number;
   readonly backend: string;
@@ -30,9 +30,9 @@ export interface ConfigServer {
 const maxTemplateServers = 10_000;
 
 /** Returns all servers in the configuration, with preceding `default-server` options applied. */
-export function listConfigServers(config: ParsedConfig): readonly ConfigServer[] {
+export function listDeclaredServers(config: ParsedHaproxyConfig): readonly DeclaredServer[] {
   return config.backends.flatMap((section) => {
-    let defaults = defaultServerOptions(section.defaults);
+    let defaults = getDefaultServerOptions(section.defaults);
     return section.directives.flatMap((directive) => {
       const [keyword, ...words] = directive.words;
       if (keyword === "default-server") defaults = [...defaults, ...words];
@@ -42,7 +42,7 @@ export function listConfigServers(config: ParsedConfig): readonly ConfigServer[]
 }
 
 /** Returns the options from a section's `default-server` lines. */
-export function defaultServerOptions(section: Section | undefined): readonly string[] {
+export function getDefaultServerOptions(section: ConfigSection | undefined): readonly string[] {
   return findDirectives(section, "default-server").flatMap(({ words }) => words.slice(1));
 }
 
@@ -56,10 +56,10 @@ function isOptionEnabled(
 }
 
 function parseServerDirective(
-  section: Section,
-  { line, words }: Directive,
+  section: ConfigSection,
+  { line, words }: ConfigDirective,
   defaults: readonly string[],
-): readonly ConfigServer[] {
+): readonly DeclaredServer[] {
   const [keyword, first = "", second = "", third = ""] = words;
   const isTemplate = keyword === "server-template";
   if (keyword !== "server" && !isTemplate) return [];
@@ -80,7 +80,7 @@ function parseServerDirective(
   return Array.from({ length }, (_, index) => ({ ...server, name: `${first}${start + index}` }));
 }
 
-function parseAddress(address: string): Pick<ConfigServer, "host" | "ip" | "port"> {
+function parseAddress(address: string): Pick<DeclaredServer, "host" | "ip" | "port"> {
   const plain = address.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
   const [, bracketed, bare, port = "0"] =
     /^(?:\[([^\]]*)\]|(.*?))(?::\+?(\d+))?$/.exec(plain) ?? [];
@@ -92,7 +92,7 @@ function parseAddress(address: string): Pick<ConfigServer, "host" | "ip" | "port
  * Derives the health check transport from a server's options. The last of any conflicting options
  * wins.
  */
-export function parseCheckTransport(options: string): CheckTransport {
+export function parseCheckTransport(options: string): HealthCheckTransport {
   const words = options.split(/\s+/);
   // Only a constant SNI name can be used, because a health check has no client request to derive
   // one from.

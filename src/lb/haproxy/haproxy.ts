@@ -11,40 +11,46 @@ import type { Instant } from "../../base/units.js";
 import { listProcessTreeListeners } from "../../system/listening-sockets.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
-import { replaceBlocks } from "../file/marker.js";
-import type { CheckTransport } from "../health-check.js";
+import { replaceManagedBlocks } from "../file/marker.js";
+import type { HealthCheckTransport } from "../health-check.js";
 import {
+  createFailedObservation,
   type DesiredState,
-  failedObservation,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
 } from "../model.js";
-import type { ProxyDeps, ProxyDriver } from "../proxy.js";
+import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
-import { effectiveBinds, formatBind, parseBind, rejectBindChanges, testNewBinds } from "./binds.js";
+import {
+  computeEffectiveBinds,
+  formatBind,
+  parseBind,
+  rejectBindChanges,
+  verifyNewBindsAvailable,
+} from "./binds.js";
 import { validateHaproxyConfig } from "./check.js";
-import { listConfigServers, parseCheckTransport } from "./config-servers.js";
+import { listDeclaredServers, parseCheckTransport } from "./config-servers.js";
 import { HaproxyLaunchWatcher } from "./launch.js";
-import { ParsedConfig, type PoolLocation } from "./parsed-config.js";
+import { ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
 import {
   buildPoolLines,
   computeConfigShape,
-  poolServerDefaults,
+  getPoolServerDefaults,
   rejectSharedBackends,
   resolveLineOwners,
   resolveServerOptions,
   type ServerLineMode,
 } from "./pool-text.js";
-import { planReload, reloadHaproxy } from "./reload.js";
-import { noSocketError, RunningHaproxy } from "./running.js";
-import { performSteps } from "./runtime-perform.js";
-import { type DrainStartTimes, planSlots } from "./runtime-plan.js";
+import { planReloadOnlyUpdate, reloadHaproxy } from "./reload.js";
+import { createNoSocketError, RunningHaproxy } from "./running.js";
+import { applyRuntimeSteps } from "./runtime-perform.js";
+import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import { renderServerLine } from "./server-lines.js";
 import { findNodesWithoutSlot } from "./slots.js";
 import {
-  buildStateTargets,
+  buildServerStateTargets,
   filterServerStates,
   removeServerStateFile,
   writeServerStateFile,
@@ -66,21 +72,21 @@ const maxCachedTexts = 4;
 export class HaproxyDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
-  readonly #deps: ProxyDeps;
+  readonly #deps: ProxyDriverDeps;
   readonly #pools: readonly string[];
   readonly #file: CachedFile;
   readonly #launchWatcher: HaproxyLaunchWatcher;
   readonly #running: RunningHaproxy;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
-  readonly #parsed = new Map<string, ParsedConfig>();
+  readonly #parsed = new Map<string, ParsedHaproxyConfig>();
   /**
    * Cached hash of each config's structure (see {@link ProxyDriver.shape}), which every poll needs.
    */
-  readonly #shapes = new WeakMap<ParsedConfig, string>();
+  readonly #shapes = new WeakMap<ParsedHaproxyConfig, string>();
   /** Structure hashes of the configs that passed validation, at most {@link maxCachedTexts}. */
   #validatedShapes: readonly string[] = [];
   /** The config file as last read from disk. */
-  #diskConfig: ParsedConfig | undefined;
+  #diskConfig: ParsedHaproxyConfig | undefined;
   /** The last known locations of the pools. */
   #poolLocations: readonly PoolLocation[] = [];
   /**
@@ -94,13 +100,13 @@ export class HaproxyDriver implements ProxyDriver {
       location,
       this.#deps.stateStore,
     );
-    return parseCheckTransport(`${poolServerDefaults(location)} ${options}`);
+    return parseCheckTransport(`${getPoolServerDefaults(location)} ${options}`);
   });
   /** ID of the last observed serving process. */
   #process = "";
   #drains: DrainStartTimes = new Map();
 
-  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDeps) {
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
     this.#config = config;
     this.#settings = settings;
     this.#deps = deps;
@@ -129,14 +135,14 @@ export class HaproxyDriver implements ProxyDriver {
       if (observed.error !== undefined || config === undefined) return observed;
       return {
         ...observed,
-        isOutdated: this.#isFileNewer(config, snapshot?.modified ?? 0, observed),
+        isOutdated: this.#detectOutdatedProcess(config, snapshot?.modified ?? 0, observed),
       };
     } catch (error) {
-      return failedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorError(error).message);
     }
   }
 
-  checkTransport(pool: string): CheckTransport {
+  checkTransport(pool: string): HealthCheckTransport {
     const location = this.#poolLocations.find((candidate) => candidate.pool === pool);
     if (location !== undefined) return this.#transportForPool(location);
     return parseCheckTransport(
@@ -177,7 +183,7 @@ export class HaproxyDriver implements ProxyDriver {
         `${file} does not exist; create an HAProxy config with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or set "template"`,
       );
     }
-    const text = replaceBlocks(config.text, blocks, { file });
+    const text = replaceManagedBlocks(config.text, blocks, { file });
     // `locatePools` throws unless the markers are inside backends.
     const locations = config.locatePools(this.#pools, file);
     if (this.#lineMode(config) === "slots") rejectSharedBackends(locations, file);
@@ -187,7 +193,7 @@ export class HaproxyDriver implements ProxyDriver {
   populatedPools(text: string): ReadonlySet<string> {
     if (this.#config.template !== undefined) return new Set();
     const config = this.#parse(text);
-    const servers = listConfigServers(config).filter(({ disabled }) => !disabled);
+    const servers = listDeclaredServers(config).filter(({ disabled }) => !disabled);
     const locations = this.#locatePools(config).filter(({ lineNumbers, section }) =>
       servers.some(({ backend, line }) => backend === section.name && lineNumbers.has(line)),
     );
@@ -200,7 +206,7 @@ export class HaproxyDriver implements ProxyDriver {
     return kind === "named" ? text : computeConfigShape(text, this.#locatePools(config), kind);
   }
 
-  #shapeHash(config: ParsedConfig): string {
+  #shapeHash(config: ParsedHaproxyConfig): string {
     const cached = this.#shapes.get(config) ?? hashText(this.shape(config.text));
     this.#shapes.set(config, cached);
     return cached;
@@ -215,10 +221,10 @@ export class HaproxyDriver implements ProxyDriver {
     const before = this.#parse(live);
     const listeners = await listProcessTreeListeners(Number.parseInt(this.#process, 10));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
-    const binds = effectiveBinds(before.binds, next.binds, ports);
+    const binds = computeEffectiveBinds(before.binds, next.binds, ports);
     if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
     await this.#validateSyntax(staged, next);
-    await testNewBinds(next.binds, binds, file);
+    await verifyNewBindsAvailable(next.binds, binds, file);
     await this.#running.checkDescriptors(before, next);
   }
 
@@ -233,8 +239,8 @@ export class HaproxyDriver implements ProxyDriver {
       config.locatePools(this.#pools, this.#config.file),
       desired,
     );
-    if (this.#lineMode(config) === "named") return planReload(pools, observed, stale);
-    const { drains, ...plan } = planSlots(now, pools, observed.servers, this.#drains);
+    if (this.#lineMode(config) === "named") return planReloadOnlyUpdate(pools, observed, stale);
+    const { drains, ...plan } = planRuntimeUpdates(now, pools, observed.servers, this.#drains);
     this.#drains = drains;
     return { ...plan, reload: stale ?? plan.reload };
   }
@@ -242,8 +248,8 @@ export class HaproxyDriver implements ProxyDriver {
   async perform(steps: readonly RuntimeStep[]): Promise<void> {
     if (steps.length === 0) return;
     const stats = this.#running.runtimeSocket(this.#diskConfig);
-    if (stats === undefined) throw noSocketError(this.#config.file);
-    await performSteps(stats, steps, this.#process);
+    if (stats === undefined) throw createNoSocketError(this.#config.file);
+    await applyRuntimeSteps(stats, steps, this.#process);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
@@ -262,34 +268,34 @@ export class HaproxyDriver implements ProxyDriver {
         now: this.#deps.now,
       });
     } finally {
-      const complain = (error: unknown) =>
+      const logError = (error: unknown) =>
         this.#deps.log.error(
           { error: getErrorMessage(error) },
           "failed to remove server state file",
         );
-      if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(complain);
+      if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(logError);
     }
     const { process } = await this.#running.observe(next, []);
     this.#recordLoaded(next, process);
   }
 
-  #parse(text: string): ParsedConfig {
+  #parse(text: string): ParsedHaproxyConfig {
     const { context } = this.#launchWatcher;
     const cached = this.#parsed.get(text);
-    const config = cached?.context === context ? cached : new ParsedConfig(text, context);
+    const config = cached?.context === context ? cached : new ParsedHaproxyConfig(text, context);
     setLruEntry(this.#parsed, text, config, maxCachedTexts);
     return config;
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */
-  #locatePools(config: ParsedConfig | undefined): readonly PoolLocation[] {
+  #locatePools(config: ParsedHaproxyConfig | undefined): readonly PoolLocation[] {
     return (
       runIgnoringOperatorError(() => config?.locatePools(this.#pools, this.#config.file)) ?? []
     );
   }
 
   /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */
-  #lineMode(config: ParsedConfig | undefined): ServerLineMode {
+  #lineMode(config: ParsedHaproxyConfig | undefined): ServerLineMode {
     const { mode, socket } = this.#settings;
     if (mode === "reload") return "named";
     if (mode !== "auto") return mode;
@@ -299,7 +305,7 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   #planPools(
-    config: ParsedConfig,
+    config: ParsedHaproxyConfig,
     locations: readonly PoolLocation[],
     desired: DesiredState,
   ): PlannedPool[] {
@@ -315,7 +321,7 @@ export class HaproxyDriver implements ProxyDriver {
         desired: pool,
         exclusive: settings.exclusive !== undefined,
         drainLimit: settings.drainLimit,
-        ...(dynamic ? { dynamic: { defaults: poolServerDefaults(location) } } : {}),
+        ...(dynamic ? { dynamic: { defaults: getPoolServerDefaults(location) } } : {}),
       };
     });
   }
@@ -324,7 +330,7 @@ export class HaproxyDriver implements ProxyDriver {
    * Returns why the serving process needs a reload, or undefined if it has already loaded this
    * configuration.
    */
-  #reloadReason(config: ParsedConfig, { process }: ProxyObservation): string | undefined {
+  #reloadReason(config: ParsedHaproxyConfig, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
       return `the last reload failed (${failedReloads} in a row), and HAProxy will exit if its current worker does`;
@@ -340,7 +346,11 @@ export class HaproxyDriver implements ProxyDriver {
    * configuration is not recorded. As a side effect, a process that started after the last write is
    * recorded as having loaded the file.
    */
-  #isFileNewer(config: ParsedConfig, modified: number, { process }: ProxyObservation): boolean {
+  #detectOutdatedProcess(
+    config: ParsedHaproxyConfig,
+    modified: number,
+    { process }: ProxyObservation,
+  ): boolean {
     if (this.#getLoaded(process) !== undefined) return false;
     // The start time has one-second resolution, so the order is ambiguous within that second.
     const started = 1_000 * Number(process.split("@")[1] || Number.NaN);
@@ -358,13 +368,13 @@ export class HaproxyDriver implements ProxyDriver {
     return { shape, binds: binds.map(String) };
   }
 
-  #recordLoaded(config: ParsedConfig, process: string): void {
+  #recordLoaded(config: ParsedHaproxyConfig, process: string): void {
     const shape = this.#shapeHash(config);
     this.#deps.stateStore.write(loadedKey, { process, shape, binds: config.binds.map(formatBind) });
   }
 
   /** Validates the `staged` file with `haproxy -c` and caches the result by shape. */
-  async #validateSyntax(staged: string, next: ParsedConfig): Promise<void> {
+  async #validateSyntax(staged: string, next: ParsedHaproxyConfig): Promise<void> {
     const binary = this.#settings.binary ?? this.#launchWatcher.launch.program ?? "haproxy";
     await validateHaproxyConfig(this.#launchWatcher, binary, staged, this.#config.checkTimeout);
     this.#validatedShapes = [...this.#validatedShapes, this.#shapeHash(next)].slice(
@@ -377,24 +387,28 @@ export class HaproxyDriver implements ProxyDriver {
    * `bind` directives are compared with those that the process loaded, because the changed file no
    * longer shows where HAProxy listens.
    */
-  async #revalidate(next: ParsedConfig): Promise<void> {
+  async #revalidate(next: ParsedHaproxyConfig): Promise<void> {
     const { file } = this.#config;
     if (!this.#validatedShapes.includes(this.#shapeHash(next)))
       await this.#validateSyntax(file, next);
     const binds = this.#getLoaded(this.#process)?.binds;
-    if (binds !== undefined) await testNewBinds(next.binds, binds.map(parseBind), file);
+    if (binds !== undefined) await verifyNewBindsAvailable(next.binds, binds.map(parseBind), file);
   }
 
   /**
    * Writes the server state file for the new process. A failure does not block the reload; the new
    * process then assumes that all servers are up.
    */
-  async #saveServerStates(path: string, next: ParsedConfig, desired: DesiredState): Promise<void> {
+  async #saveServerStates(
+    path: string,
+    next: ParsedHaproxyConfig,
+    desired: DesiredState,
+  ): Promise<void> {
     try {
       const responses = await this.#running
         .runtimeSocket(this.#diskConfig)
         ?.send(["show servers state"]);
-      const targets = buildStateTargets(
+      const targets = buildServerStateTargets(
         next,
         this.#planPools(next, this.#locatePools(next), desired),
       );

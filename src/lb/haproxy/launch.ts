@@ -13,7 +13,7 @@ import {
 } from "../../system/processes.js";
 import { CachedFile } from "../file/disk.js";
 import { ProcessLocator } from "../process-locator.js";
-import { type ConfigContext, parseUnixPath } from "./parsed-config.js";
+import { type HaproxyConfigContext, parseUnixPath } from "./parsed-config.js";
 import { isHaproxyProcess } from "./process-table.js";
 
 /**
@@ -22,7 +22,7 @@ import { isHaproxyProcess } from "./process-table.js";
  *
  * Paths are as seen from this process, even if HAProxy runs in another container.
  */
-export interface HaproxyLaunch {
+export interface HaproxyLaunchInfo {
   /**
    * The process that loads the config (the master, if there is one), or undefined if none is
    * visible.
@@ -49,26 +49,27 @@ const reexecVariables = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
  * Finds how the HAProxy that loads `file` was launched. If none is running, assumes the defaults of
  * the Debian package.
  */
-export async function findHaproxyLaunch(file: string): Promise<HaproxyLaunch> {
-  const loads = async (start: HaproxyLaunch) => (await listConfigFiles(start, file)).own >= 0;
+export async function findHaproxyLaunchInfo(file: string): Promise<HaproxyLaunchInfo> {
+  const loads = async (launchInfo: HaproxyLaunchInfo) =>
+    (await listConfigFiles(launchInfo, file)).own >= 0;
   const all = (await listProcesses()).filter(isHaproxyProcess);
   const pids = new Set(all.map(({ pid }) => pid));
   for (const process of all.filter(({ ppid }) => !pids.has(ppid))) {
-    const start = await inspectProcess(process);
-    if (start !== undefined && (await loads(start))) return start;
+    const launchInfo = await inspectProcess(process);
+    if (launchInfo !== undefined && (await loads(launchInfo))) return launchInfo;
   }
-  const debian = await debianLaunch();
-  return (await loads(debian)) ? debian : defaultLaunch(file);
+  const debian = await readDebianLaunchInfo();
+  return (await loads(debian)) ? debian : createDefaultLaunchInfo(file);
 }
 
 /** Returns the fallback launch details, which assume that HAProxy loads only `file`. */
-function defaultLaunch(file: string): HaproxyLaunch {
+function createDefaultLaunchInfo(file: string): HaproxyLaunchInfo {
   const directory = process.cwd();
   return { process: undefined, directory, configurations: [file], variables: process.env };
 }
 
 /** Returns all config files in load order. `own` is the index of `file` among them, or -1. */
-async function listConfigFiles({ configurations }: HaproxyLaunch, file: string) {
+async function listConfigFiles({ configurations }: HaproxyLaunchInfo, file: string) {
   const files = (await Promise.all(configurations.map(expandConfigPath))).flat();
   const matches = await Promise.all(files.map((path) => isSameFile(path, file)));
   return { files, own: matches.indexOf(true) };
@@ -77,7 +78,7 @@ async function listConfigFiles({ configurations }: HaproxyLaunch, file: string) 
 /**
  * Reads the launch details of a process. Returns undefined if it has exited or has no command line.
  */
-async function inspectProcess(entry: ProcessEntry): Promise<HaproxyLaunch | undefined> {
+async function inspectProcess(entry: ProcessEntry): Promise<HaproxyLaunchInfo | undefined> {
   const { pid } = entry;
   const [args, cwd = "/", program, sharesFileSystem = true, variables = process.env] =
     await Promise.all([
@@ -102,14 +103,22 @@ async function inspectProcess(entry: ProcessEntry): Promise<HaproxyLaunch | unde
   };
 }
 
-async function debianLaunch(): Promise<HaproxyLaunch> {
+async function readDebianLaunchInfo(): Promise<HaproxyLaunchInfo> {
   const settings = parseEnvironmentFile(
     await readFile("/etc/default/haproxy", "utf8").catch(() => ""),
   );
-  const start = resolveLaunchPaths(debianCommandLine(settings), { root: "", directory: "/" });
-  const hasMaster = await stat(start.masterSocket ?? "").catch(() => undefined);
-  const masterSocket = hasMaster && start.masterSocket;
-  return { ...start, masterSocket, process: undefined, variables: { ...process.env, ...settings } };
+  const launchInfo = resolveLaunchPaths(buildDebianCommandLine(settings), {
+    root: "",
+    directory: "/",
+  });
+  const hasMaster = await stat(launchInfo.masterSocket ?? "").catch(() => undefined);
+  const masterSocket = hasMaster && launchInfo.masterSocket;
+  return {
+    ...launchInfo,
+    masterSocket,
+    process: undefined,
+    variables: { ...process.env, ...settings },
+  };
 }
 
 /**
@@ -173,7 +182,9 @@ export function parseHaproxyArgs(args: readonly string[]) {
  * Returns the command line of Debian's systemd unit with the overrides from `/etc/default/haproxy`.
  * Used while HAProxy is not running.
  */
-export function debianCommandLine(settings: Readonly<Record<string, string>>): readonly string[] {
+export function buildDebianCommandLine(
+  settings: Readonly<Record<string, string>>,
+): readonly string[] {
   const {
     CONFIG = "/etc/haproxy/haproxy.cfg",
     PIDFILE = "/run/haproxy.pid",
@@ -198,21 +209,21 @@ export function parseEnvironmentFile(text: string): Readonly<Record<string, stri
  */
 export class HaproxyLaunchWatcher {
   /** The launch details as of the last {@link refresh}. */
-  launch: HaproxyLaunch;
+  launch: HaproxyLaunchInfo;
   /**
    * The config context as of the last {@link refresh}. The object is replaced only when its
    * contents change.
    */
-  context: ConfigContext = { before: [], after: [], variables: process.env };
+  context: HaproxyConfigContext = { before: [], after: [], variables: process.env };
   readonly file: string;
-  readonly #locator: ProcessLocator<HaproxyLaunch>;
+  readonly #locator: ProcessLocator<HaproxyLaunchInfo>;
   #files: readonly CachedFile[] = [];
   #managedIndex = 0;
 
   constructor(file: string, now: () => Instant) {
     this.file = file;
-    this.#locator = new ProcessLocator(() => findHaproxyLaunch(file), now);
-    this.launch = defaultLaunch(file);
+    this.#locator = new ProcessLocator(() => findHaproxyLaunchInfo(file), now);
+    this.launch = createDefaultLaunchInfo(file);
   }
 
   /** Returns all config files in load order, with `staged` substituted for the managed file. */

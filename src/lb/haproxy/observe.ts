@@ -2,14 +2,14 @@ import { normalizeIp } from "../../base/address.js";
 import { asOperatorError, ignoreOperatorError } from "../../base/errors.js";
 import {
   compareByPoolAndName,
-  failedObservation,
+  createFailedObservation,
   type LiveServer,
   type ProxyObservation,
 } from "../model.js";
-import { classifyReply } from "./replies.js";
+import { classifyHaproxyReply } from "./replies.js";
 import {
-  drainBits,
-  maintenanceBits,
+  drainStateMask,
+  maintenanceStateMask,
   parseProcessId,
   parseServerAddresses,
   parseServerStateRows,
@@ -19,7 +19,7 @@ import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";
 
 /** The backend and server lines of a pool in the HAProxy config. */
-export interface RuntimePool {
+export interface HaproxyPoolLayout {
   readonly pool: string;
   /** Name of the `backend` or `listen` section that contains the pool's markers. */
   readonly backend: string;
@@ -34,17 +34,17 @@ export interface RuntimePool {
  */
 export async function observeHaproxy(
   socket: RuntimeSocket,
-  pools: readonly RuntimePool[],
+  pools: readonly HaproxyPoolLayout[],
 ): Promise<ProxyObservation> {
   try {
-    return parseObservation(pools, await socket.send(observationCommands(pools)));
+    return parseObservation(pools, await socket.send(buildObservationCommands(pools)));
   } catch (error) {
-    return failedObservation(asOperatorError(error).message);
+    return createFailedObservation(asOperatorError(error).message);
   }
 }
 
 /** Returns the runtime API commands whose responses {@link parseObservation} expects. */
-export function observationCommands(pools: readonly RuntimePool[]): readonly string[] {
+export function buildObservationCommands(pools: readonly HaproxyPoolLayout[]): readonly string[] {
   const backendCommands = (name: string) => [
     `show servers state ${name}`,
     `show stat ${name} 4 -1`,
@@ -54,7 +54,7 @@ export function observationCommands(pools: readonly RuntimePool[]): readonly str
 
 /** Builds an observation from runtime API responses. Throws OperatorError if they are malformed. */
 export function parseObservation(
-  pools: readonly RuntimePool[],
+  pools: readonly HaproxyPoolLayout[],
   responses: readonly string[],
 ): ProxyObservation {
   const backends = listBackends(pools);
@@ -116,7 +116,7 @@ const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as c
  * does not exist.
  */
 function parseBackendServers(backend: string, state: string, stat: string): readonly LiveServer[] {
-  if (classifyReply(state) === "backend-not-found") return [];
+  if (classifyHaproxyReply(state) === "backend-not-found") return [];
   const stats = new Map(parseStatRows(stat, statColumns).map((row) => [row.svname, row]));
   return parseServerStateRows(state, stateColumns).flatMap((row): LiveServer | [] => {
     const name = row.srv_name;
@@ -125,7 +125,7 @@ function parseBackendServers(backend: string, state: string, stat: string): read
     const numbers = stats.get(name);
     const stat = (column: (typeof statColumns)[number]): number => Number(numbers?.[column] || 0);
     const admin = Number(row.srv_admin_state);
-    const inService = (admin & drainBits) === 0 ? "ready" : "drain";
+    const inService = (admin & drainStateMask) === 0 ? "ready" : "drain";
     return {
       pool: backend,
       name,
@@ -133,7 +133,7 @@ function parseBackendServers(backend: string, state: string, stat: string): read
       ip,
       port: Number(row.srv_port),
       weight: Number(row.srv_uweight),
-      state: (admin & maintenanceBits) === 0 ? inService : "maint",
+      state: (admin & maintenanceStateMask) === 0 ? inService : "maint",
       up: row.srv_op_state !== "0",
       // Sessions are counted in every mode, whereas used connections stay at 0 in TCP mode and with
       // `http-reuse never` (measured). Take the maximum, because one counter drops slightly before
@@ -145,7 +145,7 @@ function parseBackendServers(backend: string, state: string, stat: string): read
   });
 }
 
-function listBackends(pools: readonly RuntimePool[]): readonly string[] {
+function listBackends(pools: readonly HaproxyPoolLayout[]): readonly string[] {
   return [...new Set(pools.map(({ backend }) => backend))];
 }
 

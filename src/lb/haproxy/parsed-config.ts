@@ -1,17 +1,17 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
-import { findBlocks } from "../file/marker.js";
+import { findManagedBlocks } from "../file/marker.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
 
 /** A config line that is neither blank nor a comment. */
-export interface Directive {
+export interface ConfigDirective {
   /** 1-based line number. */
   readonly line: number;
   /** The tokens of the line (at least one), with quotes and variables resolved. */
   readonly words: readonly string[];
 }
 
-export interface Section {
+export interface ConfigSection {
   /** The section type, such as `global`, `defaults`, `frontend`, `backend` or `listen`. */
   readonly keyword: string;
   readonly name: string;
@@ -19,15 +19,15 @@ export interface Section {
   readonly isInManagedFile: boolean;
   /** 1-based line number of the section header. */
   readonly line: number;
-  readonly directives: readonly Directive[];
+  readonly directives: readonly ConfigDirective[];
   /** The `defaults` section that this section inherits from. */
-  readonly defaults: Section | undefined;
+  readonly defaults: ConfigSection | undefined;
 }
 
 /** The location of a pool's servers in the config file. */
 export interface PoolLocation {
   readonly pool: string;
-  readonly section: Section;
+  readonly section: ConfigSection;
   readonly lines: readonly ServerLine[];
   /** 1-based numbers of the lines that belong to the pool. */
   readonly lineNumbers: ReadonlySet<number>;
@@ -42,7 +42,7 @@ const sectionKeywords: ReadonlySet<string> = new Set(
 );
 
 /** The other files and the environment that affect how HAProxy interprets a config file. */
-export interface ConfigContext {
+export interface HaproxyConfigContext {
   /** Contents of the files that HAProxy loads before and after this one. */
   readonly before: readonly string[];
   readonly after: readonly string[];
@@ -57,19 +57,19 @@ export interface ConfigContext {
  * This is not a full parser. Conditionals (`.if`) are ignored, so all branches count, and
  * validation is left to `haproxy -c`.
  */
-export class ParsedConfig {
+export class ParsedHaproxyConfig {
   readonly text: string;
-  readonly context: Partial<ConfigContext>;
-  readonly sections: readonly Section[];
+  readonly context: Partial<HaproxyConfigContext>;
+  readonly sections: readonly ConfigSection[];
   /** Memoises the last call to `locatePools`. */
   #poolCache:
-    | { readonly pools: readonly string[]; readonly found: readonly PoolLocation[] }
+    | { readonly pools: readonly string[]; readonly locations: readonly PoolLocation[] }
     | undefined;
 
   /**
    * By default, assumes that HAProxy loads only this text, with the environment of this process.
    */
-  constructor(text: string, context: Partial<ConfigContext> = {}) {
+  constructor(text: string, context: Partial<HaproxyConfigContext> = {}) {
     this.text = text;
     this.context = context;
     this.sections = parseSections(text, context);
@@ -108,7 +108,7 @@ export class ParsedConfig {
   }
 
   /** The `bind` directives of the managed file, in order. */
-  get binds(): readonly Directive[] {
+  get binds(): readonly ConfigDirective[] {
     return this.sections
       .filter(
         ({ isInManagedFile, keyword }) =>
@@ -118,7 +118,7 @@ export class ParsedConfig {
   }
 
   /** The `backend` and `listen` sections. */
-  get backends(): readonly Section[] {
+  get backends(): readonly ConfigSection[] {
     return this.sections.filter(({ keyword }) => keyword === "backend" || keyword === "listen");
   }
 
@@ -128,38 +128,40 @@ export class ParsedConfig {
    */
   locatePools(pools: readonly string[], file: string): readonly PoolLocation[] {
     if (this.#poolCache?.pools !== pools)
-      this.#poolCache = { pools, found: this.#findPools(pools, file) };
-    return this.#poolCache.found;
+      this.#poolCache = { pools, locations: this.#findPools(pools, file) };
+    return this.#poolCache.locations;
   }
 
   #findPools(pools: readonly string[], file: string): readonly PoolLocation[] {
     const hasMarkers = /^[ \t]*# gossipd begin\b/m.test(this.text);
     if (!hasMarkers) return pools.map((pool) => this.#locateByBackendName(pool, file));
-    const locations = findBlocks(this.text, pools, { file }).map(({ name, line, lines }) => ({
-      pool: name,
-      section: this.#sectionAt(line, name, file),
-      lines: parseServerLines(lines),
-      lineNumbers: new Set(lines.map((_, index) => line + 1 + index)),
-      marked: true,
-    }));
+    const locations = findManagedBlocks(this.text, pools, { file }).map(
+      ({ name, line, lines }) => ({
+        pool: name,
+        section: this.#sectionAt(line, name, file),
+        lines: parseServerLines(lines),
+        lineNumbers: new Set(lines.map((_, index) => line + 1 + index)),
+        marked: true,
+      }),
+    );
     return locations.sort((a, b) => pools.indexOf(a.pool) - pools.indexOf(b.pool));
   }
 
   /** Returns the directives in the `global` sections that start with `keyword`. */
-  global(keyword: string): readonly Directive[] {
+  global(keyword: string): readonly ConfigDirective[] {
     const globals = this.sections.filter((section) => section.keyword === "global");
     return globals.flatMap((section) => findDirectives(section, keyword));
   }
 
-  #sectionAt(line: number, pool: string, file: string): Section {
+  #sectionAt(line: number, pool: string, file: string): ConfigSection {
     const section = this.sections.findLast(
       (candidate) => candidate.isInManagedFile && candidate.line < line,
     );
     if (section !== undefined && this.backends.includes(section)) return section;
-    const where =
+    const position =
       section === undefined ? "before the first section" : `in "${formatSectionHeader(section)}"`;
     throw new OperatorError(
-      `${file}, line ${line}: the markers for pool ${pool} are ${where}; move them into a backend or listen section`,
+      `${file}, line ${line}: the markers for pool ${pool} are ${position}; move them into a backend or listen section`,
     );
   }
 
@@ -183,22 +185,25 @@ export class ParsedConfig {
 
 /** Returns the directives in a section that start with `keyword`. */
 export function findDirectives(
-  section: Section | undefined,
+  section: ConfigSection | undefined,
   keyword: string,
-): readonly Directive[] {
+): readonly ConfigDirective[] {
   return section?.directives.filter(({ words }) => words[0] === keyword) ?? [];
 }
 
 /**
  * Returns the last directive with `keyword` in a section, falling back to its `defaults` section.
  */
-export function findSetting(section: Section, keyword: string): Directive | undefined {
+export function findEffectiveDirective(
+  section: ConfigSection,
+  keyword: string,
+): ConfigDirective | undefined {
   return (
     findDirectives(section, keyword).at(-1) ?? findDirectives(section.defaults, keyword).at(-1)
   );
 }
 
-export function formatSectionHeader({ keyword, name }: Section): string {
+export function formatSectionHeader({ keyword, name }: ConfigSection): string {
   return `${keyword} ${name}`.trimEnd();
 }
 
@@ -209,13 +214,16 @@ export function parseUnixPath(address: string): string | undefined {
 }
 
 /** Parses all files in load order, because definitions in one file apply to the later files. */
-function parseSections(managedText: string, context: Partial<ConfigContext>): Section[] {
+function parseSections(
+  managedText: string,
+  context: Partial<HaproxyConfigContext>,
+): ConfigSection[] {
   const { before = [], after = [], variables = process.env } = context;
-  const sections: Section[] = [];
+  const sections: ConfigSection[] = [];
   const env = { ...variables };
   for (const [fileIndex, text] of [...before, managedText, ...after].entries()) {
     const isInManagedFile = fileIndex === before.length;
-    let directives: Directive[] | undefined;
+    let directives: ConfigDirective[] | undefined;
     for (const [index, line] of text.split("\n").entries()) {
       const words = tokenizeLine(line, env);
       const [keyword, name = "", ...rest] = words;
@@ -235,9 +243,9 @@ function parseSections(managedText: string, context: Partial<ConfigContext>): Se
 
 /** Returns the `defaults` section named by `from`, or else the most recent one. */
 function findDefaultsSection(
-  sections: readonly Section[],
+  sections: readonly ConfigSection[],
   rest: readonly string[],
-): Section | undefined {
+): ConfigSection | undefined {
   const all = sections.filter(({ keyword }) => keyword === "defaults");
   const from = rest[0] === "from" ? rest[1] : undefined;
   return from === undefined ? all.at(-1) : all.findLast(({ name }) => name === from);

@@ -1,16 +1,16 @@
 import { OperatorError } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { LiveServer, Pool } from "../model.js";
+import type { DesiredPool, LiveServer } from "../model.js";
 import type { StateStore } from "../proxy.js";
-import { defaultServerOptions } from "./config-servers.js";
+import { getDefaultServerOptions } from "./config-servers.js";
 import {
   findDirectives,
-  findSetting,
+  findEffectiveDirective,
   formatSectionHeader,
   type PoolLocation,
 } from "./parsed-config.js";
 import {
-  buildNamedLines,
+  buildNamedServerLines,
   computeSlotShape,
   parseServerLine,
   type ServerLine,
@@ -42,22 +42,26 @@ export interface PoolLinesRequest {
 const slotCooldown = 60_000;
 
 /** Returns the server lines for a pool's managed block. */
-export function buildPoolLines(pool: Pool, request: PoolLinesRequest): readonly ServerLine[] {
+export function buildPoolLines(
+  pool: DesiredPool,
+  request: PoolLinesRequest,
+): readonly ServerLine[] {
   const { config, kind, stateStore, locations, slots, canShrink } = request;
   const location = locations.find((candidate) => candidate.pool === pool.name);
-  const setting = (keyword: string) => location && findSetting(location.section, keyword)?.words;
+  const setting = (keyword: string) =>
+    location && findEffectiveDirective(location.section, keyword)?.words;
   const lines = location?.lines ?? [];
   const options = resolveServerOptions(config, pool.name, location, stateStore);
   // Servers added at run time cannot have a cookie, so cookies would force a reload for every
   // member.
-  if (kind === "dynamic") return buildNamedLines(pool.servers, options, true, lines, options);
+  if (kind === "dynamic") return buildNamedServerLines(pool.servers, options, true, lines, options);
   // With cookie persistence, each server line needs its own cookie value.
   const sticky =
     setting("cookie")?.includes("dynamic") === false && !/(^|\s)cookie\s/.test(options);
   if (kind === "named") {
     // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
     const withIds = setting("hash-type")?.[1] === "consistent";
-    return buildNamedLines(pool.servers, options, withIds, lines, "", sticky);
+    return buildNamedServerLines(pool.servers, options, withIds, lines, "", sticky);
   }
   const served = request.served?.filter((server) => server.pool === pool.name);
   const cooldown = setting("http-reuse")?.[1] === "never" ? slotCooldown : 0;
@@ -106,8 +110,8 @@ function listUnmanagedServers({ section, lineNumbers }: PoolLocation): readonly 
 }
 
 /** Returns the `default-server` options that apply to a pool. */
-export function poolServerDefaults({ section }: PoolLocation): string {
-  return [section.defaults, section].flatMap(defaultServerOptions).join(" ");
+export function getPoolServerDefaults({ section }: PoolLocation): string {
+  return [section.defaults, section].flatMap(getDefaultServerOptions).join(" ");
 }
 
 /**
@@ -150,7 +154,10 @@ export function computeConfigShape(
  * that do not are matched to a member by address, and lines without a match are unmanaged and
  * omitted.
  */
-export function resolveLineOwners(location: PoolLocation, pool: Pool): readonly ServerLine[] {
+export function resolveLineOwners(
+  location: PoolLocation,
+  pool: DesiredPool,
+): readonly ServerLine[] {
   if (location.marked) return location.lines;
   return location.lines.flatMap((line) => {
     if (line.node !== undefined) return [line];

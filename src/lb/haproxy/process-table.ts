@@ -45,11 +45,14 @@ export async function readMasterPid(pidFile: string): Promise<number> {
       `${pidFile} must contain only the PID of the HAProxy master (haproxy -W -p), got ${JSON.stringify(text.slice(0, 40))}`,
     );
   }
-  return await requireMaster(Number(pid), `${pidFile} refers to`);
+  return await requireHaproxyMaster(Number(pid), `${pidFile} refers to`);
 }
 
 /** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
-export async function requireMaster(pid: number, source = "HAProxy runs as"): Promise<number> {
+export async function requireHaproxyMaster(
+  pid: number,
+  source = "HAProxy runs as",
+): Promise<number> {
   const entry = await readProcessEntry(pid);
   if (entry !== undefined && !isHaproxyProcess(entry)) {
     throw new OperatorError(

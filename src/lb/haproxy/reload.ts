@@ -11,10 +11,10 @@ import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { summarizeAlerts } from "./check.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
-import { classifyReply } from "./replies.js";
+import { classifyHaproxyReply } from "./replies.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
-import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
+import type { HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
 
 /** Options for reloading HAProxy. */
 interface ReloadOptions {
@@ -63,7 +63,7 @@ export async function reloadHaproxy(options: ReloadOptions): Promise<void> {
     if (process.startsWith(`${worker}@`)) return;
     if (now() >= deadline) {
       const detail = error ?? `process ${process} responded instead`;
-      throw unverifiedError(
+      throw createUnverifiedError(
         options,
         `cannot reach new worker ${worker} at ${stats.path}: ${detail}`,
       );
@@ -85,15 +85,15 @@ async function reloadViaMasterSocket(
   // Before 2.7 the master sends no response and may reset the connection, so rely on the polling
   // below.
   const response = await master.send("reload", options.timeout).catch(() => "");
-  const reply = classifyReply(response);
+  const reply = classifyHaproxyReply(response);
   if (reply === "reload-in-progress") {
     throw new ProxyBusyError(
       `HAProxy is already reloading; ${options.file} will be loaded afterwards`,
     );
   }
   if (reply === "reload-failed")
-    throw rejectedError(options, summarizeAlerts(response, options.file, options.file));
-  let lastState: MasterState | undefined;
+    throw createRejectedError(options, summarizeAlerts(response, options.file, options.file));
+  let lastState: HaproxyMasterState | undefined;
   let lastError = "";
   do {
     const state = await master
@@ -103,7 +103,7 @@ async function reloadViaMasterSocket(
     else {
       lastState = state;
       if (state.reloads !== before.reloads || state.master !== before.master) {
-        if (state.failed > 0) throw rejectedError(options, describeWaitMode(state));
+        if (state.failed > 0) throw createRejectedError(options, describeWaitMode(state));
         if (state.worker !== undefined && state.worker !== before.worker) return state.worker;
       }
     }
@@ -111,7 +111,7 @@ async function reloadViaMasterSocket(
   } while (options.now() < deadline);
   const detail =
     lastState === undefined ? lastError : `worker ${lastState.worker ?? "?"} is still active`;
-  throw unverifiedError(
+  throw createUnverifiedError(
     options,
     `no new worker started within ${formatDuration(options.timeout)}: ${detail}`,
   );
@@ -168,11 +168,14 @@ async function reloadViaSignal(
     const isFinished =
       previousCandidate !== undefined || (waiting !== undefined && waiting !== initialWaitState);
     if (newWorker === undefined && isFinished) {
-      throw rejectedError(options, describeWaitMode({ master, worker: before[0], failed: 1 }));
+      throw createRejectedError(
+        options,
+        describeWaitMode({ master, worker: before[0], failed: 1 }),
+      );
     }
     previousCandidate = newWorker;
   }
-  throw unverifiedError(
+  throw createUnverifiedError(
     options,
     `worker ${before[0] ?? "?"} is still active after ${formatDuration(options.timeout)}`,
   );
@@ -200,7 +203,7 @@ async function readWaitState(master: number): Promise<string | undefined> {
   return waits === "1" ? processes : undefined;
 }
 
-function rejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedError {
+function createRejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedError {
   return new ConfigRejectedError(`HAProxy failed to load ${file}: ${detail}`);
 }
 
@@ -208,11 +211,11 @@ function rejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedE
  * Creates the error for an unverified reload. HAProxy may still load the file or may have loaded
  * it, so this does not trigger a rollback.
  */
-function unverifiedError({ file }: ReloadOptions, detail: string): OperatorError {
+function createUnverifiedError({ file }: ReloadOptions, detail: string): OperatorError {
   return new OperatorError(`cannot confirm that HAProxy loaded ${file}: ${detail}`);
 }
 
-function describeWaitMode(state: Pick<MasterState, "master" | "worker" | "failed">): string {
+function describeWaitMode(state: Pick<HaproxyMasterState, "master" | "worker" | "failed">): string {
   const { master, worker, failed } = state;
   return `worker ${worker ?? "?"} is still running the old config (${pluralize(failed, "consecutive failed reload")}), and master ${master} will exit if that worker does; check HAProxy's log for the cause, usually a port in use or too few file descriptors`;
 }
@@ -222,10 +225,10 @@ function describeWaitMode(state: Pick<MasterState, "master" | "worker" | "failed
  * difference needs a reload. Without a runtime socket no servers are visible, and only
  * `staleReason` can trigger a reload.
  */
-export function planReload(
+export function planReloadOnlyUpdate(
   pools: readonly PlannedPool[],
   observed: ProxyObservation,
-  stale: string | undefined,
+  staleReason: string | undefined,
 ): ProxyPlan {
   const served = new Map(
     observed.servers.map((server) => [`${server.pool}/${server.name}`, server]),
@@ -240,7 +243,7 @@ export function planReload(
   const waits = observed.servers
     .filter(({ state, inUse }) => state !== "ready" && inUse > 0)
     .map(({ pool, name, inUse }) => `${pool}/${name}: ${pluralize(inUse, "request")} in flight`);
-  const reload = stale ?? different[0];
+  const reload = staleReason ?? different[0];
   return {
     steps: [],
     reload,

@@ -16,18 +16,18 @@ const replyPatterns = [
 type ReplyCode = (typeof replyPatterns)[number][0] | "other";
 
 /** Classifies a reply from the runtime API or the master CLI. */
-export function classifyReply(reply: string): ReplyCode {
+export function classifyHaproxyReply(reply: string): ReplyCode {
   return replyPatterns.find(([, pattern]) => pattern.test(reply))?.[0] ?? "other";
 }
 
 /** Returns true if the reply says that the backend or server does not exist. */
 export function isNotFoundReply(reply: string): boolean {
-  const code = classifyReply(reply);
+  const code = classifyHaproxyReply(reply);
   return code === "not-found" || code === "backend-not-found";
 }
 
 /** Classifies the alerts of a failed `haproxy -c`. */
-export function configCheckErrorCode(alerts: string): OperatorErrorCode {
+export function getValidationErrorCode(alerts: string): OperatorErrorCode {
   return /could not resolve address/.test(alerts)
     ? "GOSSIPD_ERR_HOST_NOT_FOUND"
     : "GOSSIPD_ERR_FAILED";

@@ -26,10 +26,10 @@ export function parseProcessId(info: string): string {
  * tracked server (2), or caused by a missing address (32). Bit 4 only records `disabled` in the
  * config and stays set after the server is enabled. Bit 64 (no host name) always comes with 32.
  */
-export const maintenanceBits = 0x01 | 0x02 | 0x20;
+export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
 
 /** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
-export const drainBits = 0x08 | 0x10;
+export const drainStateMask = 0x08 | 0x10;
 
 /** Parses the server addresses from `show servers state`. Each `name` is `BACKEND/NAME`. */
 export function parseServerAddresses(response: string) {

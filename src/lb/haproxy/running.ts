@@ -1,14 +1,18 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
-import { failedObservation, type ProxyObservation } from "../model.js";
-import { checkDescriptors, estimateFileDescriptors, getFileDescriptorLimit } from "./check.js";
+import { createFailedObservation, type ProxyObservation } from "../model.js";
+import {
+  checkFileDescriptorLimit,
+  estimateFileDescriptors,
+  getFileDescriptorLimit,
+} from "./check.js";
 import type { HaproxyLaunchWatcher } from "./launch.js";
-import { addOldWorkerSessions, observeHaproxy, type RuntimePool } from "./observe.js";
-import { findDirectives, type ParsedConfig, type PoolLocation } from "./parsed-config.js";
-import { findProcessTree, readMasterPid, requireMaster } from "./process-table.js";
+import { addOldWorkerSessions, type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
+import { findDirectives, type ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
+import { findProcessTree, readMasterPid, requireHaproxyMaster } from "./process-table.js";
 import { getInfoField } from "./responses.js";
-import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
+import { type HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
 
 /**
  * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps
@@ -18,7 +22,7 @@ export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
   readonly #log: StructuredLogger;
   readonly #launchWatcher: HaproxyLaunchWatcher;
-  #masterState: MasterState | undefined;
+  #masterState: HaproxyMasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
 
@@ -44,16 +48,17 @@ export class RunningHaproxy {
   }
 
   /** Returns the runtime socket for a configuration, or undefined if it has none. */
-  runtimeSocket(config: ParsedConfig | undefined): RuntimeSocket | undefined {
+  runtimeSocket(config: ParsedHaproxyConfig | undefined): RuntimeSocket | undefined {
     const path = this.#settings.socket ?? config?.statsSocket;
     return path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
   }
 
   /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
-  async findMasterPid(config: ParsedConfig | undefined): Promise<number> {
+  async findMasterPid(config: ParsedHaproxyConfig | undefined): Promise<number> {
     const { pidFile, process } = this.#launchWatcher.launch;
     const named = this.#settings.pidFile;
-    if (named === undefined && process !== undefined) return await requireMaster(process.pid);
+    if (named === undefined && process !== undefined)
+      return await requireHaproxyMaster(process.pid);
     const path = named ?? config?.pidFile ?? pidFile;
     if (path !== undefined) return await readMasterPid(path);
     throw new OperatorError(
@@ -63,7 +68,7 @@ export class RunningHaproxy {
 
   /** Returns the live state, or an observation with an error if HAProxy is unreachable. */
   async observe(
-    config: ParsedConfig | undefined,
+    config: ParsedHaproxyConfig | undefined,
     locations: readonly PoolLocation[],
   ): Promise<ProxyObservation> {
     try {
@@ -84,24 +89,28 @@ export class RunningHaproxy {
       );
       return { ...combined, oldWorkers };
     } catch (error) {
-      return failedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorError(error).message);
     }
   }
 
   /** Throws OperatorError if the `next` configuration would exceed the file descriptor limit. */
-  async checkDescriptors(live: ParsedConfig, next: ParsedConfig): Promise<void> {
+  async checkDescriptors(live: ParsedHaproxyConfig, next: ParsedHaproxyConfig): Promise<void> {
     const request = this.runtimeSocket(live)?.send(["show info"]);
     const [info = ""] = (await request?.catch(() => undefined)) ?? [];
     const tree = await findProcessTree(Number(getInfoField(info, "Pid")));
     const limit = tree && (await getFileDescriptorLimit(tree.master));
-    checkDescriptors(estimateFileDescriptors(info, live, next), limit, this.#launchWatcher.file);
+    checkFileDescriptorLimit(
+      estimateFileDescriptors(info, live, next),
+      limit,
+      this.#launchWatcher.file,
+    );
   }
 
   /**
    * Observes through the runtime socket. Without one, only the serving process can be identified.
    */
   async #observeWorker(
-    config: ParsedConfig | undefined,
+    config: ParsedHaproxyConfig | undefined,
     locations: readonly PoolLocation[],
   ): Promise<ProxyObservation> {
     const stats = this.runtimeSocket(config);
@@ -110,13 +119,13 @@ export class RunningHaproxy {
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
-  async #processWithoutSocket(config: ParsedConfig | undefined): Promise<string> {
+  async #processWithoutSocket(config: ParsedHaproxyConfig | undefined): Promise<string> {
     if (this.master !== undefined) {
       const { worker, reloads } = await this.master.state();
       return `${worker ?? ""}@reload ${reloads}`;
     }
     const tree = await findProcessTree(await this.findMasterPid(config));
-    if (tree === undefined) throw noSocketError(this.#launchWatcher.file);
+    if (tree === undefined) throw createNoSocketError(this.#launchWatcher.file);
     return `${tree.workers[0] ?? ""}@`;
   }
 
@@ -125,7 +134,7 @@ export class RunningHaproxy {
    * once and not thrown. The first failure returns the previous state, because the master is
    * briefly unreachable after each reload.
    */
-  async #queryMaster(): Promise<MasterState | undefined> {
+  async #queryMaster(): Promise<HaproxyMasterState | undefined> {
     try {
       const state = await this.master?.state();
       this.#masterFailures = 0;
@@ -147,13 +156,13 @@ export class RunningHaproxy {
   }
 }
 
-export function noSocketError(file: string): OperatorError {
+export function createNoSocketError(file: string): OperatorError {
   return new OperatorError(
     `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
   );
 }
 
-function toRuntimePool({ pool, section, lines }: PoolLocation): RuntimePool {
+function toRuntimePool({ pool, section, lines }: PoolLocation): HaproxyPoolLayout {
   const unmanaged = new Set(
     findDirectives(section, "server").flatMap(({ words }) => words[1] ?? []),
   );

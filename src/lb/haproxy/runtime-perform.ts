@@ -2,14 +2,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { RuntimeStep } from "../model.js";
-import { classifyReply, isNotFoundReply } from "./replies.js";
+import { classifyHaproxyReply, isNotFoundReply } from "./replies.js";
 import { getInfoField, parseProcessId, parseServerAddresses } from "./responses.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "send" | "path">;
 
 /** Returns the command that changes the address of the server `name`, given as `BACKEND/NAME`. */
-export function formatSetAddress(name: string, ip: string, port: number): string {
+export function formatSetAddressCommand(name: string, ip: string, port: number): string {
   return `set server ${name} addr ${ip} port ${port}`;
 }
 
@@ -31,7 +31,7 @@ const addressChangeTimeout: Millis = 500;
  * 300 changes under load). On those versions, addresses are set first and a server's other commands
  * wait until its new address is visible.
  */
-export async function performSteps(
+export async function applyRuntimeSteps(
   socket: Socket,
   steps: readonly RuntimeStep[],
   process?: string,
@@ -87,7 +87,9 @@ async function applyAddressChanges(
     const servers = responses
       .filter((response) => !isNotFoundReply(response))
       .flatMap(parseServerAddresses);
-    const applied = new Set(servers.map(({ ip, name, port }) => formatSetAddress(name, ip, port)));
+    const applied = new Set(
+      servers.map(({ ip, name, port }) => formatSetAddressCommand(name, ip, port)),
+    );
     const waiting = commands.filter((command) => !applied.has(command));
     if (waiting.length === 0 || performance.now() > deadline) return { refused, waiting };
     await sleep(1);
@@ -103,11 +105,11 @@ export function isSuccessReply(command: string, response: string): boolean {
   if (response === "") return true;
   if (isSetAddress(command))
     return response.split(", ").every((clause) => addressReplyPattern.test(clause));
-  if (command.startsWith("add server ")) return classifyReply(response) === "server-added";
+  if (command.startsWith("add server ")) return classifyHaproxyReply(response) === "server-added";
   // A server that still has connections is not an error. The deletion is retried for as long as the
   // server exists.
   if (command.startsWith("del server ")) {
-    const code = classifyReply(response);
+    const code = classifyHaproxyReply(response);
     return code === "server-deleted" || code === "server-busy";
   }
   return false;

@@ -4,13 +4,13 @@ import { type LiveServer, type ProxyPlan, receivesTraffic } from "../model.js";
 import {
   buildSlots,
   findUnsupportedOption,
-  isDraining,
-  nextSlotAction,
+  getSlotDrainTimeout,
+  isSlotDraining,
   type PlannedPool,
-  type Slot,
+  planNextSlotAction,
+  type ServerSlot,
   type SlotAction,
   shutdownRetryDelay,
-  slotDrainTimeout,
 } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 
@@ -36,7 +36,7 @@ export interface RuntimePlan extends ProxyPlan {
  * connections to the old one. Dynamic servers are deleted the same way, once they have no
  * connections.
  */
-export function planSlots(
+export function planRuntimeUpdates(
   now: Instant,
   pools: readonly PlannedPool[],
   servers: readonly LiveServer[],
@@ -72,11 +72,11 @@ function planPool(
     const key = drainKey(slot.live);
     const startedAt = drains.get(key);
     const since = startedAt ?? now;
-    const decision = nextSlotAction(pool, slot, now - since, startedAt !== undefined);
-    if (isDraining(slot)) drainStarts.set(key, since);
+    const decision = planNextSlotAction(pool, slot, now - since, startedAt !== undefined);
+    if (isSlotDraining(slot)) drainStarts.set(key, since);
     if (decision.kind === "delete") drainStarts.set(key, now);
     if (decision.kind === "close-sessions")
-      drainStarts.set(key, now - slotDrainTimeout(pool, slot) + shutdownRetryDelay);
+      drainStarts.set(key, now - getSlotDrainTimeout(pool, slot) + shutdownRetryDelay);
     if (decision.kind === "wait") {
       waits.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
       recheckAfter = Math.min(recheckAfter, drainPollDelay(now - since, pool.drainLimit));
@@ -109,7 +109,7 @@ function planPool(
  */
 function findDeferredDrains(
   pool: PlannedPool,
-  slots: readonly Slot[],
+  slots: readonly ServerSlot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
   const wanted = pool.desired.servers.some(receivesTraffic);
@@ -126,7 +126,7 @@ function findDeferredDrains(
  */
 function orderActions(
   pool: PlannedPool,
-  slots: readonly Slot[],
+  slots: readonly ServerSlot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
   const ranks: Readonly<Record<SlotAction["kind"], number>> = pool.exclusive
@@ -162,8 +162,8 @@ function orderActions(
  * Returns a reload reason if drains are deferred and no server is about to become ready. No slot
  * could then be freed without an outage.
  */
-function describeDeadlock({ pool }: PlannedPool, slots: readonly Slot[]): string | undefined {
-  const isBecomingReady = ({ live, target }: Slot) =>
+function describeDeadlock({ pool }: PlannedPool, slots: readonly ServerSlot[]): string | undefined {
+  const isBecomingReady = ({ live, target }: ServerSlot) =>
     target.kind === "ready" && live.state !== "ready";
   if (slots.some(isBecomingReady)) return undefined;
   return `${pool}: a reload is needed to change the addresses of all ready servers`;
@@ -202,7 +202,7 @@ function isRemoval({ kind }: SlotAction): boolean {
 }
 
 /** Returns true if a server still receives traffic after `removals`. */
-function hasServerAfter(removals: readonly SlotAction[], slots: readonly Slot[]): boolean {
+function hasServerAfter(removals: readonly SlotAction[], slots: readonly ServerSlot[]): boolean {
   const removed = new Set(removals.map(({ slot }) => slot));
   return slots.some((slot) => isServing(slot.live) && !removed.has(slot));
 }

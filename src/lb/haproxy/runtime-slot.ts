@@ -1,15 +1,15 @@
 import { formatHostPort } from "../../base/address.js";
 import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
-import { type LiveServer, type Pool, type Server, serverKey } from "../model.js";
-import type { RuntimePool } from "./observe.js";
-import { formatSetAddress } from "./runtime-perform.js";
-import { generatedNamePattern, placeholderAddress, type ServerLine } from "./server-lines.js";
+import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
+import type { HaproxyPoolLayout } from "./observe.js";
+import { formatSetAddressCommand } from "./runtime-perform.js";
+import { freeSlotAddress, generatedServerNamePattern, type ServerLine } from "./server-lines.js";
 import { parseSlotNumber } from "./slots.js";
 
 /** A pool and its desired state. `lines` come from the desired file contents. */
-export interface PlannedPool extends RuntimePool {
-  readonly desired: Pool;
+export interface PlannedPool extends HaproxyPoolLayout {
+  readonly desired: DesiredPool;
   /** Whether at most one server may be ready at a time. */
   readonly exclusive: boolean;
   /** Time after which the in-flight requests of a draining server are terminated. */
@@ -26,11 +26,11 @@ export interface PlannedPool extends RuntimePool {
  * in the file.
  */
 type SlotTarget =
-  | { readonly kind: "ready"; readonly server: Server }
+  | { readonly kind: "ready"; readonly server: DesiredServer }
   | { readonly kind: "drain" | "out"; readonly reason: string; readonly urgent: boolean };
 
 /** A live server, or a server that is about to be added, together with its target state. */
-export interface Slot {
+export interface ServerSlot {
   readonly live: LiveServer;
   /**
    * The commands that add the server, if the process does not have it yet. `live` then describes it
@@ -50,27 +50,30 @@ export interface Slot {
  * Returns the managed slots of a pool: live servers that are in the file or follow gossipd's naming
  * scheme, plus dynamic servers that must be added.
  */
-export function buildSlots(pool: PlannedPool, liveServers: readonly LiveServer[]): readonly Slot[] {
+export function buildSlots(
+  pool: PlannedPool,
+  liveServers: readonly LiveServer[],
+): readonly ServerSlot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
-  const members = new Map(pool.desired.servers.map((server) => [serverKey(server), server]));
+  const members = new Map(pool.desired.servers.map((server) => [getServerKey(server), server]));
   const successor = pool.lines.find(
-    (line) => !line.disabled && members.get(serverKey(line))?.admission === "ready",
+    (line) => !line.disabled && members.get(getServerKey(line))?.admission === "ready",
   );
   const { dynamic } = pool;
   const isManaged = (name: string): boolean =>
     lines.has(name) ||
     parseSlotNumber(name) !== undefined ||
-    (dynamic !== undefined && generatedNamePattern.test(name));
+    (dynamic !== undefined && generatedServerNamePattern.test(name));
   const running = liveServers.filter(({ name }) => isManaged(name));
-  const toSlot = (server: LiveServer, addCommands?: readonly string[]): Slot => {
+  const toSlot = (server: LiveServer, addCommands?: readonly string[]): ServerSlot => {
     const line = lines.get(server.name);
-    const member = line === undefined ? undefined : members.get(serverKey(line));
+    const member = line === undefined ? undefined : members.get(getServerKey(line));
     const target = resolveSlotTarget(line, member);
     const isExclusiveDrain = pool.exclusive && target.kind === "drain";
     // In an exclusive pool only the primary may have sessions, because writes to a former primary
     // are lost.
     const mustCloseSessions = isExclusiveDrain && (successor !== undefined || member === undefined);
-    const { ip, port } = line ?? (server.state === "maint" ? server : placeholderAddress);
+    const { ip, port } = line ?? (server.state === "maint" ? server : freeSlotAddress);
     const label = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
     const matchesFile = line?.ip === server.ip && line.port === server.port;
     const deleteAfterDrain = dynamic !== undefined && !matchesFile;
@@ -98,13 +101,16 @@ function toAddedServer(pool: string, { name, node, ip, port, weight = 1 }: Serve
   return { pool, name, node, ip, port, weight, state: "maint", up: true, inUse: 0 };
 }
 
-function resolveSlotTarget(line: ServerLine | undefined, member: Server | undefined): SlotTarget {
+function resolveSlotTarget(
+  line: ServerLine | undefined,
+  member: DesiredServer | undefined,
+): SlotTarget {
   if (line === undefined) return { kind: "drain", reason: "not in the config file", urgent: false };
   if (line.node === undefined) return { kind: "drain", reason: "unassigned", urgent: false };
   if (member === undefined) return { kind: "drain", reason: "removed", urgent: false };
-  const { admission, cause } = member;
-  if (admission === "out") return { kind: "out", reason: cause, urgent: true };
-  if (admission === "drain") {
+  const { admission: adminState, cause } = member;
+  if (adminState === "out") return { kind: "out", reason: cause, urgent: true };
+  if (adminState === "drain") {
     return { kind: "drain", reason: cause, urgent: cause === "suspected" || cause === "failed" };
   }
   if (line.disabled) return { kind: "drain", reason: "moved to another slot", urgent: false };
@@ -184,7 +190,7 @@ export interface SlotAction {
     | "close-sessions"
     | "maintain"
     | "delete";
-  readonly slot: Slot;
+  readonly slot: ServerSlot;
   readonly description: string;
   readonly commands: readonly string[];
   readonly urgent: boolean;
@@ -199,7 +205,7 @@ const deleteRetryDelay: Millis = 20;
 export const shutdownRetryDelay: Millis = 1_000;
 
 /** Returns how long in-flight requests may continue on a server that is out of rotation. */
-export function slotDrainTimeout(pool: PlannedPool, { target }: Slot): Millis {
+export function getSlotDrainTimeout(pool: PlannedPool, { target }: ServerSlot): Millis {
   return target.kind === "out" ? shutdownRetryDelay : pool.drainLimit;
 }
 
@@ -207,9 +213,9 @@ export function slotDrainTimeout(pool: PlannedPool, { target }: Slot): Millis {
  * Returns the next action for a slot that has been draining for `age`. `wasDraining` is true if the
  * drain started in an earlier plan.
  */
-export function nextSlotAction(
+export function planNextSlotAction(
   pool: PlannedPool,
-  slot: Slot,
+  slot: ServerSlot,
   age: Millis,
   wasDraining: boolean,
 ): SlotDecision {
@@ -224,7 +230,7 @@ export function nextSlotAction(
   const hasTargetAddress = live.ip === slot.ip && live.port === slot.port;
   // Changing the address in maintenance also closes idle connections (measured), so an idle slot
   // keeps no connection to its old address.
-  const setAddress = formatSetAddress(name, slot.ip, slot.port);
+  const setAddress = formatSetAddressCommand(name, slot.ip, slot.port);
   const isFree = live.state === "maint" && live.inUse === 0 && !slot.deleteAfterDrain;
   if (target.kind === "ready" && (hasTargetAddress || isFree)) {
     const { weight, cause } = target.server;
@@ -241,7 +247,7 @@ export function nextSlotAction(
     const kind = weight === 0 ? "stop-traffic" : live.weight === 0 ? "admit" : "weight";
     return action(kind, `weight ${weight} (${detail})`, setWeight, cause === "suspected");
   }
-  const isTimedOut = age >= slotDrainTimeout(pool, slot);
+  const isTimedOut = age >= getSlotDrainTimeout(pool, slot);
   const inFlight = `${pluralize(live.inUse, "request")} in flight`;
   const reason = target.kind === "ready" ? `moving to ${slot.ip}:${slot.port}` : target.reason;
   const urgent = target.kind !== "ready" && target.urgent;
@@ -287,7 +293,12 @@ export function nextSlotAction(
  * closes idle connections only shortly after a transition into maintenance. Any that remain are
  * purged by repeating that transition.
  */
-function planDeletion(name: string, slot: Slot, age: Millis, wasDraining: boolean): SlotDecision {
+function planDeletion(
+  name: string,
+  slot: ServerSlot,
+  age: Millis,
+  wasDraining: boolean,
+): SlotDecision {
   if (wasDraining && age < deleteRetryDelay) return { kind: "wait", reason: "deletion pending" };
   const state = `set server ${name} state`;
   const purge = (slot.live.idle ?? 0) > 0;
@@ -303,7 +314,7 @@ function planDeletion(name: string, slot: Slot, age: Millis, wasDraining: boolea
 }
 
 /** Returns true if the slot gets no new requests and its drain timer is running. */
-export function isDraining({ live, target, ip, port, deleteAfterDrain }: Slot): boolean {
+export function isSlotDraining({ live, target, ip, port, deleteAfterDrain }: ServerSlot): boolean {
   if (live.state === "ready") return false;
   if (live.state === "maint" && live.inUse === 0) return deleteAfterDrain;
   return target.kind !== "ready" || live.ip !== ip || live.port !== port;

@@ -2,8 +2,8 @@ import { hash } from "node:crypto";
 import { formatHostPort, normalizeIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
-import { type Server, serverKey } from "../model.js";
-import { shortHash } from "../text-hash.js";
+import { type DesiredServer, getServerKey } from "../model.js";
+import { computeShortHash } from "../text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../values.js";
 
 /** A parsed `server` line in the format that gossipd writes. */
@@ -30,7 +30,7 @@ export interface ServerLine {
  * Address of a free slot. Only a privileged process can listen on port 1, and free slots are in
  * maintenance, so it receives no traffic.
  */
-export const placeholderAddress = { ip: "127.0.0.1", port: 1 } as const;
+export const freeSlotAddress = { ip: "127.0.0.1", port: 1 } as const;
 
 /** Longer lines are treated as unmanaged, which bounds the parsing cost. */
 const maxLineLength = 4_096;
@@ -112,17 +112,17 @@ export function computeSlotShape(line: ServerLine): string {
 }
 
 /** Appends a persistence cookie with `value` to server options. */
-export function withCookie(options: string, value: string): string {
+export function appendCookieOption(options: string, value: string): string {
   return `${options} cookie ${value}`.trimStart();
 }
 
 /** Builds the server line for a member in the given slot or under the given name. */
 export function toServerLine(
-  server: Server,
+  server: DesiredServer,
   slot: Pick<ServerLine, "name" | "id" | "options">,
 ): ServerLine {
-  const { ip, port, weight, node, admission } = server;
-  return { ...slot, ip, port, weight, disabled: admission !== "ready", node };
+  const { ip, port, weight, node, admission: adminState } = server;
+  return { ...slot, ip, port, weight, disabled: adminState !== "ready", node };
 }
 
 /**
@@ -134,8 +134,8 @@ export function toServerLine(
  * ring, and servers in `existing` keep theirs. With `sticky`, each line gets a cookie that is
  * stable for its member.
  */
-export function buildNamedLines(
-  servers: readonly Server[],
+export function buildNamedServerLines(
+  servers: readonly DesiredServer[],
   options: string,
   withIds: boolean,
   existing: readonly ServerLine[] = [],
@@ -145,28 +145,30 @@ export function buildNamedLines(
   const names = new Set<string>();
   const ids = new Set(existing.flatMap(({ id }) => id ?? []));
   const assigned = new Set<number>();
-  const before = new Map(existing.map((line) => [serverKey(line), line]));
+  const before = new Map(existing.map((line) => [getServerKey(line), line]));
   return servers.map((server) => {
     const name = uniqueServerName(server, salt, names);
     names.add(name);
     let id: number | undefined;
     if (withIds) {
-      id = before.get(serverKey(server))?.id;
+      id = before.get(getServerKey(server))?.id;
       if (id === undefined || assigned.has(id)) id = uniqueServerId(server.node, ids);
       ids.add(id);
       assigned.add(id);
     }
     // The hash is the same on every balancer and hides the node name from clients.
-    const lineOptions = sticky ? withCookie(options, shortHash(server.node)) : options;
+    const lineOptions = sticky
+      ? appendCookieOption(options, computeShortHash(server.node))
+      : options;
     return toServerLine(server, { name, id, options: lineOptions });
   });
 }
 
 /** Matches the names that `buildNamedServerLines` generates, such as `web1-3fa2`. */
-export const generatedNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
+export const generatedServerNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
-function uniqueServerName(server: Server, salt: string, names: ReadonlySet<string>): string {
-  const digits = hash("sha256", serverKey(server) + salt);
+function uniqueServerName(server: DesiredServer, salt: string, names: ReadonlySet<string>): string {
+  const digits = hash("sha256", getServerKey(server) + salt);
   const safeName = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
   for (let length = 4; ; length += 4) {
     const name = `${safeName}-${digits.slice(0, length)}`;

@@ -1,12 +1,17 @@
 import type { Millis } from "../../base/units.js";
-import { type LiveServer, type Pool, type Server, serverKey } from "../model.js";
-import { placeholderAddress, type ServerLine, toServerLine, withCookie } from "./server-lines.js";
+import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
+import {
+  appendCookieOption,
+  freeSlotAddress,
+  type ServerLine,
+  toServerLine,
+} from "./server-lines.js";
 
 /** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
 const maxSlots = 5_000;
 
-export interface SlotRequest {
-  readonly pool: Pool;
+export interface SlotAssignmentRequest {
+  readonly pool: DesiredPool;
   /**
    * The current lines of the pool's managed block, including manual edits; see parseServerLines.
    */
@@ -40,13 +45,13 @@ export interface SlotRequest {
  * address until it is idle, so that no request reaches the old address after reassignment. Slots
  * are added when they run out, and removed only when a reload is pending anyway.
  */
-export function assignSlots(request: SlotRequest): readonly ServerLine[] {
+export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine[] {
   const { pool, options, sticky = false } = request;
   const slots = collectSlots(request);
-  const wanted = new Set(pool.servers.map(serverKey));
+  const wanted = new Set(pool.servers.map(getServerKey));
   const assignments = new Map<string, number>();
   for (const slot of slots) {
-    const identity = serverKey(slot);
+    const identity = getServerKey(slot);
     if (wanted.has(identity) && !assignments.has(identity)) assignments.set(identity, slot.number);
   }
   const assignedNumbers = new Set(assignments.values());
@@ -57,7 +62,7 @@ export function assignSlots(request: SlotRequest): readonly ServerLine[] {
   // grow without bound. This is safe, because the runtime plan drains a slot before changing its
   // address.
   if (request.served === undefined) free.push(...unused.filter((slot) => !slot.free));
-  const unassigned = pool.servers.filter((server) => !assignments.has(serverKey(server)));
+  const unassigned = pool.servers.filter((server) => !assignments.has(getServerKey(server)));
   const numbers = new Set(slots.map((slot) => slot.number));
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
@@ -70,33 +75,37 @@ export function assignSlots(request: SlotRequest): readonly ServerLine[] {
   const before = new Map(slots.map((slot) => [slot.number, slot]));
   const added = [...numbers].filter((number) => !before.has(number));
   const available = [...free.map((slot) => slot.number), ...added.sort(ascending)];
-  const newcomers: Server[] = [];
+  const newcomers: DesiredServer[] = [];
   for (const server of unassigned) {
     const previousSlot = sticky
       ? free.find(({ lastOwner }) => lastOwner === server.node)?.number
       : undefined;
     if (previousSlot !== undefined && available.includes(previousSlot)) {
       available.splice(available.indexOf(previousSlot), 1);
-      assignments.set(serverKey(server), previousSlot);
+      assignments.set(getServerKey(server), previousSlot);
     } else newcomers.push(server);
   }
   for (const [index, server] of newcomers.entries()) {
     const slotToUse = available[index];
-    if (slotToUse !== undefined) assignments.set(serverKey(server), slotToUse);
+    if (slotToUse !== undefined) assignments.set(getServerKey(server), slotToUse);
   }
   if (request.canShrink) shrink(numbers, targetCount, new Set([...assignments.values(), ...busy]));
   const owners = new Map(
-    pool.servers.map((server) => [assignments.get(serverKey(server)), server]),
+    pool.servers.map((server) => [assignments.get(getServerKey(server)), server]),
   );
   return [...numbers].sort(ascending).map((number): ServerLine => {
     const name = slotName(number);
-    const base = { name, id: undefined, options: sticky ? withCookie(options, name) : options };
+    const base = {
+      name,
+      id: undefined,
+      options: sticky ? appendCookieOption(options, name) : options,
+    };
     const owner = owners.get(number);
     if (owner !== undefined) return toServerLine(owner, base);
     const slot = before.get(number);
     const empty = {
       ...base,
-      ...placeholderAddress,
+      ...freeSlotAddress,
       weight: undefined,
       disabled: true,
       node: undefined,
@@ -109,10 +118,13 @@ export function assignSlots(request: SlotRequest): readonly ServerLine[] {
 }
 
 /** Returns the members that got no slot because the pool exceeds the slot limit. */
-export function findNodesWithoutSlot(pool: Pool, lines: readonly ServerLine[]): readonly string[] {
-  const assignments = new Set(lines.map(serverKey));
+export function findNodesWithoutSlot(
+  pool: DesiredPool,
+  lines: readonly ServerLine[],
+): readonly string[] {
+  const assignments = new Set(lines.map(getServerKey));
   return pool.servers
-    .filter((server) => !assignments.has(serverKey(server)))
+    .filter((server) => !assignments.has(getServerKey(server)))
     .map(({ node }) => node);
 }
 
@@ -136,7 +148,12 @@ interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> 
 }
 
 /** Returns the slots in the file, plus those that exist only in the running process. */
-function collectSlots({ pool, lines, served, cooldown }: SlotRequest): readonly KnownSlot[] {
+function collectSlots({
+  pool,
+  lines,
+  served,
+  cooldown,
+}: SlotAssignmentRequest): readonly KnownSlot[] {
   const running = new Map(served?.map((server) => [server.name, server]));
   const slots = new Map<number, KnownSlot>();
   for (const line of lines) {
@@ -145,7 +162,7 @@ function collectSlots({ pool, lines, served, cooldown }: SlotRequest): readonly 
     const server = running.get(line.name);
     const { ip, port, weight, node } = line;
     const unchangedFor = server?.unchangedFor ?? Number.POSITIVE_INFINITY;
-    const isPlaceholder = ip === placeholderAddress.ip && port === placeholderAddress.port;
+    const isPlaceholder = ip === freeSlotAddress.ip && port === freeSlotAddress.port;
     const free = server ? isUnused(server, cooldown) : served !== undefined || isPlaceholder;
     const lastOwner = node ?? line.previousOwner;
     slots.set(number, { number, ip, port, weight, node, lastOwner, free, unchangedFor });

@@ -139,7 +139,7 @@ function assertSafeCommand(command: string): void {
 }
 
 /** The process state that HAProxy's master reports. */
-export interface MasterState {
+export interface HaproxyMasterState {
   readonly master: number;
   /** Total number of reloads, successful or not. */
   readonly reloads: number;
@@ -170,7 +170,7 @@ export class MasterSocket {
   }
 
   /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */
-  async state(timeout = this.#timeout): Promise<MasterState> {
+  async state(timeout = this.#timeout): Promise<HaproxyMasterState> {
     const response = await this.send("show proc", timeout);
     const state = parseShowProc(response);
     if (state === undefined) {
@@ -212,9 +212,9 @@ export class MasterSocket {
  * Parses the output of `show proc`. Versions before 2.5 have an extra relative PID column and no
  * failure count, which is then taken as 0.
  */
-export function parseShowProc(response: string): MasterState | undefined {
+export function parseShowProc(response: string): HaproxyMasterState | undefined {
   let section = "";
-  let master: Pick<MasterState, "master" | "reloads" | "failed"> | undefined;
+  let master: Pick<HaproxyMasterState, "master" | "reloads" | "failed"> | undefined;
   let worker: number | undefined;
   const oldWorkers: number[] = [];
   for (const line of response.split("\n")) {

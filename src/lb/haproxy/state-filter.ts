@@ -1,14 +1,19 @@
 import { rm } from "node:fs/promises";
 import { normalizeIp } from "../../base/address.js";
-import { readBytes, realDisk, toDiskError, writePrivateFile } from "../file/disk.js";
-import { type AdminState, serverKey } from "../model.js";
-import { type ConfigServer, listConfigServers } from "./config-servers.js";
-import type { ParsedConfig } from "./parsed-config.js";
-import { drainBits, maintenanceBits } from "./responses.js";
+import {
+  nodeFileSystem,
+  readFileIfExists,
+  toFileSystemError,
+  writePrivateFile,
+} from "../file/disk.js";
+import { type AdminState, getServerKey } from "../model.js";
+import { type DeclaredServer, listDeclaredServers } from "./config-servers.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import { drainStateMask, maintenanceStateMask } from "./responses.js";
 import type { PlannedPool } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
-export interface StateTarget extends ConfigServer {
+export interface ServerStateTarget extends DeclaredServer {
   /** Undefined for an unmanaged server, whose runtime state is preserved. */
   readonly admission: AdminState | undefined;
 }
@@ -28,7 +33,7 @@ const disabledInConfigBit = 0x04;
  */
 export function filterServerStates(
   dump: string,
-  targets: readonly StateTarget[],
+  targets: readonly ServerStateTarget[],
 ): string | undefined {
   const [version, header = "", ...rows] = dump.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) return undefined;
@@ -49,7 +54,7 @@ export function filterServerStates(
 
 type CellReader = (name: string) => string;
 
-function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolean {
+function isSameServer(cell: CellReader, { host, ip, port }: ServerStateTarget): boolean {
   if (Number(cell("srv_port")) !== port) return false;
   if (ip === undefined) return cell("srv_fqdn") === host;
   return normalizeIp(cell("srv_addr")) === ip;
@@ -61,10 +66,10 @@ function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolea
  */
 function computeOverrides(
   cell: CellReader,
-  target: StateTarget,
+  target: ServerStateTarget,
 ): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
-  const isInMaintenance = (admin & maintenanceBits) !== 0;
+  const isInMaintenance = (admin & maintenanceStateMask) !== 0;
   const isDown = cell("srv_op_state") === "0";
   const configuredWeight = target.weight?.toString();
   const weight =
@@ -83,7 +88,7 @@ function computeOverrides(
       // overridden it.
       return {
         srv_admin_state: String(
-          (admin & drainBits) | 0x08 | (target.disabled ? disabledInConfigBit : 0),
+          (admin & drainStateMask) | 0x08 | (target.disabled ? disabledInConfigBit : 0),
         ),
         ...weight,
       };
@@ -101,10 +106,12 @@ export async function writeServerStateFile(
   states: string | undefined,
 ): Promise<void> {
   if (states === undefined) return removeServerStateFile(path);
-  await writePrivateFile(realDisk, path, Buffer.from(states)).catch(async (error: unknown) => {
-    await removeServerStateFile(path);
-    throw toDiskError(`cannot write server state file ${path}`, error);
-  });
+  await writePrivateFile(nodeFileSystem, path, Buffer.from(states)).catch(
+    async (error: unknown) => {
+      await removeServerStateFile(path);
+      throw toFileSystemError(`cannot write server state file ${path}`, error);
+    },
+  );
 }
 
 /**
@@ -114,28 +121,30 @@ export async function writeServerStateFile(
  */
 export async function removeServerStateFile(path: string): Promise<void> {
   await rm(path, { force: true }).catch(async (error: unknown) => {
-    const bytes = await readBytes(realDisk, path).catch(() => undefined);
+    const bytes = await readFileIfExists(nodeFileSystem, path).catch(() => undefined);
     if (bytes?.length === 0) return;
     const prefix = `cannot remove stale server state file ${path}, which HAProxy would load at its next start`;
-    throw toDiskError(prefix, error, "; grant this user write access to its directory");
+    throw toFileSystemError(prefix, error, "; grant this user write access to its directory");
   });
 }
 
 /**
  * Returns every server in the config with its desired admin state, for {@link filterServerStates}.
  */
-export function buildStateTargets(
-  config: ParsedConfig,
+export function buildServerStateTargets(
+  config: ParsedHaproxyConfig,
   pools: readonly PlannedPool[],
-): StateTarget[] {
+): ServerStateTarget[] {
   const stateByServer = new Map<string, AdminState>();
   for (const { backend, desired, lines } of pools) {
-    const members = new Map(desired.servers.map((server) => [serverKey(server), server.admission]));
+    const members = new Map(
+      desired.servers.map((server) => [getServerKey(server), server.admission]),
+    );
     for (const line of lines) {
-      stateByServer.set(`${backend}/${line.name}`, members.get(serverKey(line)) ?? "out");
+      stateByServer.set(`${backend}/${line.name}`, members.get(getServerKey(line)) ?? "out");
     }
   }
-  return listConfigServers(config).map((server) => ({
+  return listDeclaredServers(config).map((server) => ({
     ...server,
     admission: stateByServer.get(`${server.backend}/${server.name}`),
   }));

@@ -8,8 +8,8 @@ import { PoolStatusTable } from "../report/pool-status.js";
 import type {
   BalancerCondition,
   BalancerStatus,
-  LastReconcile,
-  NextAction,
+  NextBalancerAction,
+  ReconcileSummary,
 } from "../report/status.js";
 import {
   findUnservedMembers,
@@ -29,7 +29,7 @@ const maxEventTextLength = 250;
 const maxListedWaits = 100;
 
 /** The reconcile loop's scheduling state, for the status. */
-export interface LoopState {
+export interface ReconcileLoopState {
   readonly isPaused: boolean;
   readonly isRunning: boolean;
   /** Time at which pending operations are next rechecked. */
@@ -55,7 +55,7 @@ export class BalancerReporter {
   #serverSignatures: ReadonlyMap<string, string> = new Map();
   /** Time at which the balancer's condition last changed. */
   #since: string;
-  #last: LastReconcile | undefined;
+  #last: ReconcileSummary | undefined;
   #appliedAt: string | undefined;
   /** The holds that have already been logged, by pool and kind. */
   #loggedHolds: ReadonlySet<string> = new Set();
@@ -69,7 +69,7 @@ export class BalancerReporter {
 
   recordRun(run: ReconcileRun, result: ReconcileResult): void {
     const { config, host } = this.#ctx;
-    const { cause, hasChanges, durations, rollback, summary, version, way, wrote } = run;
+    const { cause, hasChanges, durations, rollback, summary, version, updateMethod, wrote } = run;
     const at = host.wallClock();
     if (toCondition(result) !== toCondition(this.result)) this.#since = at;
     this.result = result;
@@ -80,8 +80,8 @@ export class BalancerReporter {
       at,
       cause,
       result: toResultLabel(run, result),
-      way,
-      tookMillis: run.took,
+      way: updateMethod,
+      tookMillis: run.durationMillis,
       error,
       failedAt: error === null ? (this.#last?.failedAt ?? null) : at,
       lastError: error ?? this.#last?.lastError ?? null,
@@ -90,7 +90,15 @@ export class BalancerReporter {
     this.#logRun(run, error, isNew);
     if (result.kind === "frozen" || result.kind === "dry run") return;
     if (!hasChanges && !isNew) return;
-    const actions = { cause, version, summary, way, wrote, durations, result: result.kind };
+    const actions = {
+      cause,
+      version,
+      summary,
+      way: updateMethod,
+      wrote,
+      durations,
+      result: result.kind,
+    };
     const errors = { error: error ?? undefined, rollback };
     this.#audit.add({ time: at, balancer: config.name, ...actions, ...errors });
     host.onReconciled?.(this.#createAppliedEvent(run, error));
@@ -124,7 +132,7 @@ export class BalancerReporter {
     this.#loggedHolds = new Set(holds.map(({ pool, kind }) => `${pool} ${kind}`));
   }
 
-  status(loopState: LoopState): BalancerStatus {
+  status(loopState: ReconcileLoopState): BalancerStatus {
     const { config, counters, desired, host } = this.#ctx;
     const { applied, file, updater } = this.#reconciler;
     const { observed } = updater;
@@ -169,13 +177,13 @@ export class BalancerReporter {
 
   #logRun(run: ReconcileRun, error: string | null, isNew: boolean): void {
     const { log } = this.#ctx.host;
-    const { version, cause, way, summary } = run;
+    const { version, cause, updateMethod, summary } = run;
     const fields = { balancer: this.#ctx.config.name, version, cause };
     if (error !== null && isNew) log.error({ ...fields, error }, "sync failed");
     else if (error === null && isNew) log.info(fields, "balancer recovered");
     if (error !== null || !run.hasChanges) return;
     log.info(
-      { ...fields, method: way, summary, durationMillis: run.took },
+      { ...fields, method: updateMethod, summary, durationMillis: run.durationMillis },
       "balancer applied a change",
     );
   }
@@ -184,12 +192,13 @@ export class BalancerReporter {
     const { applied, updater } = this.#reconciler;
     const nodes = this.#collectChangedNodes(updater.observed);
     // A failed server may have been evicted before the reconciliation started.
-    const way = run.way === "none" && nodes.length > 0 ? "runtime" : run.way;
+    const updateMethod =
+      run.updateMethod === "none" && nodes.length > 0 ? "runtime" : run.updateMethod;
     return {
       kind: "applied",
       balancer: this.#ctx.config.name,
-      way,
-      took: run.took,
+      way: updateMethod,
+      took: run.durationMillis,
       cause: run.cause.slice(0, maxEventTextLength),
       nodes: nodes.slice(0, maxListedNodes),
       count: nodes.length,
@@ -218,7 +227,7 @@ export class BalancerReporter {
     return [...nodes].filter((node) => before.get(node) !== current.get(node)).sort(compareStrings);
   }
 
-  #describeNextAction(loopState: LoopState): NextAction | null {
+  #describeNextAction(loopState: ReconcileLoopState): NextBalancerAction | null {
     const result = this.result;
     const { isPaused, isRunning, recheckAt, reconcileAt } = loopState;
     const nextRunAt = this.#ctx.throttle.nextRunAt(this.#ctx.host.now());
@@ -235,8 +244,8 @@ export class BalancerReporter {
       return { what: "sync", waitsFor: "changes to settle", at: this.#toWallClock(nextRunAt) };
     }
     if (result?.kind === "dry run" && result.action.length > 0) {
-      const what = `would apply: ${result.action.slice(0, 5).join("; ")}`;
-      return { what, waitsFor: "dry_run to be disabled", at: null };
+      const description = `would apply: ${result.action.slice(0, 5).join("; ")}`;
+      return { what: description, waitsFor: "dry_run to be disabled", at: null };
     }
     if (result?.kind === "confirmed" && result.waits.length > 0) {
       const waitsFor = result.waits.slice(0, 3).join("; ");
@@ -266,7 +275,7 @@ function toCondition(result: ReconcileResult | undefined): BalancerCondition {
 function toResultLabel(
   { hasChanges }: ReconcileRun,
   { kind }: ReconcileResult,
-): LastReconcile["result"] {
+): ReconcileSummary["result"] {
   if (kind === "failed" || kind === "waiting") return kind;
   return kind === "confirmed" && hasChanges ? kind : "nothing to do";
 }

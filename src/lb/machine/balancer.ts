@@ -3,14 +3,14 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerCommand, DrainResponse, ReconcilePreview } from "../host.js";
 import type { ClusterView, DesiredState } from "../model.js";
-import { Policy } from "../policy/policy.js";
-import type { SettleConfig } from "../policy/warm-up.js";
+import { BalancerPolicy } from "../policy/policy.js";
+import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
 import { startCoroutine } from "./coroutine.js";
 import { HealthChecker } from "./health-checker.js";
-import { type BalancerContext, ReconcileLoop, type SharedDeps } from "./reconcile-loop.js";
+import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
 import { ReloadThrottle } from "./reload-throttle.js";
-import { never, Scheduler } from "./scheduler.js";
+import { noDeadline, Scheduler } from "./scheduler.js";
 
 /**
  * Minimum interval between policy decisions. View updates that arrive within it are coalesced into
@@ -53,22 +53,22 @@ export type BalancerResources = Pick<BalancerContext, "proxy" | "stateStore" | "
  */
 export class Balancer {
   readonly config: BalancerConfig;
-  readonly #shared: SharedDeps;
+  readonly #shared: SharedBalancerDeps;
   readonly #ctx: BalancerContext;
   readonly #scheduler: Scheduler;
   readonly #healthChecker: HealthChecker;
   readonly #loop: ReconcileLoop;
-  #policy: Policy;
+  #policy: BalancerPolicy;
   #view: ClusterView | undefined;
-  #decideAt = never;
+  #decideAt = noDeadline;
   /** Earliest time of the next decision. Operator commands bypass it. */
   #cooldownUntil: Instant = Number.NEGATIVE_INFINITY;
   /** The cause of a decision that is waiting for the cooldown to end, or undefined if none is. */
   #deferredCause: string | undefined;
-  #saveAt = never;
+  #saveAt = noDeadline;
   #savedAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(config: BalancerConfig, shared: SharedDeps, resources: BalancerResources) {
+  constructor(config: BalancerConfig, shared: SharedBalancerDeps, resources: BalancerResources) {
     this.config = config;
     this.#shared = shared;
     const { host } = shared;
@@ -167,7 +167,7 @@ export class Balancer {
   async stop(): Promise<void> {
     this.#scheduler.stop();
     this.#healthChecker.setTargets([]);
-    await this.#scheduler.waitUntil(never, () => this.#loop.running.size === 0);
+    await this.#scheduler.waitUntil(noDeadline, () => this.#loop.running.size === 0);
     this.#savePolicyState();
   }
 
@@ -184,7 +184,7 @@ export class Balancer {
   #applyViewNow(view: ClusterView): void {
     const settled = { settleTime: 0, settleLimit: 0 };
     if (this.#view === undefined) this.#policy = this.#restorePolicy(settled);
-    else this.#policy = new Policy(this.config, settled, this.#policy.serialize());
+    else this.#policy = new BalancerPolicy(this.config, settled, this.#policy.serialize());
     this.#view = { ...view, joined: true };
     this.#decide(operatorCause);
   }
@@ -206,12 +206,12 @@ export class Balancer {
 
   #decide(cause: string): void {
     this.#deferredCause = undefined;
-    this.#decideAt = never;
+    this.#decideAt = noDeadline;
     if (this.#view === undefined) return;
     const { onStatusChange, host } = this.#shared;
     const now = host.now();
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker);
-    this.#decideAt = decision.deadline ?? never;
+    this.#decideAt = decision.deadline ?? noDeadline;
     this.#healthChecker.setTargets(decision.checkTargets);
     this.#loop.setDesired(now, decision, cause);
     onStatusChange();
@@ -221,11 +221,12 @@ export class Balancer {
   }
 
   /** Creates the policy from the state that an earlier process saved, if any. */
-  #restorePolicy(settle: SettleConfig): Policy {
+  #restorePolicy(settle: WarmUpConfig): BalancerPolicy {
     const saved = this.#ctx.stateStore.read("policy");
-    if (!isObject(saved) || typeof saved.at !== "string") return new Policy(this.config, settle);
+    if (!isObject(saved) || typeof saved.at !== "string")
+      return new BalancerPolicy(this.config, settle);
     const age = Date.parse(this.#shared.host.wallClock()) - Date.parse(saved.at);
-    return new Policy(this.config, settle, saved.memory ?? undefined, age > 0 ? age : 0);
+    return new BalancerPolicy(this.config, settle, saved.memory ?? undefined, age > 0 ? age : 0);
   }
 
   /**
@@ -236,7 +237,7 @@ export class Balancer {
     const { host } = this.#shared;
     this.#saveAt = this.#savedAt + saveInterval;
     if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;
-    this.#saveAt = never;
+    this.#saveAt = noDeadline;
     this.#savedAt = host.now();
     const memory = this.#policy.serialize() ?? null;
     this.#ctx.stateStore.write("policy", { at: host.wallClock(), memory });

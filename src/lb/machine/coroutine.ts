@@ -5,7 +5,7 @@ import type { HealthCheckTarget } from "../policy/decision.js";
  * The I/O operations that a balancer can request, with their arguments and results. Each can fail
  * with an OperatorError, except `observe` and `probe`, which report failure in their result.
  */
-export interface Tasks {
+export interface BalancerTasks {
   /** Returns the proxy's live state. */
   observe(only?: "process"): ProxyObservation;
   perform(steps: readonly RuntimeStep[]): void;
@@ -40,17 +40,17 @@ export interface Tasks {
 }
 
 /** A request for one I/O operation, represented as data. */
-export type Task = {
-  readonly [Name in keyof Tasks]: {
+export type BalancerTask = {
+  readonly [Name in keyof BalancerTasks]: {
     readonly do: Name;
-    readonly args: Parameters<Tasks[Name]>;
+    readonly args: Parameters<BalancerTasks[Name]>;
   };
-}[keyof Tasks];
+}[keyof BalancerTasks];
 
 export type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** Runs a task and calls `done` exactly once, asynchronously. */
-export type TaskExecutor = (task: Task, done: (outcome: TaskOutcome) => void) => void;
+export type TaskExecutor = (task: BalancerTask, done: (outcome: TaskOutcome) => void) => void;
 
 /** Suspends a coroutine on an internal condition. Calls `resume` exactly once, later. */
 type Suspension = (resume: () => void) => void;
@@ -59,15 +59,15 @@ type Suspension = (resume: () => void) => void;
  * A sans-IO coroutine. It yields tasks and is resumed with their results, so it reads like an async
  * function while tests control every result and its timing.
  */
-export type Coroutine<T> = Generator<Task | Suspension, T, unknown>;
+export type Coroutine<T> = Generator<BalancerTask | Suspension, T, unknown>;
 
 /** Yields a task from a {@link Coroutine} and returns its result. Throws if the task fails. */
-export function* runTask<Name extends keyof Tasks>(
+export function* runTask<Name extends keyof BalancerTasks>(
   name: Name,
-  ...args: Parameters<Tasks[Name]>
-): Coroutine<ReturnType<Tasks[Name]>> {
+  ...args: Parameters<BalancerTasks[Name]>
+): Coroutine<ReturnType<BalancerTasks[Name]>> {
   // The cast is safe, because the executor is typed by the same `BalancerTasks` interface.
-  return (yield { do: name, args } as Task) as ReturnType<Tasks[Name]>;
+  return (yield { do: name, args } as BalancerTask) as ReturnType<BalancerTasks[Name]>;
 }
 
 /** Drives a coroutine until it returns or throws, passing its tasks to `execute`. */
@@ -78,7 +78,7 @@ export function startCoroutine<T>(
   onError: (error: unknown) => void = rethrow,
 ): void {
   const resume = (outcome: TaskOutcome): void => {
-    let next: IteratorResult<Task | Suspension, T>;
+    let next: IteratorResult<BalancerTask | Suspension, T>;
     try {
       next = "error" in outcome ? coroutine.throw(outcome.error) : coroutine.next(outcome.value);
     } catch (error) {

@@ -1,13 +1,13 @@
 import type { Timers } from "../../base/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
+  getHealthCheckKey,
   type HealthCheckResult,
   type HealthCheckResults,
   type HealthCheckTarget,
-  healthCheckKey,
 } from "../policy/decision.js";
 import type { TaskExecutor } from "./coroutine.js";
-import { retryBackoff } from "./reload-throttle.js";
+import { computeRetryBackoff } from "./reload-throttle.js";
 
 /** Interval between checks of a healthy service. */
 const healthyInterval: Millis = seconds(2);
@@ -67,12 +67,12 @@ export class HealthChecker implements HealthCheckResults {
   }
 
   result(target: HealthCheckTarget): HealthCheckResult {
-    const service = this.#services.get(healthCheckKey(target));
+    const service = this.#services.get(getHealthCheckKey(target));
     return service !== undefined && this.#isResultValid(service) ? service.result : "unknown";
   }
 
   fingerprint(target: HealthCheckTarget): string | undefined {
-    return this.#services.get(healthCheckKey(target))?.fingerprint;
+    return this.#services.get(getHealthCheckKey(target))?.fingerprint;
   }
 
   /** Whether any watched service has no result yet. */
@@ -87,7 +87,7 @@ export class HealthChecker implements HealthCheckResults {
    */
   setTargets(targets: readonly HealthCheckTarget[]): void {
     const now = this.#deps.now();
-    const keys = new Set(targets.map(healthCheckKey));
+    const keys = new Set(targets.map(getHealthCheckKey));
     for (const [key, service] of this.#services) {
       if (keys.has(key)) continue;
       service.isWatched = false;
@@ -98,7 +98,7 @@ export class HealthChecker implements HealthCheckResults {
   }
 
   #watch(now: Instant, target: HealthCheckTarget): void {
-    const key = healthCheckKey(target);
+    const key = getHealthCheckKey(target);
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
@@ -146,7 +146,7 @@ export class HealthChecker implements HealthCheckResults {
     if (!service.isWatched) return;
     service.nextCheckAt =
       service.checkedAt +
-      (isHealthy ? healthyInterval : retryBackoff(unhealthyBackoff, service.failures));
+      (isHealthy ? healthyInterval : computeRetryBackoff(unhealthyBackoff, service.failures));
     service.failures = isHealthy ? 0 : service.failures + 1;
     // Call `onChange` before setting the timer, because setting it wakes the scheduler's waiters,
     // which must see the new decision.

@@ -6,7 +6,7 @@ import type { ProxyDriver, StateStore } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { type Coroutine, runTask } from "./coroutine.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
-import { retryBackoff } from "./reload-throttle.js";
+import { computeRetryBackoff } from "./reload-throttle.js";
 
 /** Maximum time for which a config that the proxy rejected is not tried again. */
 const rejectionTtl: Millis = seconds(60);
@@ -105,7 +105,7 @@ export class ManagedFile {
       this.#markRejected(
         text,
         getErrorMessage(error),
-        retryBackoff(config.governor.retry, this.#validationFailures),
+        computeRetryBackoff(config.governor.retry, this.#validationFailures),
       );
       this.#validationFailures += 1;
       yield* runTask("discard");

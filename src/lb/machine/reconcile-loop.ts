@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import { type DesiredState, indexPoolServers, isMoreRestricted, serverKey } from "../model.js";
+import { type DesiredState, getServerKey, indexPoolServers, isMoreRestricted } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit.js";
 import type { BalancerStatus } from "../report/status.js";
@@ -14,7 +14,7 @@ import {
   roundMillis,
 } from "./reconcile-run.js";
 import { Reconciler } from "./reconciler.js";
-import { never, type Scheduler } from "./scheduler.js";
+import { noDeadline, type Scheduler } from "./scheduler.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
 const minRecheckDelay: Millis = 20;
@@ -23,7 +23,7 @@ const minRecheckDelay: Millis = 20;
 const defaultRecheckDelay: Millis = 500;
 
 /** Dependencies that all balancers in a process share. */
-export interface SharedDeps {
+export interface SharedBalancerDeps {
   readonly config: LbConfig;
   readonly host: Pick<LbHost, "after" | "log" | "onReconciled" | "now" | "wallClock">;
   /** "keep" manages the proxy. "look" is read-only and starts no jobs by itself. */
@@ -53,7 +53,7 @@ export class ReconcileLoop {
   readonly running = new Set<JobKind>();
   isPaused: boolean;
   readonly #ctx: BalancerContext;
-  readonly #shared: SharedDeps;
+  readonly #shared: SharedBalancerDeps;
   readonly #scheduler: Scheduler;
   readonly #report: BalancerReporter;
   readonly #onRunEnd: () => void;
@@ -61,7 +61,7 @@ export class ReconcileLoop {
   #cause = "start";
   #isEvictionPending = false;
   /** When to recheck pending operations, such as drains. */
-  #recheckAt = never;
+  #recheckAt = noDeadline;
   /** When to check for drift. */
   #driftCheckAt: Instant;
   /** When to run the next periodic reconciliation. */
@@ -70,7 +70,7 @@ export class ReconcileLoop {
   /** `onRunEnd` is called after each reconciliation. */
   constructor(
     ctx: BalancerContext,
-    shared: SharedDeps,
+    shared: SharedBalancerDeps,
     scheduler: Scheduler,
     onRunEnd: () => void,
   ) {
@@ -82,7 +82,7 @@ export class ReconcileLoop {
     this.reconciler = new Reconciler(ctx);
     this.#report = new BalancerReporter(ctx, this.reconciler, audit);
     this.isPaused = mode === "look";
-    this.#driftCheckAt = this.isPaused ? never : host.now();
+    this.#driftCheckAt = this.isPaused ? noDeadline : host.now();
     this.#resyncAt = this.#driftCheckAt;
     scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
   }
@@ -101,7 +101,7 @@ export class ReconcileLoop {
     const { desired } = decision;
     this.#ctx.desired = desired;
     this.#report.recordDecision(decision);
-    if (reconcileKey(before) === reconcileKey(desired)) return;
+    if (getReconcileKey(before) === getReconcileKey(desired)) return;
     const { servers, lessens } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
@@ -133,7 +133,7 @@ export class ReconcileLoop {
     };
     const finish = (result: ReconcileResult): void => {
       const now = host.now();
-      run.took = roundMillis(now - startedAt);
+      run.durationMillis = roundMillis(now - startedAt);
       this.#ctx.throttle.onRunEnd(now, result.kind !== "failed");
       this.#resyncAt = now + config.interval;
       this.#driftCheckAt = now + config.watchInterval;
@@ -157,13 +157,13 @@ export class ReconcileLoop {
   #nextDueAt(now: Instant): Instant {
     if (this.running.has("reconcile")) return this.#recheckAt;
     if (this.isPaused) return this.#driftCheckAt;
-    const nextRun = this.#ctx.throttle.nextRunAt(now) ?? never;
+    const nextRun = this.#ctx.throttle.nextRunAt(now) ?? noDeadline;
     return Math.min(nextRun, this.#recheckAt, this.#resyncAt, this.#driftCheckAt);
   }
 
   /** Starts the most urgent job that is due. */
   #runDueJob(now: Instant): void {
-    const isDue = (at = never): boolean => !this.isPaused && at <= now;
+    const isDue = (at = noDeadline): boolean => !this.isPaused && at <= now;
     const last = this.result?.kind;
     if (this.running.has("reconcile")) {
       this.#recheckAt = now + defaultRecheckDelay;
@@ -171,7 +171,7 @@ export class ReconcileLoop {
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
     else if (isDue(this.#recheckAt) && last === "failed") {
       // Retries back off, but drains must not wait for them.
-      this.#recheckAt = never;
+      this.#recheckAt = noDeadline;
       this.#evictDeadServers();
     } else if (isDue(this.#recheckAt)) {
       this.reconcile(last === "waiting" ? this.#cause : "recheck of pending changes");
@@ -192,7 +192,8 @@ export class ReconcileLoop {
       if (this.#isEvictionPending) this.#evictDeadServers();
       else if (this.running.has("reconcile"))
         this.#recheckAt = this.#nextDrainCheck() ?? this.#recheckAt;
-      else if (this.result?.kind === "failed") this.#recheckAt = this.#nextDrainCheck() ?? never;
+      else if (this.result?.kind === "failed")
+        this.#recheckAt = this.#nextDrainCheck() ?? noDeadline;
     });
   }
 
@@ -233,11 +234,11 @@ export class ReconcileLoop {
   }
 
   #nextRecheck(now: Instant, result: ReconcileResult): Instant {
-    const soon = this.#nextDrainCheck() ?? never;
+    const soon = this.#nextDrainCheck() ?? noDeadline;
     if (result.kind === "waiting") return Math.min(result.at, soon);
     if (result.kind === "failed") return soon;
-    if (result.kind !== "confirmed") return never;
-    if (result.recheckAfter === undefined && result.waits.length === 0) return never;
+    if (result.kind !== "confirmed") return noDeadline;
+    if (result.recheckAfter === undefined && result.waits.length === 0) return noDeadline;
     return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
   }
 }
@@ -245,7 +246,7 @@ export class ReconcileLoop {
 /**
  * Returns a key that is equal for two desired states if switching between them requires no work.
  */
-function reconcileKey({ frozen, pools, version }: DesiredState): string {
+function getReconcileKey({ frozen, pools, version }: DesiredState): string {
   return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
 }
 
@@ -255,19 +256,19 @@ function reconcileKey({ frozen, pools, version }: DesiredState): string {
  */
 function diffServers(before: DesiredState, after: DesiredState) {
   let servers = 0;
-  let lessens = false;
+  let hasRemovals = false;
   for (const pool of after.pools) {
     const old = indexPoolServers(before, pool.name);
     for (const server of pool.servers) {
-      const key = serverKey(server);
+      const key = getServerKey(server);
       const previous = old.get(key);
       old.delete(key);
       if (previous?.weight !== server.weight || previous.admission !== server.admission)
         servers += 1;
-      if (previous !== undefined && isMoreRestricted(server, previous)) lessens = true;
+      if (previous !== undefined && isMoreRestricted(server, previous)) hasRemovals = true;
     }
     servers += old.size;
-    if (old.size > 0) lessens = true;
+    if (old.size > 0) hasRemovals = true;
   }
-  return { servers, lessens };
+  return { servers, lessens: hasRemovals };
 }

@@ -3,8 +3,8 @@ import type { BalancerConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
 import type { DesiredState, ProxyPlan, RuntimeStep } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
-import type { BalancerCounters, LastReconcile } from "../report/status.js";
-import type { Task } from "./coroutine.js";
+import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
+import type { BalancerTask } from "./coroutine.js";
 import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 
 /** State and dependencies that the reconciliation components of one balancer share. */
@@ -43,12 +43,12 @@ export class ReconcileRun {
   /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
   readonly summary: string[] = [];
   /** Time spent per task type, in milliseconds. */
-  readonly durations: Partial<Record<Task["do"], Millis>> = {};
-  took: Millis = 0;
+  readonly durations: Partial<Record<BalancerTask["do"], Millis>> = {};
+  durationMillis: Millis = 0;
   version = "";
   wrote = false;
   /** The most disruptive method that was used to update the proxy. */
-  way: LastReconcile["way"] = "none";
+  updateMethod: ReconcileSummary["way"] = "none";
   rollback: string | undefined;
 
   constructor(cause: string) {
@@ -57,7 +57,7 @@ export class ReconcileRun {
 
   /** Whether the run changed the file or the proxy. */
   get hasChanges(): boolean {
-    return this.wrote || this.way !== "none" || this.rollback !== undefined;
+    return this.wrote || this.updateMethod !== "none" || this.rollback !== undefined;
   }
 
   recordWrite(file: string): void {
@@ -66,16 +66,16 @@ export class ReconcileRun {
   }
 
   recordSteps(steps: readonly RuntimeStep[]): void {
-    if (steps.length > 0 && this.way === "none") this.way = "runtime";
+    if (steps.length > 0 && this.updateMethod === "none") this.updateMethod = "runtime";
     for (const { description } of steps) this.#addSummary(description);
   }
 
   recordReload(reason: string): void {
-    this.way = "reload";
+    this.updateMethod = "reload";
     this.#addSummary(`reload: ${reason}`);
   }
 
-  recordDuration(task: Task["do"], duration: Millis): void {
+  recordDuration(task: BalancerTask["do"], duration: Millis): void {
     this.durations[task] = roundMillis((this.durations[task] ?? 0) + duration);
   }
 

@@ -109,16 +109,16 @@ export class Reconciler {
     return { balancer, file, before, after, desired, plan, observation };
   }
 
-  *#transact(run: ReconcileRun, wanted: DesiredState): Coroutine<ReconcileResult> {
+  *#transact(run: ReconcileRun, requested: DesiredState): Coroutine<ReconcileResult> {
     const { file, updater } = this;
-    if (wanted.frozen) {
+    if (requested.frozen) {
       yield* updater.observe();
       return { kind: "frozen" };
     }
-    yield* this.#reloader.finishRollback(wanted);
+    yield* this.#reloader.finishRollback(requested);
     const observed = yield* updater.observe();
     yield* file.read();
-    const desired = file.effectiveDesired(wanted);
+    const desired = file.effectiveDesired(requested);
     yield* this.#findDrift(observed);
     if (observed.error === undefined && observed.isOutdated !== true) {
       yield* file.acceptNewProcess(observed.process);

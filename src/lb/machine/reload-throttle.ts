@@ -92,7 +92,7 @@ export class ReloadThrottle {
   onRunEnd(now: Instant, succeeded: boolean): void {
     this.#isRunning = false;
     this.#lastRunEndedAt = now;
-    if (!succeeded) this.#retryAt = now + retryBackoff(this.#config.retry, this.#failures);
+    if (!succeeded) this.#retryAt = now + computeRetryBackoff(this.#config.retry, this.#failures);
     this.#failures = succeeded ? 0 : this.#failures + 1;
   }
 
@@ -182,7 +182,10 @@ export class ReloadThrottle {
  * Returns the exponential backoff delay: `initial`, doubled for each of the previous consecutive
  * `failures`, capped at `max`.
  */
-export function retryBackoff([initial, max]: readonly [Millis, Millis], failures: number): Millis {
+export function computeRetryBackoff(
+  [initial, max]: readonly [Millis, Millis],
+  failures: number,
+): Millis {
   return Math.min(max, initial * 2 ** Math.min(failures, 30));
 }
 

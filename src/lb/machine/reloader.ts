@@ -39,7 +39,7 @@ export class Reloader {
   ): Coroutine<ReloadDelay | undefined> {
     const { goal, observed, plan } = update;
     const { config, counters, throttle, host } = this.#ctx;
-    const isUrgent = routesToDeadServer(goal, observed);
+    const isUrgent = isRoutingToDeadServer(goal, observed);
     const delay = throttle.reloadDelay(host.now(), observed.oldWorkers, isUrgent);
     if (delay !== undefined) {
       this.#updater.scheduleRecheck(plan);
@@ -116,11 +116,14 @@ export class Reloader {
 }
 
 /** Returns true if the proxy still sends requests to a server whose desired state is `out`. */
-export function routesToDeadServer(desired: DesiredState, { servers }: ProxyObservation): boolean {
+export function isRoutingToDeadServer(
+  desired: DesiredState,
+  { servers }: ProxyObservation,
+): boolean {
   return desired.pools.some(({ name, servers: wanted }) =>
     wanted.some(
-      ({ admission, ip, port }) =>
-        admission === "out" &&
+      ({ admission: adminState, ip, port }) =>
+        adminState === "out" &&
         servers.some(
           (live) =>
             live.state === "ready" && live.pool === name && live.ip === ip && live.port === port,

@@ -2,12 +2,12 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type DesiredState,
+  getServerKey,
   indexPoolServers,
   isMoreRestricted,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
-  serverKey,
 } from "../model.js";
 import { type Coroutine, Mutex, runTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
@@ -75,10 +75,12 @@ export class RuntimeUpdater {
    */
   *evictDeadServers(
     run?: ReconcileRun,
-    seen?: { version: string; process: string },
+    handled?: { version: string; process: string },
   ): Coroutine<void> {
     const isDone = (): boolean =>
-      seen !== undefined && seen.version === this.#evictedVersion && seen.process === this.process;
+      handled !== undefined &&
+      handled.version === this.#evictedVersion &&
+      handled.process === this.process;
     if (isDone() || this.#ctx.config.dryRun) return;
     if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return;
     this.recheckAfter = undefined;
@@ -156,10 +158,10 @@ export class RuntimeUpdater {
   *poll(): Coroutine<ProxyObservation> {
     if (this.#needsFullObservation()) return yield* this.observe();
     const seq = this.drainTracker.startObservation();
-    const seen = yield* runTask("observe", "process");
-    if (seen.servers.length > 0) return this.#recordObservation(seq, seen);
+    const observation = yield* runTask("observe", "process");
+    if (observation.servers.length > 0) return this.#recordObservation(seq, observation);
     const previous = this.observed;
-    const merged = { ...seen, servers: previous?.servers ?? [] };
+    const merged = { ...observation, servers: previous?.servers ?? [] };
     return previous !== undefined && isSameLiveState(previous, merged)
       ? merged
       : yield* this.observe();
@@ -178,11 +180,12 @@ export class RuntimeUpdater {
     return this.#recordObservation(seq, yield* runTask("observe"));
   }
 
-  #recordObservation(seq: number, seen: ProxyObservation): ProxyObservation {
-    this.drainTracker.recordObservation(seq, seen);
+  #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {
+    this.drainTracker.recordObservation(seq, observation);
     this.#observedAt = this.#ctx.host.now();
-    if (this.observed === undefined || !isSameLiveState(this.observed, seen)) this.observed = seen;
-    return seen;
+    if (this.observed === undefined || !isSameLiveState(this.observed, observation))
+      this.observed = observation;
+    return observation;
   }
 }
 
@@ -196,7 +199,7 @@ function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredStat
   const pools = planned.pools.map(({ name, servers }) => {
     const wanted = indexPoolServers(newest, name);
     const clamped = servers.flatMap((server) => {
-      const latest = wanted.get(serverKey(server));
+      const latest = wanted.get(getServerKey(server));
       if (latest === undefined) return [];
       return isMoreRestricted(latest, server) ? [latest] : [server];
     });

@@ -3,7 +3,7 @@ import { type Instant, maxTimerDelay } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 
 /** A deadline that never arrives. */
-export const never: Instant = Number.POSITIVE_INFINITY;
+export const noDeadline: Instant = Number.POSITIVE_INFINITY;
 
 type SchedulerHost = Pick<LbHost, "after" | "now">;
 
@@ -59,7 +59,7 @@ export class Scheduler implements Timers {
     if (this.isStopped) return;
     const now = this.#host.now();
     const due = this.#jobs.map((job) => job.due(now));
-    const delay = Math.min(...due, this.#timers.deadline() ?? never) - now;
+    const delay = Math.min(...due, this.#timers.deadline() ?? noDeadline) - now;
     this.#cancelTimer = this.#host.after(Math.min(Math.max(0, delay), maxTimerDelay), () =>
       this.#onTimer(),
     );

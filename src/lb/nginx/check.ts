@@ -3,7 +3,12 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { readBytes, realDisk, resolveSymlinks, toDiskError } from "../file/disk.js";
+import {
+  nodeFileSystem,
+  readFileIfExists,
+  resolveSymlinks,
+  toFileSystemError,
+} from "../file/disk.js";
 import { runProgram } from "../run-program.js";
 import { rewriteIncludes } from "./includes.js";
 
@@ -26,13 +31,17 @@ export interface NginxValidationOptions {
  */
 export async function validateNginxConfig(options: NginxValidationOptions): Promise<void> {
   await testStaged(options).catch((error: NodeJS.ErrnoException) => {
-    throw toDiskError(`cannot validate ${options.file}`, error, error.path && ` (${error.path})`);
+    throw toFileSystemError(
+      `cannot validate ${options.file}`,
+      error,
+      error.path && ` (${error.path})`,
+    );
   });
 }
 
 async function testStaged(options: NginxValidationOptions): Promise<void> {
-  const file = await resolveSymlinks(realDisk, options.file);
-  const mainFile = await resolveSymlinks(realDisk, options.mainFile);
+  const file = await resolveSymlinks(nodeFileSystem, options.file);
+  const mainFile = await resolveSymlinks(nodeFileSystem, options.mainFile);
   if (file === mainFile && dirname(options.staged) === dirname(mainFile)) {
     return await runConfigTest(options, options.staged);
   }
@@ -61,7 +70,7 @@ async function createTestMainFile(
     await writeFile(path, text, { mode: 0o600 });
     return path;
   };
-  const bytes = await readBytes(realDisk, file === mainFile ? staged : mainFile);
+  const bytes = await readFileIfExists(nodeFileSystem, file === mainFile ? staged : mainFile);
   if (bytes === undefined) throw new OperatorError(`${configuredMainFile} does not exist`);
   const text = bytes.toString("utf8");
   if (file === mainFile) return copy(text);

@@ -1,7 +1,7 @@
 import { readdir } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { readBytes, realDisk, resolveSymlinks } from "../file/disk.js";
+import { nodeFileSystem, readFileIfExists, resolveSymlinks } from "../file/disk.js";
 
 /** Maximum include depth. Also breaks include cycles. */
 const maxDepth = 10;
@@ -32,24 +32,24 @@ export async function rewriteIncludes(
     throw new OperatorError("include directives are nested more than 10 levels deep");
   const parts: string[] = [];
   let offset = 0;
-  for (const found of text.matchAll(/^([ \t]*(?:[^#\n]*[{};])?[ \t]*)include\s+([^\s;]+)\s*;/gm)) {
-    const [whole, before = "", pattern = ""] = found;
+  for (const match of text.matchAll(/^([ \t]*(?:[^#\n]*[{};])?[ \t]*)include\s+([^\s;]+)\s*;/gm)) {
+    const [whole, before = "", pattern = ""] = match;
     const files = await expandGlob(resolve(substitution.root, pattern.replace(/^["']|["']$/g, "")));
     const replaced = await Promise.all(
       files.map((path) => substitutePath(path, substitution, depth)),
     );
     if (replaced.every((path) => path === undefined)) continue;
     const includes = files.map((path, index) => `include "${replaced[index] ?? path}";`);
-    parts.push(text.slice(offset, found.index), before, includes.join(" "));
-    offset = found.index + whole.length;
+    parts.push(text.slice(offset, match.index), before, includes.join(" "));
+    offset = match.index + whole.length;
   }
   return parts.length > 0 ? [...parts, text.slice(offset)].join("") : undefined;
 }
 
 async function substitutePath(path: string, substitution: IncludeSubstitution, depth: number) {
-  const real = await resolveSymlinks(realDisk, path);
+  const real = await resolveSymlinks(nodeFileSystem, path);
   if (real === substitution.file) return substitution.replacement;
-  const text = (await readBytes(realDisk, real))?.toString("utf8");
+  const text = (await readFileIfExists(nodeFileSystem, real))?.toString("utf8");
   const copy = text?.includes("include")
     ? await rewriteIncludes(text, substitution, depth + 1)
     : undefined;
@@ -61,13 +61,13 @@ async function expandGlob(pattern: string): Promise<readonly string[]> {
   if (!/[*?[]/.test(pattern)) return [pattern];
   const directories = await expandGlob(dirname(pattern));
   const matches = globToRegExp(basename(pattern));
-  const found = await Promise.all(
+  const paths = await Promise.all(
     directories.map(async (directory) => {
       const names = await readdir(directory).catch(() => []);
       return names.filter((name) => matches.test(name)).map((name) => join(directory, name));
     }),
   );
-  return found.flat().sort();
+  return paths.flat().sort();
 }
 
 function globToRegExp(glob: string): RegExp {
@@ -81,10 +81,10 @@ function globToRegExp(glob: string): RegExp {
 }
 
 /** Returns true if `mainFile` is the `target` file or includes it. */
-export async function loadsFile(mainFile: string, target: string): Promise<boolean> {
-  const main = await resolveSymlinks(realDisk, mainFile);
+export async function isFileLoadedBy(mainFile: string, target: string): Promise<boolean> {
+  const main = await resolveSymlinks(nodeFileSystem, mainFile);
   if (main === target) return true;
-  const text = (await readBytes(realDisk, main))?.toString("utf8") ?? "";
+  const text = (await readFileIfExists(nodeFileSystem, main))?.toString("utf8") ?? "";
   const copy = async () => "";
   return (
     (await rewriteIncludes(text, { file: target, replacement: "", copy, root: dirname(main) })) !==

@@ -11,9 +11,9 @@ import {
   sharesRootDirectory,
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
-import { CachedFile, realDisk, resolveSymlinks } from "../file/disk.js";
+import { CachedFile, nodeFileSystem, resolveSymlinks } from "../file/disk.js";
 import { runProgram } from "../run-program.js";
-import { loadsFile } from "./includes.js";
+import { isFileLoadedBy } from "./includes.js";
 
 /** The paths and master process of an nginx installation. */
 export interface NginxInstallation {
@@ -52,11 +52,11 @@ export interface NginxProcesses {
  * gossipd's configuration, the running nginx's command line, the main file and the compile-time
  * defaults. `text` is the contents of `file`.
  */
-export async function findInstallation(
+export async function findNginxInstallation(
   config: Partial<Omit<NginxConfig, "kind">>,
   file: string,
   text: string,
-  launch: NginxLaunch,
+  launch: NginxLaunchInfo,
   timeout: Millis,
 ): Promise<NginxInstallation> {
   const binary = config.binary ?? launch.program ?? "nginx";
@@ -129,7 +129,7 @@ async function readBuildDefaults(
 }
 
 /** The launch details of a running nginx that affect how its config is interpreted. */
-export interface NginxLaunch {
+export interface NginxLaunchInfo {
   /** The master process, or undefined if none was found. */
   readonly process: ProcessEntry | undefined;
   /** Path of the executable, or undefined if it has been replaced since launch. */
@@ -139,11 +139,11 @@ export interface NginxLaunch {
 }
 
 /** Finds the running nginx whose main file is `file` or includes it. */
-export async function findNginxLaunch(file: string, timeout: Millis): Promise<NginxLaunch> {
-  const wanted = await resolveSymlinks(realDisk, file);
+export async function findNginxLaunchInfo(file: string, timeout: Millis): Promise<NginxLaunchInfo> {
+  const wanted = await resolveSymlinks(nodeFileSystem, file);
   for (const entry of await listProcesses()) {
     const launch = await inspectMaster(entry, timeout);
-    if (launch?.mainFile && (await loadsFile(launch.mainFile, wanted).catch(() => false)))
+    if (launch?.mainFile && (await isFileLoadedBy(launch.mainFile, wanted).catch(() => false)))
       return launch;
   }
   return { process: undefined, program: undefined, mainFile: undefined };
@@ -156,7 +156,7 @@ export async function findNginxLaunch(file: string, timeout: Millis): Promise<Ng
 async function inspectMaster(process: ProcessEntry, timeout: Millis) {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
-  const title = (await processTitle(pid)) ?? "";
+  const title = (await readProcessTitle(pid)) ?? "";
   // The process title contains the command line: `nginx: master process /usr/sbin/nginx -c
   // /srv/nginx.conf`.
   const [, args] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
@@ -174,18 +174,18 @@ async function inspectMaster(process: ProcessEntry, timeout: Millis) {
   return { process, program, mainFile };
 }
 
-export function activeWorkers(workers: readonly NginxWorker[]): readonly NginxWorker[] {
+export function filterActiveWorkers(workers: readonly NginxWorker[]): readonly NginxWorker[] {
   return workers.filter(({ isShuttingDown }) => !isShuttingDown);
 }
 
 /** Returns the master and its workers, or undefined if `master` does not exist or is not nginx. */
 export async function findNginxProcesses(master: number): Promise<NginxProcesses | undefined> {
-  const [title, entry] = await Promise.all([processTitle(master), readProcessEntry(master)]);
+  const [title, entry] = await Promise.all([readProcessTitle(master), readProcessEntry(master)]);
   // The PID may have been reused.
   if (entry === undefined || !title?.includes("nginx")) return undefined;
   const workers: NginxWorker[] = [];
   for (const { pid, id } of await listChildProcesses(master)) {
-    const childTitle = await processTitle(pid);
+    const childTitle = await readProcessTitle(pid);
     // Skip cache processes, a new master, and children that have not set their title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
     workers.push({ pid, id, isShuttingDown: childTitle.includes("shutting down") });
@@ -193,6 +193,6 @@ export async function findNginxProcesses(master: number): Promise<NginxProcesses
   return { master: { pid: master, id: entry.id }, workers };
 }
 
-async function processTitle(pid: number): Promise<string | undefined> {
+async function readProcessTitle(pid: number): Promise<string | undefined> {
   return (await readProcessArgs(pid))?.join(" ");
 }

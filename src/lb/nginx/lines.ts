@@ -1,9 +1,14 @@
 import { formatHostPort } from "../../base/address.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { type CheckTransport, plainTransport } from "../health-check.js";
-import { type LiveServer, type Pool, receivesTraffic, type Server } from "../model.js";
-import { shortHash } from "../text-hash.js";
-import { parseServerValues, validateNodeName } from "../values.js";
+import { type HealthCheckTransport, plainTcpTransport } from "../health-check.js";
+import {
+  type DesiredPool,
+  type DesiredServer,
+  type LiveServer,
+  receivesTraffic,
+} from "../model.js";
+import { computeShortHash } from "../text-hash.js";
+import { parseAddressAndWeight, validateNodeName } from "../values.js";
 
 /**
  * Placeholder for an empty pool, because nginx rejects the whole config if an upstream has no
@@ -25,14 +30,14 @@ const defaultOptions = "max_fails=1 fail_timeout=2s";
  * servers after a reload. Draining servers are removed rather than marked `down`, because they are
  * about to leave and every change costs a reload.
  */
-export function renderUpstreamLines(pool: Pool, options: string): readonly string[] {
+export function renderUpstreamLines(pool: DesiredPool, options: string): readonly string[] {
   const lines = pool.servers
     .filter(receivesTraffic)
     .map((server) => formatServerLine(server, options || defaultOptions));
   return lines.length === 0 ? [placeholderLine] : lines;
 }
 
-function formatServerLine({ ip, port, weight, node }: Server, options: string): string {
+function formatServerLine({ ip, port, weight, node }: DesiredServer, options: string): string {
   const weightOption = weight === 1 ? "" : ` weight=${weight}`;
   return `server ${formatHostPort(ip, port)}${weightOption} ${options}; # ${node}`;
 }
@@ -41,8 +46,8 @@ function formatServerLine({ ip, port, weight, node }: Server, options: string): 
  * Returns a hash of all server lines as 12 hex digits. The generation location responds with this
  * value.
  */
-export function computeGeneration(lines: ReadonlyMap<string, readonly string[]>): string {
-  return shortHash(JSON.stringify(sortEntriesByKey(lines)));
+export function computeConfigGeneration(lines: ReadonlyMap<string, readonly string[]>): string {
+  return computeShortHash(JSON.stringify(sortEntriesByKey(lines)));
 }
 
 /**
@@ -53,7 +58,7 @@ export function toLiveServer(
   pool: string,
   values: Readonly<Record<string, unknown>>,
 ): LiveServer | undefined {
-  const server = parseServerValues(values);
+  const server = parseAddressAndWeight(values);
   if (server === undefined) return undefined;
   const node = validateNodeName(String(values.node)).value;
   const name = formatHostPort(server.ip, server.port);
@@ -116,11 +121,11 @@ export function parseUpstreams(
  * scheme of `proxy_pass` or `grpc_pass` or, in a stream server, `proxy_ssl on` and `proxy_protocol
  * on`.
  */
-export function detectCheckTransport(text: string, pool: string): CheckTransport {
+export function detectCheckTransport(text: string, pool: string): HealthCheckTransport {
   const upstream = escapeRegExp(findUpstreamName(text, pool));
   const pass = new RegExp(`^[^#\\n]*\\b(?:proxy|grpc)_pass\\s+(\\w+://)?${upstream}[\\s;/:]`, "m");
   const match = pass.exec(text);
-  if (match === null) return plainTransport;
+  if (match === null) return plainTcpTransport;
   const [whole, scheme] = match;
   const begin = text.lastIndexOf("{", match.index);
   const end = text.indexOf("}", match.index + whole.length);

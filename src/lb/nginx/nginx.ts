@@ -5,40 +5,45 @@ import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
-import { copyBlocks, findBlocks, formatMarkers, replaceBlocks } from "../file/marker.js";
+import {
+  copyManagedBlocks,
+  findManagedBlocks,
+  formatMarkers,
+  replaceManagedBlocks,
+} from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
-import type { CheckTransport } from "../health-check.js";
+import type { HealthCheckTransport } from "../health-check.js";
 import {
   compareByPoolAndName,
+  createFailedObservation,
+  type DesiredPool,
   type DesiredState,
-  failedObservation,
   type LiveServer,
-  type Pool,
   type ProxyObservation,
   type ProxyPlan,
 } from "../model.js";
 import { ProcessLocator } from "../process-locator.js";
-import type { ProxyDeps, ProxyDriver } from "../proxy.js";
-import { shortHash } from "../text-hash.js";
+import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
+import { computeShortHash } from "../text-hash.js";
 import { validateNginxConfig } from "./check.js";
 import {
-  activeWorkers,
-  findInstallation,
-  findNginxLaunch,
+  filterActiveWorkers,
+  findNginxInstallation,
+  findNginxLaunchInfo,
   findNginxProcesses,
   type NginxInstallation,
-  type NginxLaunch,
+  type NginxLaunchInfo,
   type NginxProcesses,
 } from "./installation.js";
 import {
-  computeGeneration,
+  computeConfigGeneration,
   detectCheckTransport,
   extractUpstreamLines,
   parseUpstreamServers,
   renderUpstreamLines,
 } from "./lines.js";
-import { confirmGeneration, reloadNginx } from "./reload.js";
-import { type LoadedConfig, WorkerConfigTracker } from "./worker-configs.js";
+import { reloadNginx, waitForConfigGeneration } from "./reload.js";
+import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-configs.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";
@@ -59,8 +64,8 @@ export class NginxDriver implements ProxyDriver {
    * The config that nginx had loaded at each observation. Kept here because `ProxyObservation` has
    * no field for it.
    */
-  readonly #loadedAtObservation = new WeakMap<ProxyObservation, LoadedConfig>();
-  readonly #locator: ProcessLocator<NginxLaunch>;
+  readonly #loadedAtObservation = new WeakMap<ProxyObservation, NginxLoadedConfig>();
+  readonly #locator: ProcessLocator<NginxLaunchInfo>;
   readonly #file: CachedFile;
   /** The config file as last read from disk. */
   #text = "";
@@ -68,15 +73,15 @@ export class NginxDriver implements ProxyDriver {
    * Transports by pool, derived from {@link #text}. Cached, because every health check of every
    * member needs one.
    */
-  readonly #transports = new Map<string, CheckTransport>();
+  readonly #transports = new Map<string, HealthCheckTransport>();
 
-  constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDeps) {
+  constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
     this.#config = config;
     this.#nginx = nginx;
     this.#pools = config.pools.map(({ name }) => name);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
     const { checkTimeout, file } = config;
-    this.#locator = new ProcessLocator(() => findNginxLaunch(file, checkTimeout), deps.now);
+    this.#locator = new ProcessLocator(() => findNginxLaunchInfo(file, checkTimeout), deps.now);
     this.#file = new CachedFile(file);
   }
 
@@ -100,11 +105,11 @@ export class NginxDriver implements ProxyDriver {
       this.#loadedAtObservation.set(observation, loaded);
       return observation;
     } catch (error) {
-      return failedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorError(error).message);
     }
   }
 
-  checkTransport(pool: string): CheckTransport {
+  checkTransport(pool: string): HealthCheckTransport {
     const transport = this.#transports.get(pool) ?? detectCheckTransport(this.#text, pool);
     this.#transports.set(pool, transport);
     return transport;
@@ -112,13 +117,18 @@ export class NginxDriver implements ProxyDriver {
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
     const { file, template, pools } = this.#config;
-    const serverOptionsFor = ({ name }: Pool) =>
+    const serverOptionsFor = ({ name }: DesiredPool) =>
       pools.find((poolConfig) => poolConfig.name === name)?.serverOptions ?? "";
     const lines = new Map(
       desired.pools.map((pool) => [pool.name, renderUpstreamLines(pool, serverOptionsFor(pool))]),
     );
     if (template !== undefined) {
-      return renderTemplate({ template, desired, lines, generation: computeGeneration(lines) });
+      return renderTemplate({
+        template,
+        desired,
+        lines,
+        generation: computeConfigGeneration(lines),
+      });
     }
     if (current === undefined) {
       throw new OperatorError(
@@ -126,21 +136,21 @@ export class NginxDriver implements ProxyDriver {
       );
     }
     this.#requireGeneration(current);
-    const generation = computeGeneration(new Map([...this.#readBlocks(current), ...lines]));
+    const generation = computeConfigGeneration(new Map([...this.#readBlocks(current), ...lines]));
     const blocks = new Map([...lines, [generationBlock, [`return 200 "${generation}\\n";`]]]);
-    return replaceBlocks(current, blocks, { file, optional: [generationBlock] });
+    return replaceManagedBlocks(current, blocks, { file, optional: [generationBlock] });
   }
 
   populatedPools(text: string): ReadonlySet<string> {
     if (this.#config.template !== undefined) return new Set();
-    const blocks = findBlocks(text, this.#pools, { file: this.#config.file });
+    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
     const isServer = (line: string): boolean => /^\s*server\s(?![^;#]*\bdown\b)/.test(line);
     return new Set(blocks.flatMap(({ name, lines }) => (lines.some(isServer) ? [name] : [])));
   }
 
   copyManagedBlocks(text: string, source: string): string {
     const { file } = this.#config;
-    return copyBlocks(text, source, this.#pools, { file, optional: [generationBlock] });
+    return copyManagedBlocks(text, source, this.#pools, { file, optional: [generationBlock] });
   }
 
   shape(text: string): string {
@@ -149,7 +159,7 @@ export class NginxDriver implements ProxyDriver {
     // Without valid markers there are no managed blocks to strip, so return the text unchanged.
     return (
       runIgnoringOperatorError(() =>
-        replaceBlocks(text, blocks, { optional: [generationBlock] }),
+        replaceManagedBlocks(text, blocks, { optional: [generationBlock] }),
       ) ?? text
     );
   }
@@ -185,7 +195,7 @@ export class NginxDriver implements ProxyDriver {
     this.#recordLoaded(after, text);
     const url = this.#nginx.generation;
     if (url === undefined) return;
-    await confirmGeneration(url, text, Math.max(0, deadline - performance.now()));
+    await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
   }
 
   #reasonToReload(text: string, observed: ProxyObservation): string | undefined {
@@ -201,7 +211,7 @@ export class NginxDriver implements ProxyDriver {
     const { file } = this.#config;
     const url = this.#nginx.generation;
     if (url === undefined) return;
-    const blocks = findBlocks(text, this.#pools, { file, optional: [generationBlock] });
+    const blocks = findManagedBlocks(text, this.#pools, { file, optional: [generationBlock] });
     if (blocks.some(({ name }) => name === generationBlock)) return;
     const [begin, end] = formatMarkers(generationBlock);
     throw new OperatorError(
@@ -214,12 +224,12 @@ export class NginxDriver implements ProxyDriver {
    * blocks.
    */
   #hashConfig(text: string): string {
-    if (this.#config.template !== undefined) return shortHash(text);
-    return computeGeneration(this.#readBlocks(text));
+    if (this.#config.template !== undefined) return computeShortHash(text);
+    return computeConfigGeneration(this.#readBlocks(text));
   }
 
   #readBlocks(text: string): ReadonlyMap<string, readonly string[]> {
-    const blocks = findBlocks(text, this.#pools, { file: this.#config.file });
+    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
     return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
   }
 
@@ -235,10 +245,10 @@ export class NginxDriver implements ProxyDriver {
     );
   }
 
-  #recordLoaded(processes: NginxProcesses, text: string): LoadedConfig {
+  #recordLoaded(processes: NginxProcesses, text: string): NginxLoadedConfig {
     const loaded = {
       generation: this.#hashConfig(text),
-      workers: activeWorkers(processes.workers).map(({ id }) => id),
+      workers: filterActiveWorkers(processes.workers).map(({ id }) => id),
       servers: this.#parseServers(text),
     };
     this.#workerConfigs.record(loaded);
@@ -249,9 +259,9 @@ export class NginxDriver implements ProxyDriver {
    * Infers what externally started workers have loaded. It is the current file if that has not
    * changed since they started.
    */
-  async #inferLoaded(processes: NginxProcesses, text: string): Promise<LoadedConfig> {
+  async #inferLoaded(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
     const starts = await Promise.all(
-      activeWorkers(processes.workers).map(({ pid }) => readProcessStartTime(pid)),
+      filterActiveWorkers(processes.workers).map(({ pid }) => readProcessStartTime(pid)),
     );
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Use ctime, because a file that was renamed into place keeps its older mtime.
@@ -269,7 +279,7 @@ export class NginxDriver implements ProxyDriver {
   async #findInstallation(text: string): Promise<NginxInstallation> {
     const { checkTimeout, file } = this.#config;
     const launch = await this.#locator.find();
-    return findInstallation(this.#nginx, file, text, launch, checkTimeout);
+    return findNginxInstallation(this.#nginx, file, text, launch, checkTimeout);
   }
 
   async #findProcesses(master: number | string): Promise<NginxProcesses> {
@@ -301,8 +311,8 @@ async function readOrEmpty(file: CachedFile): Promise<string> {
  * Returns an ID that changes with every restart and reload, including external ones, but not when a
  * crashed worker is respawned.
  */
-function computeProcessId({ master, workers }: NginxProcesses, loaded: LoadedConfig): string {
-  const present = activeWorkers(workers).map(({ id }) => id);
+function computeProcessId({ master, workers }: NginxProcesses, loaded: NginxLoadedConfig): string {
+  const present = filterActiveWorkers(workers).map(({ id }) => id);
   const ids = loaded.workers.length > 0 ? loaded.workers : present.sort();
-  return `${master.pid}-${shortHash([master.id, ...ids].join())}`;
+  return `${master.pid}-${computeShortHash([master.id, ...ids].join())}`;
 }

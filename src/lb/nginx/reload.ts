@@ -5,10 +5,10 @@ import { redactUrl } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { toDiskError } from "../file/disk.js";
+import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
-import { oneLine, quoteUntrusted } from "../values.js";
-import { activeWorkers, findNginxProcesses, type NginxProcesses } from "./installation.js";
+import { quoteUntrusted, sanitizeLine } from "../values.js";
+import { filterActiveWorkers, findNginxProcesses, type NginxProcesses } from "./installation.js";
 
 /** Polling interval for the process table during a reload. */
 const pollInterval: Millis = 20;
@@ -48,7 +48,7 @@ export async function reloadNginx(
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
-    throw toDiskError(`cannot signal nginx (process ${pid}) to reload`, error);
+    throw toFileSystemError(`cannot signal nginx (process ${pid}) to reload`, error);
   }
   const errorSuffix = async () => formatEmergencies(await readNewErrors());
   const old = new Set(before.workers.map((worker) => worker.id));
@@ -59,7 +59,7 @@ export async function reloadNginx(
     if (current === undefined || current.master.id !== id) {
       throw new OperatorError(`nginx exited during the reload${await errorSuffix()}`);
     }
-    const workers = activeWorkers(current.workers);
+    const workers = filterActiveWorkers(current.workers);
     if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
     const lines = await readNewErrors();
     // Bind failures are not final, because nginx retries them for a few seconds.
@@ -97,14 +97,18 @@ async function readEmergencyLines(path: string | undefined, start = 0): Promise<
 function formatEmergencies(emergencies: readonly string[]): string {
   const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
   if (lines.length === 0) return "; check the nginx error log";
-  return `: ${oneLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
+  return `: ${sanitizeLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
 }
 
 /**
  * Polls the generation URL over fresh connections until five consecutive responses match `text`.
  * Throws OperatorError with the last mismatch after `timeout`.
  */
-export async function confirmGeneration(url: string, text: string, timeout: Millis): Promise<void> {
+export async function waitForConfigGeneration(
+  url: string,
+  text: string,
+  timeout: Millis,
+): Promise<void> {
   const deadline = performance.now() + timeout;
   for (let matches = 0; matches < requiredMatches; ) {
     const response = await fetchGeneration(url).catch((error: unknown) => error);
@@ -114,7 +118,7 @@ export async function confirmGeneration(url: string, text: string, timeout: Mill
     }
     matches = 0;
     const last =
-      response instanceof Error ? oneLine(response.message) : quoteUntrusted(String(response));
+      response instanceof Error ? sanitizeLine(response.message) : quoteUntrusted(String(response));
     if (performance.now() > deadline) {
       throw new OperatorError(
         `nginx reloaded, but ${redactUrl(url)} did not return the new config generation (last result: ${last})`,

@@ -1,11 +1,11 @@
 import { isObject } from "../../base/json-object.js";
-import { type LiveServer, serverKey } from "../model.js";
+import { getServerKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../proxy.js";
-import { activeWorkers, type NginxWorker } from "./installation.js";
+import { filterActiveWorkers, type NginxWorker } from "./installation.js";
 import { toLiveServer } from "./lines.js";
 
 /** The configuration that one generation of workers has loaded. */
-export interface LoadedConfig {
+export interface NginxLoadedConfig {
   /** Hash of the configuration (see {@link computeConfigGeneration}), or undefined if unknown. */
   readonly generation: string | undefined;
   /** The {@link NginxWorker.id} of each worker. */
@@ -31,9 +31,9 @@ export class WorkerConfigTracker {
    * The most recently recorded configuration. Its workers may since have been replaced by an
    * external reload.
    */
-  last: LoadedConfig | undefined;
+  last: NginxLoadedConfig | undefined;
   /** Records of old generations, at most {@link maxOldGenerations}. */
-  #previous: readonly LoadedConfig[];
+  #previous: readonly NginxLoadedConfig[];
 
   constructor(stateStore: StateStore) {
     this.#stateStore = stateStore;
@@ -49,13 +49,15 @@ export class WorkerConfigTracker {
    * Returns the configuration of the active workers, if it was recorded. One known worker suffices,
    * because a reload replaces all workers and a respawned worker gets the same configuration.
    */
-  find(workers: readonly NginxWorker[]): LoadedConfig | undefined {
-    const isRecorded = activeWorkers(workers).some(({ id }) => this.last?.workers.includes(id));
+  find(workers: readonly NginxWorker[]): NginxLoadedConfig | undefined {
+    const isRecorded = filterActiveWorkers(workers).some(({ id }) =>
+      this.last?.workers.includes(id),
+    );
     return isRecorded ? this.last : undefined;
   }
 
   /** Records the configuration that the active workers have loaded. */
-  record(loaded: LoadedConfig): void {
+  record(loaded: NginxLoadedConfig): void {
     if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join()) {
       this.#previous = [...this.#previous, this.last].slice(-maxOldGenerations);
     }
@@ -99,14 +101,14 @@ export class WorkerConfigTracker {
 }
 
 function poolServerKey(server: LiveServer): string {
-  return `${server.pool} ${serverKey(server)}`;
+  return `${server.pool} ${getServerKey(server)}`;
 }
 
 /**
  * Parses a stored record, which may be corrupt or from another version. Returns undefined if it is
  * unreadable.
  */
-function parseLoadedConfig(value: unknown): LoadedConfig | undefined {
+function parseLoadedConfig(value: unknown): NginxLoadedConfig | undefined {
   const { generation, workers, servers } = isObject(value) ? value : {};
   if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;
   return {

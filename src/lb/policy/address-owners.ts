@@ -22,7 +22,7 @@ interface EvictedMember {
  * members share one, the earlier member is dead, although the failure detector may need several
  * seconds to notice.
  */
-export class AddressOwners {
+export class AddressOwnerTracker {
   /** The most recent owner of each address. Bounded by the number of members. */
   #owners: ReadonlyMap<string, string> = new Map();
   /** Evicted members by name. Bounded by the number of members. */

@@ -1,25 +1,25 @@
 import type { AdminState, AdminStateCause } from "../model.js";
-import type { Endpoint } from "./candidates.js";
+import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
-  addHold,
-  addServer,
-  effectiveState,
-  healthCheck,
-  healthCheckTarget,
-  healthCheckTimeout,
+  addDesiredServer,
+  addPoolHold,
+  getEffectiveState,
+  getHealthCheckTarget,
+  getHealthCheckTimeout,
+  getServerRemovalDelay,
   type PoolContext,
-  removalDelay,
+  requestHealthCheck,
 } from "./pool-context.js";
 import {
-  compareByKey,
-  type DownServer,
-  getEndpoint,
+  compareEntriesByKey,
+  type DownPoolEntry,
+  getEntryEndpoint,
   isServerDown,
   type PoolEntries,
   type PoolEntry,
 } from "./pool-entries.js";
-import { drainDeadline } from "./server-failure.js";
+import { getDrainDeadline } from "./server-failure.js";
 
 /**
  * A shared pool's servers, classified for one decision. Servers that are leaving gracefully are
@@ -29,11 +29,11 @@ export interface PoolSnapshot {
   /** Servers whose members are alive, sorted by key. */
   readonly alive: readonly PoolEntry[];
   /** Servers whose members are failed according to gossip, but whose health checks pass. */
-  readonly disputed: readonly DownServer[];
+  readonly disputed: readonly DownPoolEntry[];
   /** Number of alive and disputed servers. */
   readonly present: number;
   /** Servers whose members failed, vanished or are now rejected, excluding the disputed ones. */
-  readonly down: readonly DownServer[];
+  readonly down: readonly DownPoolEntry[];
 }
 
 /**
@@ -54,12 +54,12 @@ export function assignAdminStates(
   { alive, disputed }: PoolSnapshot,
 ): boolean {
   const held = entries.held();
-  for (const { endpoint } of held) addServer(ctx, endpoint, "ready", "held");
+  for (const { endpoint } of held) addDesiredServer(ctx, endpoint, "ready", "held");
   for (const { endpoint } of disputed) {
     // Failing again must not put a flap-damped member back into rotation.
     const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
-    if (isDamped) addServer(ctx, endpoint, "drain", "damped");
-    else addServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
+    if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
+    else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
   }
   for (const entry of entries.all()) if (isServerDown(entry)) addFailedServer(ctx, entry);
   addDrainingServers(ctx);
@@ -73,23 +73,23 @@ export function assignAdminStates(
  * Lists a failed server that was taken out of rotation as `drain` or `out` until its sessions have
  * been closed.
  */
-function addFailedServer(ctx: PoolContext, entry: DownServer): void {
-  const { phase, reason, releasedAt } = entry.loss;
-  const end = releasedAt + removalDelay(ctx.pool);
+function addFailedServer(ctx: PoolContext, entry: DownPoolEntry): void {
+  const { phase, reason, releasedAt } = entry.downState;
+  const end = releasedAt + getServerRemovalDelay(ctx.pool);
   if (phase !== "released" || reason !== "failed" || ctx.now >= end) return;
-  const drainUntil = drainDeadline(ctx, entry);
+  const drainUntil = getDrainDeadline(ctx, entry);
   ctx.deadlines.push(end, drainUntil);
-  addServer(ctx, entry.endpoint, drainUntil === undefined ? "out" : "drain", "failed");
+  addDesiredServer(ctx, entry.endpoint, drainUntil === undefined ? "out" : "drain", "failed");
 }
 
 /** Adds the members that asked to be out of rotation or that the operator has overridden. */
 function addDrainingServers(ctx: PoolContext): void {
   for (const [key, candidate] of ctx.candidates.byKey) {
-    const requested = effectiveState(ctx, candidate);
+    const requested = getEffectiveState(ctx, candidate);
     if (ctx.servers.has(key) || requested === "ready" || requested === "failed") continue;
     const override = ctx.overrides.get(candidate.node);
-    if (override === undefined) addServer(ctx, candidate, "drain", requested);
-    else addServer(ctx, candidate, override, "overridden");
+    if (override === undefined) addDesiredServer(ctx, candidate, "drain", requested);
+    else addDesiredServer(ctx, candidate, override, "overridden");
   }
 }
 
@@ -104,7 +104,7 @@ function addAliveServers(
   otherServers: number,
 ): boolean {
   const { onSuspect } = ctx.pool;
-  const pending = new Set(alive.filter((entry) => isPending(ctx, entry)));
+  const pending = new Set(alive.filter((entry) => evaluateInitialCheck(ctx, entry)));
   const verified = alive.filter((entry) => !pending.has(entry));
   const damped = selectDampedServers(ctx, verified, threshold);
   // If no other server is available, admit those that have not passed a health check yet rather
@@ -116,13 +116,13 @@ function addAliveServers(
   for (const entry of alive) {
     entry.suspended = suspended.has(entry);
     const add = (
-      admission: AdminState,
+      adminState: AdminState,
       cause: AdminStateCause,
       endpoint = entry.endpoint,
     ): void => {
       entry.listed = true;
-      addServer(ctx, endpoint, admission, cause);
-      if (admission === "ready" && !pending.has(entry)) hasReadyServer = true;
+      addDesiredServer(ctx, endpoint, adminState, cause);
+      if (adminState === "ready" && !pending.has(entry)) hasReadyServer = true;
     };
     if (entry.forced) add("ready", "overridden");
     else if (damped.has(entry)) add("drain", "damped");
@@ -139,9 +139,9 @@ function addAliveServers(
  * Returns true if a new server must still wait for its first successful health check, and records
  * the result on `entry`. If no result arrives in time, the server is admitted.
  */
-function isPending(ctx: PoolContext, entry: PoolEntry): boolean {
+function evaluateInitialCheck(ctx: PoolContext, entry: PoolEntry): boolean {
   if (entry.admitted || entry.forced) return false;
-  const target = healthCheckTarget(ctx, entry.endpoint);
+  const target = getHealthCheckTarget(ctx, entry.endpoint);
   if (target === undefined) return false;
   // One successful check is enough, and no further checks are requested.
   if (ctx.healthChecks.result(target) === "yes") {
@@ -149,9 +149,9 @@ function isPending(ctx: PoolContext, entry: PoolEntry): boolean {
     entry.fingerprint = ctx.healthChecks.fingerprint?.(target) || undefined;
     return false;
   }
-  const result = healthCheck(ctx, target);
+  const result = requestHealthCheck(ctx, target);
   if (result === "no" || entry.checkStartedAt === undefined) entry.checkStartedAt = ctx.now;
-  const deadline = entry.checkStartedAt + healthCheckTimeout(target.probe);
+  const deadline = entry.checkStartedAt + getHealthCheckTimeout(target.probe);
   if (result === "unknown") ctx.deadlines.push(deadline);
   return ctx.now < deadline;
 }
@@ -165,10 +165,10 @@ function isFirstCheckInFlight(
   ctx: PoolContext,
   { checkStartedAt, endpoint, listed }: PoolEntry,
 ): boolean {
-  const target = healthCheckTarget(ctx, endpoint);
+  const target = getHealthCheckTarget(ctx, endpoint);
   if (listed || target === undefined || checkStartedAt === undefined) return false;
   const deadline = checkStartedAt + target.probe.timeout;
-  if (ctx.now >= deadline || healthCheck(ctx, target) !== "unknown") return false;
+  if (ctx.now >= deadline || requestHealthCheck(ctx, target) !== "unknown") return false;
   ctx.deadlines.push(deadline);
   return true;
 }
@@ -187,7 +187,7 @@ function selectDampedServers(
     return until === undefined ? [] : [{ entry, until }];
   });
   if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
-  flapping.sort((a, b) => b.until - a.until || compareByKey(a.entry, b.entry));
+  flapping.sort((a, b) => b.until - a.until || compareEntriesByKey(a.entry, b.entry));
   const suppressed = flapping.slice(0, Math.max(0, verified.length - threshold.valueAt(now)));
   if (suppressed.length === 0) return new Set();
   const damped = suppressed.map(({ entry }) => entry);
@@ -195,7 +195,7 @@ function selectDampedServers(
   deadlines.push(until);
   const reason =
     'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
-  addHold(ctx, "damped", damped.map(getEndpoint), reason, until);
+  addPoolHold(ctx, "damped", damped.map(getEntryEndpoint), reason, until);
   return new Set(damped);
 }
 
@@ -221,22 +221,22 @@ function selectSuspendedServers(
     // suspended.
     if (isDegraded && !entry.suspended) return false;
     if (probe === undefined) return true;
-    const result = healthCheck(ctx, healthCheckTarget(ctx, entry.endpoint));
+    const result = requestHealthCheck(ctx, getHealthCheckTarget(ctx, entry.endpoint));
     if (result === "no") entry.checkFailed = true;
     return result === "no" || (result === "unknown" && entry.suspended);
   });
-  suspects.sort((a, b) => Number(b.suspended) - Number(a.suspended) || compareByKey(a, b));
-  return new Set(suspects.slice(0, maxSuspendedServers(ready.length, maxSuspects)));
+  suspects.sort((a, b) => Number(b.suspended) - Number(a.suspended) || compareEntriesByKey(a, b));
+  return new Set(suspects.slice(0, computeMaxSuspendedServers(ready.length, maxSuspects)));
 }
 
 /** Returns how many of `ready` servers may be suspended on suspicion. */
-export function maxSuspendedServers(ready: number, fraction: number): number {
+export function computeMaxSuspendedServers(ready: number, fraction: number): number {
   if (ready < 2 || fraction <= 0) return 0;
   return Math.min(ready - 1, Math.max(1, Math.floor(fraction * ready + 1e-9)));
 }
 
 /** Returns the endpoint with a tenth of its weight. A non-zero weight stays at least 1. */
-function withReducedWeight(endpoint: Endpoint): Endpoint {
+function withReducedWeight(endpoint: ServiceEndpoint): ServiceEndpoint {
   const { weight } = endpoint;
   return { ...endpoint, weight: Math.min(weight, Math.max(1, Math.round(weight / 10))) };
 }

@@ -4,17 +4,17 @@ import { pluralize } from "../../base/phrases.js";
 import type { PoolConfig } from "../config/config.js";
 import {
   type ClusterView,
+  type DesiredServer,
+  getServerKey,
   type LbMember,
   type MemberRejection,
-  type Server,
-  serverKey,
 } from "../model.js";
 import { matchesSelector } from "../selector.js";
 import {
   filterTemplateTags,
-  oneLine,
   quoteUntrusted,
-  type Validated,
+  sanitizeLine,
+  type ValidationResult,
   validateIp,
   validateNodeName,
   validatePort,
@@ -23,7 +23,7 @@ import {
 } from "../values.js";
 
 /** The address and weight of a member's service. */
-export interface Endpoint extends Omit<Server, "admission" | "cause"> {
+export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "cause"> {
   /** The endpoint's key, from {@link getServerKey}. */
   readonly key: string;
 }
@@ -32,11 +32,17 @@ export interface Endpoint extends Omit<Server, "admission" | "cause"> {
  * The state that a member requests through its status and its `state` tag. `left` includes members
  * that are still leaving. A weight of 0 counts as `draining`, as it does in the proxies.
  */
-export type RequestedState = "ready" | "draining" | "maintenance" | "starting" | "left" | "failed";
+export type RequestedServerState =
+  | "ready"
+  | "draining"
+  | "maintenance"
+  | "starting"
+  | "left"
+  | "failed";
 
 /** A member that matches a pool's selector and passes validation. */
-export interface Candidate extends Endpoint {
-  readonly requestedState: RequestedState;
+export interface PoolCandidate extends ServiceEndpoint {
+  readonly requestedState: RequestedServerState;
   /**
    * Whether another member has taken over this member's address, so that any response there comes
    * from the other member.
@@ -69,24 +75,24 @@ type AbsenceReason =
   | "vanished";
 
 /** A member with lazily validated values that all pools share. */
-interface RosterMember {
+interface IndexedMember {
   readonly member: LbMember;
   readonly isSelf: boolean;
   readonly evicted: boolean;
-  node?: Validated<string>;
-  ip?: Validated<string>;
+  node?: ValidationResult<string>;
+  ip?: ValidationResult<string>;
   /** The tags that are safe to render in templates. */
   tags?: ReadonlyMap<string, string>;
 }
 
 /** The members of a view in a deterministic order, one per name. */
-type MembersByName = ReadonlyMap<string, RosterMember>;
+type MembersByName = ReadonlyMap<string, IndexedMember>;
 
 /**
  * Indexes the members of a view by name. `evicted` names those whose address another member has
  * taken over.
  */
-export function buildRoster(
+export function indexMembersByName(
   { members, self }: ClusterView,
   evicted?: ReadonlySet<string>,
 ): MembersByName {
@@ -96,7 +102,7 @@ export function buildRoster(
       compareStrings(a.status, b.status) ||
       compareStrings(a.ip, b.ip),
   );
-  const byName = new Map<string, RosterMember>();
+  const byName = new Map<string, IndexedMember>();
   for (const member of sorted) {
     if (member.status === "none" || byName.has(member.name)) continue;
     const isEvicted = evicted?.has(member.name) ?? false;
@@ -118,12 +124,12 @@ const maxReportedRejections = 100;
 /** The members of a view that are eligible for one pool, and those that were rejected. */
 export class PoolCandidates {
   /** The candidates by server key, sorted by name. */
-  readonly byKey = new Map<string, Candidate>();
+  readonly byKey = new Map<string, PoolCandidate>();
   readonly refused: MemberRejection[] = [];
   /** The nodes in `refused` whose port is missing, invalid or used by another member. */
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
-  readonly #roster: MembersByName;
+  readonly #membersByName: MembersByName;
   /**
    * The reason that {@link absenceReason} reports for each member that matches the selector, if it
    * is asked about an address that the member no longer has.
@@ -132,9 +138,9 @@ export class PoolCandidates {
   /** Service addresses of the alive candidates. */
   readonly #occupiedAddresses = new Set<string>();
 
-  constructor(pool: PoolConfig, roster: MembersByName) {
+  constructor(pool: PoolConfig, membersByName: MembersByName) {
     this.#pool = pool;
-    this.#roster = roster;
+    this.#membersByName = membersByName;
     this.#fill(this.#dedupe(this.#findMatching()));
     this.refused.sort((a, b) => compareStrings(a.node, b.node));
     const omitted = this.refused.length - maxReportedRejections;
@@ -144,22 +150,22 @@ export class PoolCandidates {
   }
 
   /** Returns true if an alive candidate has this address and port. */
-  isAddressTaken(endpoint: Endpoint): boolean {
-    return this.#occupiedAddresses.has(addressKey(endpoint));
+  isAddressTaken(endpoint: ServiceEndpoint): boolean {
+    return this.#occupiedAddresses.has(getAddressKey(endpoint));
   }
 
   /** Returns why `node` is no longer a candidate at its previous address. */
   absenceReason(node: string): AbsenceReason {
-    const status = this.#roster.get(node)?.member.status;
+    const status = this.#membersByName.get(node)?.member.status;
     if (status === undefined) return "vanished";
     const isFailedOrLeft = status === "failed" || status === "left";
     return this.#outcomes.get(node) ?? (isFailedOrLeft ? status : "unmatched");
   }
 
-  #findMatching(): readonly Candidate[] {
+  #findMatching(): readonly PoolCandidate[] {
     const { includeSelf, select } = this.#pool;
-    const matching: Candidate[] = [];
-    for (const entry of this.#roster.values()) {
+    const matching: PoolCandidate[] = [];
+    for (const entry of this.#membersByName.values()) {
       const { name, status, tags } = entry.member;
       if (status === "left" || (entry.isSelf && !includeSelf)) continue;
       if (!matchesSelector(select, tags)) continue;
@@ -176,16 +182,16 @@ export class PoolCandidates {
    * Keeps one alive candidate per address and port. Dead candidates may share an address, because
    * the last owner is unknown.
    */
-  #dedupe(candidates: readonly Candidate[]): readonly Candidate[] {
-    const holders = new Map<string, Candidate>();
+  #dedupe(candidates: readonly PoolCandidate[]): readonly PoolCandidate[] {
+    const holders = new Map<string, PoolCandidate>();
     for (const candidate of candidates.filter(isAlive)) {
-      const address = addressKey(candidate);
+      const address = getAddressKey(candidate);
       const holder = holders.get(address);
       if (holder === undefined || addressPriority(candidate) > addressPriority(holder))
         holders.set(address, candidate);
     }
     return candidates.filter((candidate) => {
-      const holder = holders.get(addressKey(candidate));
+      const holder = holders.get(getAddressKey(candidate));
       if (holder === undefined || holder === candidate) return true;
       const reason = `${candidate.ip} port ${candidate.port} is already used by ${holder.node}; give each member a unique address or port`;
       if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
@@ -195,7 +201,7 @@ export class PoolCandidates {
   }
 
   /** Accepts candidates up to `maxServers`. Failed members do not count towards the limit. */
-  #fill(candidates: readonly Candidate[]): void {
+  #fill(candidates: readonly PoolCandidate[]): void {
     const { maxServers } = this.#pool;
     const full = `the pool is full (max_servers is ${maxServers}; members are admitted in name order)`;
     let count = 0;
@@ -206,16 +212,16 @@ export class PoolCandidates {
       else {
         this.byKey.set(candidate.key, candidate);
         this.#outcomes.set(candidate.node, "moved");
-        if (isAlive(candidate)) this.#occupiedAddresses.add(addressKey(candidate));
+        if (isAlive(candidate)) this.#occupiedAddresses.add(getAddressKey(candidate));
       }
     }
   }
 
   #reject(name: string, reason: string, isPortError = false): void {
     this.#outcomes.set(name, "refused");
-    const node = oneLine(name, 64);
+    const node = sanitizeLine(name, 64);
     if (isPortError) this.portRejections.add(node);
-    this.refused.push({ pool: this.#pool.name, node, reason: oneLine(reason, 300) });
+    this.refused.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });
   }
 }
 
@@ -225,15 +231,21 @@ function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): bo
 }
 
 /** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
-function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Candidate> {
+function validateCandidate(
+  pool: PoolConfig,
+  entry: IndexedMember,
+): ValidationResult<PoolCandidate> {
   const { evicted, member } = entry;
   const { addressTag, portTag, weightTag, exclusive } = pool;
   const errors: string[] = [];
-  const unwrap = <T>(result: Validated<T>, prefix: string): T | undefined => {
+  const unwrap = <T>(result: ValidationResult<T>, prefix: string): T | undefined => {
     if (result.error !== undefined) errors.push(`${prefix}${result.error}`);
     return result.value;
   };
-  const parseTag = <T>(tag: string, validate: (text: string) => Validated<T>): T | undefined => {
+  const parseTag = <T>(
+    tag: string,
+    validate: (text: string) => ValidationResult<T>,
+  ): T | undefined => {
     const text = member.tags.get(tag);
     return text === undefined ? undefined : unwrap(validate(text), `tag ${tag}: `);
   };
@@ -258,7 +270,7 @@ function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Can
   }
   entry.tags ??= filterTemplateTags(member.tags);
   const { tags } = entry;
-  const key = serverKey({ node, ip, port });
+  const key = getServerKey({ node, ip, port });
   const requestedState = getRequestedState(member, weight);
   const suspected = member.suspected && requestedState === "ready";
   const agentPort = usesOwnAddress ? member.gossipPort : undefined;
@@ -285,25 +297,28 @@ function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Can
  * Ranks candidates that share an address. A member at its own IP address wins, then a ready member.
  * Ties go to the first by name.
  */
-function addressPriority({ usesOwnAddress, requestedState }: Candidate): number {
+function addressPriority({ usesOwnAddress, requestedState }: PoolCandidate): number {
   return (usesOwnAddress ? 2 : 0) + (requestedState === "ready" ? 1 : 0);
 }
 
-function isAlive({ requestedState }: Candidate): boolean {
+function isAlive({ requestedState }: PoolCandidate): boolean {
   return requestedState !== "failed" && requestedState !== "left";
 }
 
-export function addressKey({ ip, port }: Pick<Endpoint, "ip" | "port">): string {
+export function getAddressKey({ ip, port }: Pick<ServiceEndpoint, "ip" | "port">): string {
   return `${ip} ${port}`;
 }
 
-function validateEpoch(text: string): Validated<number> {
+function validateEpoch(text: string): ValidationResult<number> {
   if (/^\d{1,15}$/.test(text)) return { error: undefined, value: Number(text) };
   return { error: `${quoteUntrusted(text)} must be a whole number of up to 15 digits` };
 }
 
 /** Derives a member's requested state from its status, tags and weight. */
-export function getRequestedState({ status, tags }: LbMember, weight: number): RequestedState {
+export function getRequestedState(
+  { status, tags }: LbMember,
+  weight: number,
+): RequestedServerState {
   if (status === "failed") return "failed";
   if (status !== "alive") return "left";
   const state = getMemberState(tags);

@@ -2,7 +2,7 @@ import { setLruEntry } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { DampingConfig } from "../config/config.js";
+import type { FlapDampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
 import { parseObjectList } from "./saved-state.js";
 
@@ -24,11 +24,11 @@ const minPenalty = 0.05;
  * Suppresses flapping members with an exponentially decaying penalty, like BGP route flap damping.
  */
 export class FlapDamping {
-  readonly #config: DampingConfig | undefined;
+  readonly #config: FlapDampingConfig | undefined;
   /** Penalties ordered by most recent failure, at most {@link maxMembers}. */
   readonly #penalties = new Map<string, Penalty>();
 
-  constructor(config: DampingConfig | undefined) {
+  constructor(config: FlapDampingConfig | undefined) {
     this.#config = config;
   }
 

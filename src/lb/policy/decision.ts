@@ -1,5 +1,5 @@
 import type { Instant } from "../../base/units.js";
-import type { ProbeConfig } from "../config/config.js";
+import type { HealthCheckConfig } from "../config/config.js";
 import type { AdminState, DesiredState } from "../model.js";
 
 /** The result of evaluating the policy for one cluster view. */
@@ -29,7 +29,7 @@ export interface HealthCheckTarget {
   readonly pool?: string;
   readonly ip: string;
   readonly port: number;
-  readonly probe: ProbeConfig;
+  readonly probe: HealthCheckConfig;
   /** If true, the check fails only when the connection is refused, and not on a timeout. */
   readonly failOnlyIfRefused?: boolean;
 }
@@ -49,7 +49,12 @@ export interface HealthCheckResults {
  * Returns the key that deduplicates health checks. It omits the pool, because all pools are assumed
  * to reach a service through the same transport.
  */
-export function healthCheckKey({ ip, port, probe, failOnlyIfRefused }: HealthCheckTarget): string {
+export function getHealthCheckKey({
+  ip,
+  port,
+  probe,
+  failOnlyIfRefused,
+}: HealthCheckTarget): string {
   return `${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;
 }
 

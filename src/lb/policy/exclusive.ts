@@ -2,17 +2,17 @@ import { setLruEntry } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
-import type { Candidate, Endpoint } from "./candidates.js";
+import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import {
-  addHold,
-  addServer,
-  effectiveState,
-  healthCheck,
-  healthCheckTarget,
-  healthCheckTimeout,
+  addDesiredServer,
+  addPoolHold,
+  getEffectiveState,
+  getHealthCheckTarget,
+  getHealthCheckTimeout,
+  getServerRemovalDelay,
   type PoolContext,
   type PoolPolicy,
-  removalDelay,
+  requestHealthCheck,
 } from "./pool-context.js";
 import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
 
@@ -21,7 +21,7 @@ const maxRetired = 8;
 
 /** The current or most recent primary. */
 interface Primary {
-  endpoint: Endpoint;
+  endpoint: ServiceEndpoint;
   /** Time at which the member stopped claiming to be primary, or undefined if it still does. */
   lostAt: Instant | undefined;
   /**
@@ -35,7 +35,7 @@ interface Primary {
 
 /** The elected primary, if any, and a description of any conflict between the claimants. */
 interface PrimaryChoice {
-  readonly winner: Candidate | undefined;
+  readonly winner: PoolCandidate | undefined;
   readonly problem?: string;
 }
 
@@ -53,7 +53,10 @@ export class ExclusivePool implements PoolPolicy {
   /**
    * Former primaries and the time until which they are listed as out, at most {@link maxRetired}.
    */
-  readonly #retired = new Map<string, { readonly endpoint: Endpoint; readonly until: Instant }>();
+  readonly #retired = new Map<
+    string,
+    { readonly endpoint: ServiceEndpoint; readonly until: Instant }
+  >();
   /**
    * Time at which each failed candidate was first seen as failed. Bounded by the number of
    * candidates.
@@ -72,24 +75,25 @@ export class ExclusivePool implements PoolPolicy {
 
   decide(ctx: PoolContext): boolean {
     const candidates = [...ctx.candidates.byKey.values()];
-    const failed = candidates.filter((candidate) => effectiveState(ctx, candidate) === "failed");
+    const failed = candidates.filter((candidate) => getEffectiveState(ctx, candidate) === "failed");
     this.#failedSince = new Map(
       failed.map(({ key }) => [key, this.#failedSince.get(key) ?? ctx.now]),
     );
-    const claims = candidates.filter((candidate) => effectiveState(ctx, candidate) === "ready");
+    const claims = candidates.filter((candidate) => getEffectiveState(ctx, candidate) === "ready");
     const { winner, problem } = this.#elect(ctx, claims);
     const last = this.#current;
     if (winner !== undefined) this.#promote(ctx, winner);
     else if (last?.gone === false) {
-      const cause = this.#causeToKeep(ctx, last);
-      if (cause) addServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
+      const cause = this.#evaluateLastPrimary(ctx, last);
+      if (cause)
+        addDesiredServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
       if (cause === "held") {
         const unclaimed =
           "no member claims to be the primary; keeping the last primary until one does";
-        addHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
+        addPoolHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
       }
     }
-    if (problem && ctx.holds.length === 0) addHold(ctx, "no single primary", claims, problem);
+    if (problem && ctx.holds.length === 0) addPoolHold(ctx, "no single primary", claims, problem);
     this.#addNonPrimaries(ctx);
     this.#addRetired(ctx);
     return winner !== undefined;
@@ -110,7 +114,7 @@ export class ExclusivePool implements PoolPolicy {
     return { current, gone, lostAgo: lostAt === undefined ? undefined : now - lostAt };
   }
 
-  #elect(ctx: PoolContext, claims: readonly Candidate[]): PrimaryChoice {
+  #elect(ctx: PoolContext, claims: readonly PoolCandidate[]): PrimaryChoice {
     const forced = claims.find(({ node }) => ctx.overrides.get(node) === "ready");
     if (forced !== undefined) return { winner: forced };
     if (claims.length < 2) return { winner: claims[0] };
@@ -128,7 +132,7 @@ export class ExclusivePool implements PoolPolicy {
     };
   }
 
-  #promote(ctx: PoolContext, winner: Candidate): void {
+  #promote(ctx: PoolContext, winner: PoolCandidate): void {
     const before = this.#current;
     const isFailover = before !== undefined && before.endpoint.key !== winner.key;
     if (isFailover) this.#retire(ctx.now, before.endpoint);
@@ -136,14 +140,14 @@ export class ExclusivePool implements PoolPolicy {
     const hadFailedCheck = before?.checkFailed === true && !isFailover;
     const checkFailed =
       winner.suspected &&
-      (healthCheck(ctx, healthCheckTarget(ctx, winner)) === "no" || hadFailedCheck);
+      (requestHealthCheck(ctx, getHealthCheckTarget(ctx, winner)) === "no" || hadFailedCheck);
     this.#current = { endpoint: winner, lostAt: undefined, gone: false, checkFailed };
     const isForced = ctx.overrides.get(winner.node) === "ready";
-    addServer(ctx, winner, "ready", isForced ? "overridden" : "alive");
+    addDesiredServer(ctx, winner, "ready", isForced ? "overridden" : "alive");
   }
 
-  #retire(now: Instant, endpoint: Endpoint): void {
-    const until = now + removalDelay(this.#pool);
+  #retire(now: Instant, endpoint: ServiceEndpoint): void {
+    const until = now + getServerRemovalDelay(this.#pool);
     setLruEntry(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
@@ -151,7 +155,10 @@ export class ExclusivePool implements PoolPolicy {
    * Returns the admin state cause for keeping the last primary while it has no successor, or
    * undefined if it should be drained. Also updates `last.gone` and `last.lostAt`.
    */
-  #causeToKeep(ctx: PoolContext, last: Primary): "held" | "disputed" | "failed" | undefined {
+  #evaluateLastPrimary(
+    ctx: PoolContext,
+    last: Primary,
+  ): "held" | "disputed" | "failed" | undefined {
     const { candidates, deadlines, guard, restoreGraceUntil, isolated, now, pool } = ctx;
     const { endpoint } = last;
     const candidate = candidates.byKey.get(endpoint.key);
@@ -160,14 +167,16 @@ export class ExclusivePool implements PoolPolicy {
       return undefined;
     }
     const state = candidate
-      ? effectiveState(ctx, candidate)
+      ? getEffectiveState(ctx, candidate)
       : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
     // A member that left, is draining or was overridden is removed deliberately, so it is not kept.
     last.gone = candidate ? !failed && state !== "ready" : state === "left";
     if (last.gone) return undefined;
     last.lostAt ??= now;
-    const result = failed ? healthCheck(ctx, healthCheckTarget(ctx, endpoint)) : undefined;
+    const result = failed
+      ? requestHealthCheck(ctx, getHealthCheckTarget(ctx, endpoint))
+      : undefined;
     // After a failed check, another database may take over the address, so the server is restored
     // only when its member rejoins.
     last.gone = result === "no" || (failed && last.checkFailed) || candidate?.evicted === true;
@@ -179,7 +188,7 @@ export class ExclusivePool implements PoolPolicy {
     }
     const limit = last.lostAt + guard.disputeLimit;
     if (!failed || pool.probe === undefined || now >= limit) return undefined;
-    const checkDeadline = last.lostAt + healthCheckTimeout(pool.probe);
+    const checkDeadline = last.lostAt + getHealthCheckTimeout(pool.probe);
     last.gone = result === "unknown" && now >= checkDeadline;
     if (last.gone) return undefined;
     deadlines.push(result === "yes" ? limit : Math.min(checkDeadline, limit));
@@ -191,18 +200,22 @@ export class ExclusivePool implements PoolPolicy {
    * that two servers never have sessions at the same time.
    */
   #addNonPrimaries(ctx: PoolContext): void {
-    const hasPrimary = [...ctx.servers.values()].some(({ admission }) => admission === "ready");
+    const hasPrimary = [...ctx.servers.values()].some(
+      ({ admission: adminState }) => adminState === "ready",
+    );
     for (const [key, candidate] of ctx.candidates.byKey) {
       if (ctx.servers.has(key)) continue;
-      const requested = effectiveState(ctx, candidate);
+      const requested = getEffectiveState(ctx, candidate);
       const override = ctx.overrides.get(candidate.node);
       if (requested === "failed") {
-        const end = (this.#failedSince.get(key) ?? ctx.now) + removalDelay(ctx.pool);
+        const end = (this.#failedSince.get(key) ?? ctx.now) + getServerRemovalDelay(ctx.pool);
         ctx.deadlines.push(end);
-        if (ctx.now < end) addServer(ctx, candidate, "out", "failed");
-      } else if (override === "out") addServer(ctx, candidate, "out", "overridden");
-      else if (requested === "ready" || hasPrimary) addServer(ctx, candidate, "out", "rival");
-      else addServer(ctx, candidate, "drain", override === "drain" ? "overridden" : requested);
+        if (ctx.now < end) addDesiredServer(ctx, candidate, "out", "failed");
+      } else if (override === "out") addDesiredServer(ctx, candidate, "out", "overridden");
+      else if (requested === "ready" || hasPrimary)
+        addDesiredServer(ctx, candidate, "out", "rival");
+      else
+        addDesiredServer(ctx, candidate, "drain", override === "drain" ? "overridden" : requested);
     }
   }
 
@@ -211,7 +224,7 @@ export class ExclusivePool implements PoolPolicy {
       ctx.deadlines.push(until);
       const isReplaced = ctx.servers.has(key) || ctx.candidates.isAddressTaken(endpoint);
       if (ctx.now >= until) this.#retired.delete(key);
-      else if (!isReplaced) addServer(ctx, endpoint, "out", "rival");
+      else if (!isReplaced) addDesiredServer(ctx, endpoint, "out", "rival");
     }
   }
 }

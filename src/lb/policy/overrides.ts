@@ -2,7 +2,7 @@ import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model.js";
-import { oneLine, validateNodeName } from "../values.js";
+import { sanitizeLine, validateNodeName } from "../values.js";
 import type { PolicyCommand } from "./decision.js";
 import { parseObjectList, parseSavedDuration } from "./saved-state.js";
 
@@ -24,10 +24,13 @@ export class AdminOverrides {
   readonly #byNode = new Map<string, Override>();
 
   /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
-  apply(now: Instant, { admission, node, until }: PolicyCommand & { kind: "override" }): string {
-    if (admission === "none") {
+  apply(
+    now: Instant,
+    { admission: adminState, node, until }: PolicyCommand & { kind: "override" },
+  ): string {
+    if (adminState === "none") {
       const outcome = this.#byNode.delete(node) ? "override removed" : "no override to remove";
-      return `${oneLine(node)}: ${outcome}`;
+      return `${sanitizeLine(node)}: ${outcome}`;
     }
     const { error } = validateNodeName(node);
     if (error !== undefined) throw new OperatorError(`override: ${error}`);
@@ -37,10 +40,10 @@ export class AdminOverrides {
         `too many overrides (the limit is ${maxOverrides}); remove one with "gossipd lb override MEMBER none"`,
       );
     }
-    this.#byNode.set(node, { admission, until });
+    this.#byNode.set(node, { admission: adminState, until });
     const lifetime =
       until === undefined ? "until the override is removed" : `for ${formatLifetime(until - now)}`;
-    return `${node}: set to ${admission} ${lifetime}`;
+    return `${node}: set to ${adminState} ${lifetime}`;
   }
 
   get(node: string): AdminState | undefined {
@@ -56,8 +59,10 @@ export class AdminOverrides {
   }
 
   serialize(now: Instant): unknown {
-    return Array.from(this.#byNode, ([node, { admission, until }]) =>
-      until === undefined ? { node, admission } : { node, admission, left: until - now },
+    return Array.from(this.#byNode, ([node, { admission: adminState, until }]) =>
+      until === undefined
+        ? { node, admission: adminState }
+        : { node, admission: adminState, left: until - now },
     );
   }
 
@@ -65,12 +70,12 @@ export class AdminOverrides {
   restore(now: Instant, elapsed: Millis, saved: unknown): void {
     for (const item of parseObjectList(saved, maxOverrides)) {
       const node = validateNodeName(String(item.node));
-      const admission = adminStates.find((state) => state === item.admission);
+      const adminState = adminStates.find((state) => state === item.admission);
       const remaining = parseSavedDuration(item.left);
-      if (node.error !== undefined || admission === undefined) continue;
+      if (node.error !== undefined || adminState === undefined) continue;
       if (item.left !== undefined && remaining === undefined) continue;
       const until = remaining === undefined ? undefined : now + remaining - elapsed;
-      this.#byNode.set(node.value, { admission, until });
+      this.#byNode.set(node.value, { admission: adminState, until });
     }
   }
 }

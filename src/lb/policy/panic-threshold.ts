@@ -1,5 +1,5 @@
 import type { Instant } from "../../base/units.js";
-import type { GuardConfig } from "../config/config.js";
+import type { PoolSafeguardConfig } from "../config/config.js";
 
 /**
  * The minimum number of servers that failures must leave in a pool: a fraction of its peak size
@@ -7,7 +7,7 @@ import type { GuardConfig } from "../config/config.js";
  * failure.
  */
 export class PanicThreshold {
-  readonly #guard: GuardConfig;
+  readonly #guard: PoolSafeguardConfig;
   #current: number;
   /**
    * Total number of graceful departures. Counts are stored with this offset added, so each
@@ -20,7 +20,7 @@ export class PanicThreshold {
    */
   #history: { readonly count: number; readonly until: Instant }[] = [];
 
-  constructor(guard: GuardConfig, current: number) {
+  constructor(guard: PoolSafeguardConfig, current: number) {
     this.#guard = guard;
     this.#current = current;
   }

@@ -6,16 +6,16 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import {
   type ClusterView,
+  type DesiredPool,
+  type DesiredServer,
   isMoreRestricted,
   type MemberRejection,
-  type Pool,
   type PoolHold,
-  type Server,
 } from "../model.js";
 import { hashText } from "../text-hash.js";
-import { oneLine } from "../values.js";
-import { AddressOwners } from "./address-owners.js";
-import { addressKey, buildRoster, PoolCandidates } from "./candidates.js";
+import { sanitizeLine } from "../values.js";
+import { AddressOwnerTracker } from "./address-owners.js";
+import { getAddressKey, indexMembersByName, PoolCandidates } from "./candidates.js";
 import { FlapDamping } from "./damping.js";
 import type {
   HealthCheckResults,
@@ -25,10 +25,10 @@ import type {
 } from "./decision.js";
 import { ExclusivePool } from "./exclusive.js";
 import { AdminOverrides } from "./overrides.js";
-import { addHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
+import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";
-import { type SettleConfig, WarmUp } from "./warm-up.js";
+import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
 
 /** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
 const stateVersion = 1;
@@ -39,13 +39,13 @@ const stateVersion = 1;
  * The policy is deterministic in the view, its state and the time. It reads no clock and does no
  * I/O, and repeating a decision with the same view and time gives the same result.
  */
-export class Policy {
+export class BalancerPolicy {
   readonly #config: BalancerConfig;
-  readonly #settle: SettleConfig;
-  readonly #warmUp: WarmUp;
+  readonly #settle: WarmUpConfig;
+  readonly #warmUp: WarmUpGate;
   readonly #damping: FlapDamping;
   readonly #overrides = new AdminOverrides();
-  readonly #addressOwners = new AddressOwners();
+  readonly #addressOwners = new AddressOwnerTracker();
   readonly #savedState: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
   /** The pool policies in configuration order. Empty before the first decision. */
@@ -64,13 +64,13 @@ export class Policy {
    */
   constructor(
     config: BalancerConfig,
-    settle: SettleConfig,
+    settle: WarmUpConfig,
     savedState?: unknown,
     elapsed: Millis = 0,
   ) {
     this.#config = config;
     this.#settle = settle;
-    this.#warmUp = new WarmUp(settle);
+    this.#warmUp = new WarmUpGate(settle);
     this.#damping = new FlapDamping(config.damping);
     const isCompatible = isObject(savedState) && savedState.version === stateVersion;
     this.#savedState = isCompatible ? savedState : undefined;
@@ -82,10 +82,10 @@ export class Policy {
     this.#warmUp.update(now, view);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
-    const roster = buildRoster(view, this.#addressOwners.update(now, view));
+    const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
-    const pools: Pool[] = [];
+    const pools: DesiredPool[] = [];
     const refused: MemberRejection[] = [];
     const holds: PoolHold[] = [];
     const checkTargets = new Map<string, HealthCheckTarget>();
@@ -103,7 +103,7 @@ export class Policy {
         guard: this.#config.guard,
         settleLimit,
         now,
-        candidates: new PoolCandidates(config, roster),
+        candidates: new PoolCandidates(config, membersByName),
         healthChecks,
         damping: this.#damping,
         overrides: this.#overrides,
@@ -140,8 +140,8 @@ export class Policy {
         return this.#releaseHeld(now, execute.pool);
       case "forgive":
         return this.#damping.clearPenalty(execute.node)
-          ? `${oneLine(execute.node)}: flap penalty cleared`
-          : `${oneLine(execute.node)}: no flap penalty to clear`;
+          ? `${sanitizeLine(execute.node)}: flap penalty cleared`
+          : `${sanitizeLine(execute.node)}: no flap penalty to clear`;
       case "override":
         return this.#overrides.apply(now, execute);
     }
@@ -194,7 +194,7 @@ export class Policy {
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
-    if (!ctx.holds.some(({ kind }) => kind === "warm-up")) addHold(ctx, "warm-up", [], reason);
+    if (!ctx.holds.some(({ kind }) => kind === "warm-up")) addPoolHold(ctx, "warm-up", [], reason);
   }
 
   #createPool(pool: PoolConfig, savedAt: Instant, savedState: unknown): PoolPolicy {
@@ -202,19 +202,19 @@ export class Policy {
     return new SharedPool(new PoolEntries(pool, this.#config.guard, savedAt, savedState));
   }
 
-  #releaseHeld(now: Instant, only: string | undefined): string {
+  #releaseHeld(now: Instant, poolName: string | undefined): string {
     const names = this.#config.pools.map(({ name }) => name);
-    if (only !== undefined && !names.includes(only)) {
+    if (poolName !== undefined && !names.includes(poolName)) {
       const known = names.join(", ");
-      throw new OperatorError(`unknown pool ${oneLine(only, 40)} (available: ${known})`);
+      throw new OperatorError(`unknown pool ${sanitizeLine(poolName, 40)} (available: ${known})`);
     }
     const messages = [...this.#pools].flatMap(([{ name }, pool]) => {
-      const nodes = only === undefined || only === name ? pool.releaseHeld(now) : [];
+      const nodes = poolName === undefined || poolName === name ? pool.releaseHeld(now) : [];
       return nodes.length === 0
         ? []
         : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
-    return messages.length === 0 ? "no servers are held" : oneLine(messages.join("; "), 500);
+    return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
   }
 }
 
@@ -222,19 +222,19 @@ export class Policy {
  * Sorts the servers and keeps the least restricted one per address. Several dead members can share
  * an address, and an action on one would affect them all.
  */
-function dedupeByAddress(servers: Iterable<Server>): readonly Server[] {
+function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServer[] {
   const sorted = [...servers].sort(compareServers);
-  const best = new Map<string, Server>();
+  const best = new Map<string, DesiredServer>();
   for (const server of sorted) {
-    const address = addressKey(server);
+    const address = getAddressKey(server);
     const before = best.get(address);
     if (before === undefined || isMoreRestricted(before, server)) best.set(address, server);
   }
   if (best.size === sorted.length) return sorted;
-  return sorted.filter((server) => best.get(addressKey(server)) === server);
+  return sorted.filter((server) => best.get(getAddressKey(server)) === server);
 }
 
-function compareServers(a: Server, b: Server): number {
+function compareServers(a: DesiredServer, b: DesiredServer): number {
   return compareStrings(a.node, b.node) || compareStrings(a.ip, b.ip) || a.port - b.port;
 }
 
@@ -242,12 +242,12 @@ function compareServers(a: Server, b: Server): number {
  * Hashes the pools, independent of tag order. No value contains a space or newline, so this
  * encoding is as unambiguous as JSON, which is three times slower.
  */
-function computeVersion(pools: readonly Pool[]): string {
+function computeVersion(pools: readonly DesiredPool[]): string {
   const tagCache = new Map<ReadonlyMap<string, string>, string>();
   let text = "";
   for (const { name, servers } of pools) {
     text += `${JSON.stringify(name)}\n`;
-    for (const { node, ip, port, weight, admission, cause, tags } of servers) {
+    for (const { node, ip, port, weight, admission: adminState, cause, tags } of servers) {
       let tagText = tagCache.get(tags);
       if (tagText === undefined) {
         tagText = Array.from(tags, (pair) => pair.join("="))
@@ -255,7 +255,7 @@ function computeVersion(pools: readonly Pool[]): string {
           .join(" ");
         tagCache.set(tags, tagText);
       }
-      text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${tagText}\n`;
+      text += `${node} ${ip} ${port} ${weight} ${adminState} ${cause} ${tagText}\n`;
     }
   }
   return hashText(text).slice(0, 12);

@@ -1,21 +1,26 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { GuardConfig, PoolConfig, ProbeConfig } from "../config/config.js";
-import type { AdminState, AdminStateCause, PoolHold, Server } from "../model.js";
-import type { Candidate, Endpoint, PoolCandidates, RequestedState } from "./candidates.js";
+import type { HealthCheckConfig, PoolConfig, PoolSafeguardConfig } from "../config/config.js";
+import type { AdminState, AdminStateCause, DesiredServer, PoolHold } from "../model.js";
+import type {
+  PoolCandidate,
+  PoolCandidates,
+  RequestedServerState,
+  ServiceEndpoint,
+} from "./candidates.js";
 import type { FlapDamping } from "./damping.js";
 import {
+  getHealthCheckKey,
   type HealthCheckResult,
   type HealthCheckResults,
   type HealthCheckTarget,
-  healthCheckKey,
 } from "./decision.js";
 import type { AdminOverrides } from "./overrides.js";
 
 /** The inputs and outputs of one policy decision for one pool. */
 export interface PoolContext {
   readonly pool: PoolConfig;
-  readonly guard: GuardConfig;
+  readonly guard: PoolSafeguardConfig;
   /**
    * Time for which a pool must be back above its panic threshold, with stable membership, before
    * its held servers are removed.
@@ -39,7 +44,7 @@ export interface PoolContext {
   readonly restoreGraceUntil: Instant;
 
   /** The desired servers by key, in no particular order. */
-  readonly servers: Map<string, Server>;
+  readonly servers: Map<string, DesiredServer>;
   readonly holds: PoolHold[];
   /** The requested health checks, by {@link getHealthCheckKey}. */
   readonly checkTargets: Map<string, HealthCheckTarget>;
@@ -63,21 +68,21 @@ export interface PoolPolicy {
 }
 
 /** Adds a server to the pool's desired state. */
-export function addServer(
+export function addDesiredServer(
   ctx: PoolContext,
-  endpoint: Endpoint,
-  admission: AdminState,
+  endpoint: ServiceEndpoint,
+  adminState: AdminState,
   cause: AdminStateCause,
 ): void {
   const { key, node, ip, port, weight, tags } = endpoint;
-  ctx.servers.set(key, { node, ip, port, weight, tags, admission, cause });
+  ctx.servers.set(key, { node, ip, port, weight, tags, admission: adminState, cause });
 }
 
 /** Records a hold, which tells the operator why `servers` do not follow cluster membership. */
-export function addHold(
+export function addPoolHold(
   ctx: PoolContext,
   kind: PoolHold["kind"],
-  servers: readonly Endpoint[],
+  servers: readonly ServiceEndpoint[],
   reason: string,
   until?: Instant,
 ): void {
@@ -86,10 +91,10 @@ export function addHold(
 }
 
 /** Returns a member's requested state with any operator override applied. */
-export function effectiveState(
+export function getEffectiveState(
   { overrides }: PoolContext,
-  { node, requestedState }: Candidate,
-): RequestedState {
+  { node, requestedState }: PoolCandidate,
+): RequestedServerState {
   const override = overrides.get(node);
   if (override === undefined) return requestedState;
   if (override === "ready") return "ready";
@@ -99,9 +104,9 @@ export function effectiveState(
 /**
  * Returns the health check target for an endpoint, or undefined if the pool has no health check.
  */
-export function healthCheckTarget(
+export function getHealthCheckTarget(
   { pool }: PoolContext,
-  { ip, port }: Endpoint,
+  { ip, port }: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
   return pool.probe && { pool: pool.name, ip, port, probe: pool.probe };
 }
@@ -110,23 +115,23 @@ export function healthCheckTarget(
  * Requests a health check and returns its latest result. The check repeats until a decision no
  * longer requests it.
  */
-export function healthCheck(
+export function requestHealthCheck(
   ctx: PoolContext,
   target: HealthCheckTarget | undefined,
 ): HealthCheckResult {
   if (target === undefined) return "unknown";
-  ctx.checkTargets.set(healthCheckKey(target), target);
+  ctx.checkTargets.set(getHealthCheckKey(target), target);
   return ctx.healthChecks.result(target);
 }
 
 /** Returns how long a pool waits for a health check result before deciding without it. */
-export function healthCheckTimeout({ timeout, tries }: ProbeConfig): Millis {
+export function getHealthCheckTimeout({ timeout, tries }: HealthCheckConfig): Millis {
   return timeout * tries + 1_000;
 }
 
 /**
  * Returns how long a dead server stays listed as out, which is long enough to close its sessions.
  */
-export function removalDelay({ drainLimit }: PoolConfig): Millis {
+export function getServerRemovalDelay({ drainLimit }: PoolConfig): Millis {
   return Math.max(drainLimit, 10_000);
 }

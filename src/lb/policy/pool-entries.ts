@@ -1,10 +1,10 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { GuardConfig, PoolConfig } from "../config/config.js";
-import type { Candidate, Endpoint } from "./candidates.js";
+import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
+import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import { PanicThreshold } from "./panic-threshold.js";
-import { effectiveState, type PoolContext, removalDelay } from "./pool-context.js";
+import { getEffectiveState, getServerRemovalDelay, type PoolContext } from "./pool-context.js";
 import {
   parseObjectList,
   parseSavedDuration,
@@ -45,7 +45,7 @@ interface DownState {
 
 /** Policy state of a server that is in the pool or was recently. */
 export class PoolEntry {
-  endpoint: Endpoint;
+  endpoint: ServiceEndpoint;
   /**
    * Whether the server was ever in the pool. False if its member had already failed when we first
    * saw it.
@@ -67,21 +67,21 @@ export class PoolEntry {
   checkFailed = false;
   /** Whether an operator override forces the server to be ready. */
   forced = false;
-  loss: DownState | undefined;
+  downState: DownState | undefined;
 
-  constructor({ probe }: PoolConfig, endpoint: Endpoint) {
+  constructor({ probe }: PoolConfig, endpoint: ServiceEndpoint) {
     this.endpoint = endpoint;
     this.admitted = probe === undefined;
   }
 }
 
-export type DownServer = PoolEntry & { readonly loss: DownState };
+export type DownPoolEntry = PoolEntry & { readonly downState: DownState };
 
 /**
  * Failures within this window count as one incident. When the panic threshold is reached, servers
  * that failed earlier in the same incident are returned to rotation too.
  */
-export const incidentWindow: Millis = 60_000;
+export const failureIncidentWindow: Millis = 60_000;
 
 /**
  * Tracks a pool's servers across decisions. It holds one entry per candidate, plus entries for held
@@ -95,20 +95,20 @@ export class PoolEntries {
   readonly #byKey = new Map<string, PoolEntry>();
 
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
-  constructor(pool: PoolConfig, guard: GuardConfig, savedAt: Instant, saved: unknown) {
+  constructor(pool: PoolConfig, guard: PoolSafeguardConfig, savedAt: Instant, saved: unknown) {
     this.#window = guard.window;
     for (const item of parseObjectList(saved, 2 * pool.maxServers)) {
       const endpoint = parseSavedEndpoint(item);
       if (endpoint === undefined) continue;
       const entry = new PoolEntry(pool, endpoint);
       this.#byKey.set(endpoint.key, entry);
-      entry.loss = parseDownState(item.loss, savedAt);
+      entry.downState = parseDownState(item.loss, savedAt);
       entry.seenSinceStart = false;
       entry.listed = true;
       if (item.admitted === true) entry.admitted = true;
       if (typeof item.mark === "string") entry.fingerprint = item.mark;
     }
-    const counted = this.all().filter(({ loss }) => loss?.phase !== "released");
+    const counted = this.all().filter(({ downState }) => downState?.phase !== "released");
     this.panicThreshold = new PanicThreshold(guard, counted.length);
   }
 
@@ -120,8 +120,8 @@ export class PoolEntries {
    * Returns the servers that are down but that a safeguard, such as the panic threshold, keeps in
    * rotation.
    */
-  held(): DownServer[] {
-    return this.all().filter((entry): entry is DownServer => entry.loss?.phase === "held");
+  held(): DownPoolEntry[] {
+    return this.all().filter((entry): entry is DownPoolEntry => entry.downState?.phase === "held");
   }
 
   /**
@@ -144,9 +144,10 @@ export class PoolEntries {
 
   /** Removes a server that left gracefully, which does not count as a failure. */
   removeGracefully(now: Instant, entry: PoolEntry): void {
-    const { loss, wasInPool } = entry;
+    const { downState, wasInPool } = entry;
     const isCounted =
-      loss?.phase !== "released" || (!loss.final && loss.releasedAt + this.#window > now);
+      downState?.phase !== "released" ||
+      (!downState.final && downState.releasedAt + this.#window > now);
     if (wasInPool && isCounted) this.panicThreshold.recordDeparture();
     this.#byKey.delete(entry.endpoint.key);
   }
@@ -154,17 +155,17 @@ export class PoolEntries {
   serialize(now: Instant): unknown {
     return this.all()
       .filter(({ wasInPool }) => wasInPool)
-      .map(({ endpoint, admitted, loss, fingerprint }) => {
+      .map(({ endpoint, admitted, downState, fingerprint }) => {
         const savedEntry = { ...serializeEndpoint(endpoint), admitted, mark: fingerprint };
-        if (loss === undefined) return savedEntry;
-        const { reason, phase, checkFailed, orphaned, final } = loss;
+        if (downState === undefined) return savedEntry;
+        const { reason, phase, checkFailed, orphaned, final } = downState;
         const savedLoss = { reason, phase, confirmed: checkFailed, orphaned, final };
         return {
           ...savedEntry,
           loss: {
             ...savedLoss,
-            ago: now - loss.at,
-            releasedAgo: Math.max(0, now - loss.releasedAt),
+            ago: now - downState.at,
+            releasedAgo: Math.max(0, now - downState.releasedAt),
           },
         };
       });
@@ -172,25 +173,25 @@ export class PoolEntries {
 
   #updatePresent(
     entry: PoolEntry,
-    candidate: Candidate,
+    candidate: PoolCandidate,
     ctx: PoolContext,
     departing: PoolEntry[],
   ): void {
     entry.seenSinceStart = true;
     entry.forced = ctx.overrides.get(entry.endpoint.node) === "ready";
-    switch (effectiveState(ctx, candidate)) {
+    switch (getEffectiveState(ctx, candidate)) {
       case "ready":
         entry.endpoint = candidate;
         entry.wasInPool = true;
         if (!candidate.suspected) entry.checkFailed = false;
         // A released server must pass a health check again. A held server never left rotation.
-        if (entry.loss?.phase === "released") entry.admitted = ctx.pool.probe === undefined;
-        entry.loss = undefined;
+        if (entry.downState?.phase === "released") entry.admitted = ctx.pool.probe === undefined;
+        entry.downState = undefined;
         return;
       case "failed":
         markDown(entry, ctx.now, "failed");
-        if (candidate.evicted && entry.loss?.final === false)
-          releaseServer(entry.loss, ctx.now, true);
+        if (candidate.evicted && entry.downState?.final === false)
+          markServerReleased(entry.downState, ctx.now, true);
         return;
       case "left":
         departing.push(entry);
@@ -202,7 +203,7 @@ export class PoolEntries {
 
   #updateAbsent(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
     const { now, candidates } = ctx;
-    const { endpoint, loss } = entry;
+    const { endpoint, downState } = entry;
     const isTaken = candidates.isAddressTaken(endpoint);
     const absence = isTaken ? "replaced" : candidates.absenceReason(endpoint.node);
     if (absence !== "vanished") entry.seenSinceStart = true;
@@ -212,9 +213,9 @@ export class PoolEntries {
         return;
       case "moved":
         // A new address is a new server. The old one drains unless it had already failed.
-        if (loss?.reason !== "failed") this.removeGracefully(now, entry);
-        else if (loss.phase === "released") loss.final = true;
-        else releaseServer(loss, now, true);
+        if (downState?.reason !== "failed") this.removeGracefully(now, entry);
+        else if (downState.phase === "released") downState.final = true;
+        else markServerReleased(downState, now, true);
         return;
       case "left":
       case "unmatched":
@@ -231,22 +232,24 @@ export class PoolEntries {
   }
 
   #updateVanished(entry: PoolEntry, { restoreGraceUntil, now }: PoolContext): void {
-    const { seenSinceStart, loss } = entry;
+    const { seenSinceStart, downState } = entry;
     // The cluster has reaped a member that failed long ago, so the entry can be removed.
-    const isReaped = seenSinceStart ? loss?.reason === "failed" : loss?.phase === "released";
+    const isReaped = seenSinceStart
+      ? downState?.reason === "failed"
+      : downState?.phase === "released";
     if (isReaped) this.removeGracefully(now, entry);
     else if (seenSinceStart) markDown(entry, now, "vanished");
     else {
       entry.seenSinceStart = now >= restoreGraceUntil;
-      entry.loss = {
-        ...newDownState("vanished", now),
+      entry.downState = {
+        ...createDownState("vanished", now),
         phase: entry.seenSinceStart ? "fresh" : "held",
       };
     }
   }
 
-  #addEntry(candidate: Candidate, ctx: PoolContext): void {
-    const requested = effectiveState(ctx, candidate);
+  #addEntry(candidate: PoolCandidate, ctx: PoolContext): void {
+    const requested = getEffectiveState(ctx, candidate);
     if (requested !== "ready" && requested !== "failed") return;
     const entry = new PoolEntry(ctx.pool, candidate);
     this.#byKey.set(candidate.key, entry);
@@ -254,8 +257,8 @@ export class PoolEntries {
     entry.forced = ctx.overrides.get(candidate.node) === "ready";
     if (requested === "ready") return;
     entry.wasInPool = false;
-    entry.loss = {
-      ...newDownState("failed", ctx.now),
+    entry.downState = {
+      ...createDownState("failed", ctx.now),
       phase: "released",
       final: true,
       counted: true,
@@ -263,30 +266,31 @@ export class PoolEntries {
   }
 
   #pruneReleased(ctx: PoolContext): void {
-    const retention = Math.max(incidentWindow, removalDelay(ctx.pool));
-    for (const [key, { loss }] of this.#byKey) {
-      if (loss?.phase !== "released" || ctx.now < loss.releasedAt + retention) continue;
+    const retention = Math.max(failureIncidentWindow, getServerRemovalDelay(ctx.pool));
+    for (const [key, { downState }] of this.#byKey) {
+      if (downState?.phase !== "released" || ctx.now < downState.releasedAt + retention) continue;
       // Keep the entry while the member is a candidate, or it would be listed as out again.
       if (!ctx.candidates.byKey.has(key)) this.#byKey.delete(key);
     }
   }
 }
 
-export const isServerDown = (entry: PoolEntry): entry is DownServer => entry.loss !== undefined;
+export const isServerDown = (entry: PoolEntry): entry is DownPoolEntry =>
+  entry.downState !== undefined;
 
-export const getEndpoint = ({ endpoint }: PoolEntry): Endpoint => endpoint;
+export const getEntryEndpoint = ({ endpoint }: PoolEntry): ServiceEndpoint => endpoint;
 
-export function compareByKey(a: PoolEntry, b: PoolEntry): number {
+export function compareEntriesByKey(a: PoolEntry, b: PoolEntry): number {
   return compareStrings(a.endpoint.key, b.endpoint.key);
 }
 
-export function releaseServer(loss: DownState, now: Instant, final: boolean): void {
-  loss.phase = "released";
-  loss.releasedAt = now;
-  if (final) loss.final = true;
+export function markServerReleased(downState: DownState, now: Instant, final: boolean): void {
+  downState.phase = "released";
+  downState.releasedAt = now;
+  if (final) downState.final = true;
 }
 
-export function newDownState(reason: DownState["reason"], now: Instant): DownState {
+export function createDownState(reason: DownState["reason"], now: Instant): DownState {
   return {
     reason,
     at: now,
@@ -300,9 +304,10 @@ export function newDownState(reason: DownState["reason"], now: Instant): DownSta
 }
 
 function markDown(entry: PoolEntry, now: Instant, reason: DownState["reason"]): void {
-  if (entry.loss === undefined)
-    entry.loss = { ...newDownState(reason, now), checkFailed: entry.checkFailed };
-  else if (entry.loss.reason !== "left" || reason === "failed") entry.loss.reason = reason;
+  if (entry.downState === undefined)
+    entry.downState = { ...createDownState(reason, now), checkFailed: entry.checkFailed };
+  else if (entry.downState.reason !== "left" || reason === "failed")
+    entry.downState.reason = reason;
 }
 
 function parseDownState(item: unknown, savedAt: Instant): DownState | undefined {

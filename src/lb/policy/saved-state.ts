@@ -1,8 +1,8 @@
 import { asNumberInRange, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
-import { serverKey } from "../model.js";
-import { filterTemplateTags, parseServerValues, validateNodeName } from "../values.js";
-import type { Endpoint } from "./candidates.js";
+import { getServerKey } from "../model.js";
+import { filterTemplateTags, parseAddressAndWeight, validateNodeName } from "../values.js";
+import type { ServiceEndpoint } from "./candidates.js";
 
 // Helpers for the policy state that persists across restarts. Saved state is validated like
 // untrusted input.
@@ -18,17 +18,17 @@ export function parseSavedDuration(saved: unknown): Millis | undefined {
   return asNumberInRange(saved, 0, Number.MAX_SAFE_INTEGER);
 }
 
-export function serializeEndpoint({ node, ip, port, weight, tags }: Endpoint) {
+export function serializeEndpoint({ node, ip, port, weight, tags }: ServiceEndpoint) {
   return { node, ip, port, weight, tags: Object.fromEntries(tags) };
 }
 
-export function parseSavedEndpoint(item: unknown): Endpoint | undefined {
+export function parseSavedEndpoint(item: unknown): ServiceEndpoint | undefined {
   if (!isObject(item)) return undefined;
   const node = validateNodeName(String(item.node)).value;
-  const values = parseServerValues(item);
+  const values = parseAddressAndWeight(item);
   if (node === undefined || values === undefined) return undefined;
   const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
   const stringTags = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
   const server = { node, ...values };
-  return { key: serverKey(server), ...server, tags: filterTemplateTags(new Map(stringTags)) };
+  return { key: getServerKey(server), ...server, tags: filterTemplateTags(new Map(stringTags)) };
 }

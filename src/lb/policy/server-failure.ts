@@ -1,11 +1,11 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  healthCheck,
-  healthCheckTarget,
-  healthCheckTimeout,
+  getHealthCheckTarget,
+  getHealthCheckTimeout,
   type PoolContext,
+  requestHealthCheck,
 } from "./pool-context.js";
-import type { DownServer } from "./pool-entries.js";
+import type { DownPoolEntry } from "./pool-entries.js";
 
 // Decides whether the server of a member that gossip reports as failed is really dead.
 //
@@ -35,23 +35,23 @@ const reconnectGrace: Millis = seconds(3);
  * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
  * servers of the pool.
  */
-export function isFailedButHealthy(
+export function evaluateDispute(
   ctx: PoolContext,
-  entry: DownServer,
-  held: readonly DownServer[],
+  entry: DownPoolEntry,
+  held: readonly DownPoolEntry[],
 ): boolean {
-  const deadline = entry.loss.at + ctx.guard.disputeLimit;
+  const deadline = entry.downState.at + ctx.guard.disputeLimit;
   const isExpired = ctx.now >= deadline;
-  if (isExpired && entry.loss.phase !== "held") return false;
+  if (isExpired && entry.downState.phase !== "held") return false;
   updateDownState(ctx, entry, held);
-  if (isExpired || !passesHealthChecks(ctx, entry)) return false;
+  if (isExpired || !hasPassedAllHealthChecks(ctx, entry)) return false;
   ctx.deadlines.push(deadline);
   return true;
 }
 
 /** Returns true if the service has passed every health check since its member failed. */
-export function passesHealthChecks(ctx: PoolContext, entry: DownServer): boolean {
-  const { orphaned, checkFailed } = entry.loss;
+export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry): boolean {
+  const { orphaned, checkFailed } = entry.downState;
   if (!isHealthChecked(ctx, entry) || ctx.isolated || checkFailed || orphaned) return false;
   return checkAddress(ctx, entry) === "service";
 }
@@ -63,38 +63,44 @@ export function passesHealthChecks(ctx: PoolContext, entry: DownServer): boolean
  */
 export function mayBeFalsePositive(
   { guard, isolated, now }: PoolContext,
-  { loss }: DownServer,
+  { downState }: DownPoolEntry,
   healthy: number,
 ): boolean {
   // A server that was confirmed down and removed comes back only when its member rejoins.
-  if (loss.final || (loss.checkFailed && loss.phase === "released")) return false;
+  if (downState.final || (downState.checkFailed && downState.phase === "released")) return false;
   if (isolated || healthy < Math.max(1, guard.minServers)) return true;
   // A member that has been absent from the cluster for the whole guard window is gone.
-  if (loss.reason === "vanished" && now >= loss.at + guard.window) return false;
-  return !loss.checkFailed;
+  if (downState.reason === "vanished" && now >= downState.at + guard.window) return false;
+  return !downState.checkFailed;
 }
 
 /**
  * Returns the time until which a failed server that is out of rotation keeps its sessions, because
  * its service may still be up. Returns undefined if they should be closed now.
  */
-export function drainDeadline(
+export function getDrainDeadline(
   ctx: PoolContext,
-  { loss, wasInPool }: DownServer,
+  { downState, wasInPool }: DownPoolEntry,
 ): Instant | undefined {
-  if (!wasInPool || loss.final || loss.checkFailed) return undefined;
+  if (!wasInPool || downState.final || downState.checkFailed) return undefined;
   const { guard, now, pool } = ctx;
-  const limit = loss.at + guard.disputeLimit;
-  const end = pool.probe ? Math.min(loss.releasedAt + healthCheckTimeout(pool.probe), limit) : now;
-  return now < end || loss.orphaned ? end : undefined;
+  const limit = downState.at + guard.disputeLimit;
+  const end = pool.probe
+    ? Math.min(downState.releasedAt + getHealthCheckTimeout(pool.probe), limit)
+    : now;
+  return now < end || downState.orphaned ? end : undefined;
 }
 
-function updateDownState(ctx: PoolContext, entry: DownServer, held: readonly DownServer[]): void {
-  const { loss } = entry;
+function updateDownState(
+  ctx: PoolContext,
+  entry: DownPoolEntry,
+  held: readonly DownPoolEntry[],
+): void {
+  const { downState } = entry;
   if (!isHealthChecked(ctx, entry)) return;
   if (ctx.isolated) {
     // An isolated agent cannot reach any service either, so failed checks prove nothing.
-    loss.checkFailed = false;
+    downState.checkFailed = false;
     return;
   }
   const verdict = checkAddress(ctx, entry);
@@ -103,32 +109,34 @@ function updateDownState(ctx: PoolContext, entry: DownServer, held: readonly Dow
     ctx.deadlines.push(graceEnd);
     return;
   }
-  if (verdict === "silent") loss.checkFailed = true;
-  if (verdict === "stranger") loss.orphaned = true;
-  if (!loss.checkFailed || verdict === "silent" || verdict === "unknown") return;
+  if (verdict === "silent") downState.checkFailed = true;
+  if (verdict === "stranger") downState.orphaned = true;
+  if (!downState.checkFailed || verdict === "silent" || verdict === "unknown") return;
   // If several servers are held, a partition may have healed and their agents will return too, so
   // do not finalise the failure.
   const isOnlyHeld = held.every((heldEntry) => heldEntry === entry);
-  if (loss.phase !== "held" || verdict === "stranger" || isOnlyHeld) loss.final = true;
+  if (downState.phase !== "held" || verdict === "stranger" || isOnlyHeld) downState.final = true;
 }
 
 function checkAddress(
   ctx: PoolContext,
-  { endpoint, loss, fingerprint }: DownServer,
+  { endpoint, downState, fingerprint }: DownPoolEntry,
 ): AddressVerdict {
-  const target = healthCheckTarget(ctx, endpoint);
-  const result = healthCheck(ctx, target);
+  const target = getHealthCheckTarget(ctx, endpoint);
+  const result = requestHealthCheck(ctx, target);
   if (target === undefined || result === "unknown") return "unknown";
   if (result === "no") return "silent";
   const currentFingerprint = ctx.healthChecks.fingerprint?.(target);
   if (fingerprint !== undefined && currentFingerprint && fingerprint !== currentFingerprint)
     return "stranger";
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
-  if (!loss.checkFailed || port === undefined) return "service";
+  if (!downState.checkFailed || port === undefined) return "service";
   const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
-  return healthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no" ? "stranger" : "service";
+  return requestHealthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no"
+    ? "stranger"
+    : "service";
 }
 
-function isHealthChecked({ pool }: PoolContext, { loss, wasInPool }: DownServer): boolean {
-  return pool.probe !== undefined && loss.reason === "failed" && wasInPool && !loss.final;
+function isHealthChecked({ pool }: PoolContext, { downState, wasInPool }: DownPoolEntry): boolean {
+  return pool.probe !== undefined && downState.reason === "failed" && wasInPool && !downState.final;
 }

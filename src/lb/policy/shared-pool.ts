@@ -2,19 +2,19 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { pluralize } from "../../base/phrases.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type PoolSnapshot } from "./admin-states.js";
-import { addHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
+import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import {
-  compareByKey,
-  type DownServer,
-  getEndpoint,
-  incidentWindow,
+  compareEntriesByKey,
+  createDownState,
+  type DownPoolEntry,
+  failureIncidentWindow,
+  getEntryEndpoint,
   isServerDown,
-  newDownState,
+  markServerReleased,
   type PoolEntries,
   type PoolEntry,
-  releaseServer,
 } from "./pool-entries.js";
-import { isFailedButHealthy, mayBeFalsePositive, passesHealthChecks } from "./server-failure.js";
+import { evaluateDispute, hasPassedAllHealthChecks, mayBeFalsePositive } from "./server-failure.js";
 
 /**
  * The policy for a pool with any number of ready servers.
@@ -51,10 +51,10 @@ export class SharedPool implements PoolPolicy {
     this.#reportHolds(ctx, present);
     const hasReadyServer = assignAdminStates(ctx, entries, snapshot);
     entries.listed = new Set(ctx.servers.keys());
-    for (const { endpoint, loss } of down) {
-      if (loss.counted || loss.phase !== "released") continue;
-      loss.counted = true;
-      if (loss.reason !== "refused") ctx.flapped.add(endpoint.node);
+    for (const { endpoint, downState } of down) {
+      if (downState.counted || downState.phase !== "released") continue;
+      downState.counted = true;
+      if (downState.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
     return hasReadyServer;
   }
@@ -62,9 +62,10 @@ export class SharedPool implements PoolPolicy {
   releaseHeld(now: Instant): readonly string[] {
     const held = this.#entries.held();
     for (const entry of held) {
-      const { loss } = entry;
+      const { downState } = entry;
       entry.seenSinceStart = true;
-      if (loss.reason === "failed" || loss.reason === "refused") releaseServer(loss, now, true);
+      if (downState.reason === "failed" || downState.reason === "refused")
+        markServerReleased(downState, now, true);
       else this.#entries.removeGracefully(now, entry);
     }
     this.#entries.panicThreshold.reset(
@@ -80,19 +81,19 @@ export class SharedPool implements PoolPolicy {
   #takeSnapshot(ctx: PoolContext, departing: ReadonlySet<PoolEntry>): PoolSnapshot {
     const held = this.#entries.held();
     const alive: PoolEntry[] = [];
-    const disputed: DownServer[] = [];
-    const down: DownServer[] = [];
+    const disputed: DownPoolEntry[] = [];
+    const down: DownPoolEntry[] = [];
     for (const entry of this.#entries.all()) {
       if (departing.has(entry)) continue;
       if (!isServerDown(entry)) alive.push(entry);
-      else if (isFailedButHealthy(ctx, entry, held)) {
+      else if (evaluateDispute(ctx, entry, held)) {
         disputed.push(entry);
         // Once the dispute ends, the failure is evaluated like any other.
-        entry.loss.phase = "fresh";
-      } else if (entry.wasInPool && entry.loss.reason !== "left" && !isAwaitingRejoin(entry))
+        entry.downState.phase = "fresh";
+      } else if (entry.wasInPool && entry.downState.reason !== "left" && !isAwaitingRejoin(entry))
         down.push(entry);
     }
-    alive.sort(compareByKey);
+    alive.sort(compareEntriesByKey);
     return { alive, disputed, down, present: alive.length + disputed.length };
   }
 
@@ -102,22 +103,25 @@ export class SharedPool implements PoolPolicy {
    */
   #evaluateFailures(ctx: PoolContext, { down, present }: PoolSnapshot): boolean {
     const { isolated, now } = ctx;
-    const healthy = present + down.filter((entry) => passesHealthChecks(ctx, entry)).length;
+    const healthy = present + down.filter((entry) => hasPassedAllHealthChecks(ctx, entry)).length;
     const unconfirmed = new Set(down.filter((entry) => mayBeFalsePositive(ctx, entry, healthy)));
-    const unreleased = [...unconfirmed].filter(({ loss }) => loss.phase !== "released").length;
+    const unreleased = [...unconfirmed].filter(
+      ({ downState }) => downState.phase !== "released",
+    ).length;
     // Include members that just joined, or evaluating the same view again would give a different
     // result.
     const isPanicking =
       isolated || present < this.#entries.panicThreshold.valueAt(now, present + unreleased);
-    const hasNewFailure = [...unconfirmed].some(({ loss }) => loss.phase === "fresh");
+    const hasNewFailure = [...unconfirmed].some(({ downState }) => downState.phase === "fresh");
     for (const entry of down) {
-      const { loss } = entry;
-      const isSameIncident = (hasNewFailure || isolated) && now < loss.at + incidentWindow;
+      const { downState } = entry;
+      const isSameIncident =
+        (hasNewFailure || isolated) && now < downState.at + failureIncidentWindow;
       if (!unconfirmed.has(entry)) {
-        if (loss.phase !== "released") releaseServer(loss, now, false);
+        if (downState.phase !== "released") markServerReleased(downState, now, false);
       } else if (!isPanicking) {
-        if (loss.phase === "fresh") releaseServer(loss, now, false);
-      } else if (loss.phase !== "released" || isSameIncident) loss.phase = "held";
+        if (downState.phase === "fresh") markServerReleased(downState, now, false);
+      } else if (downState.phase !== "released" || isSameIncident) downState.phase = "held";
     }
     return isPanicking;
   }
@@ -127,8 +131,8 @@ export class SharedPool implements PoolPolicy {
     const held = this.#entries.held();
     const capacity = Math.max(1, pool.maxServers - present);
     if (held.length <= capacity) return;
-    held.sort((a, b) => a.loss.at - b.loss.at || compareByKey(a, b));
-    for (const { loss } of held.slice(0, -capacity)) releaseServer(loss, now, true);
+    held.sort((a, b) => a.downState.at - b.downState.at || compareEntriesByKey(a, b));
+    for (const { downState } of held.slice(0, -capacity)) markServerReleased(downState, now, true);
   }
 
   /**
@@ -140,13 +144,13 @@ export class SharedPool implements PoolPolicy {
     { down, present }: PoolSnapshot,
     isPanicking: boolean,
   ): void {
-    const held = down.filter(({ loss }) => loss.phase === "held");
+    const held = down.filter(({ downState }) => downState.phase === "held");
     const counts = `${present} ${held.length}`;
     if (isPanicking || held.length === 0) this.#recovery = undefined;
     else if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
     if (this.#recovery === undefined || now < this.#recovery.end) return;
     this.#recovery = undefined;
-    for (const { loss } of held) releaseServer(loss, now, false);
+    for (const { downState } of held) markServerReleased(downState, now, false);
   }
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
@@ -155,24 +159,27 @@ export class SharedPool implements PoolPolicy {
     departing: readonly PoolEntry[],
     present: number,
   ): void {
-    const retained = this.#entries.all().filter(({ loss }) => loss?.reason === "left");
+    const retained = this.#entries.all().filter(({ downState }) => downState?.reason === "left");
     const leaving = [...new Set([...retained, ...departing])];
     const keepsOne = present === 0 && this.#countHeldFailures() === 0 && !guard.allowEmpty;
     const [last] = (keepsOne ? leaving : [])
-      .filter(({ loss, wasInPool }) => wasInPool && (loss === undefined || loss.phase === "held"))
-      .sort((a, b) => retentionPriority(b) - retentionPriority(a) || compareByKey(a, b));
+      .filter(
+        ({ downState, wasInPool }) =>
+          wasInPool && (downState === undefined || downState.phase === "held"),
+      )
+      .sort((a, b) => retentionPriority(b) - retentionPriority(a) || compareEntriesByKey(a, b));
     for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
     if (last === undefined) return;
-    last.loss = {
-      ...newDownState("left", now),
-      at: last.loss?.at ?? now,
+    last.downState = {
+      ...createDownState("left", now),
+      at: last.downState?.at ?? now,
       phase: "held",
       counted: true,
     };
   }
 
   #countHeldFailures(): number {
-    return this.#entries.held().filter(({ loss }) => loss.reason !== "left").length;
+    return this.#entries.held().filter(({ downState }) => downState.reason !== "left").length;
   }
 
   /** Reports why down servers are still in rotation and when that may end. */
@@ -182,33 +189,35 @@ export class SharedPool implements PoolPolicy {
     const held = this.#entries.held();
     if (held.length === 0) return;
     deadlines.push(panicThreshold.nextChange(now));
-    const restored = held.filter(isAwaitingRejoin).map(getEndpoint);
+    const restored = held.filter(isAwaitingRejoin).map(getEntryEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
       const reason = "keeping servers from before the restart until their members are rediscovered";
-      addHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
+      addPoolHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
-    const left = held.filter(({ loss }) => loss.reason === "left").map(getEndpoint);
+    const left = held.filter(({ downState }) => downState.reason === "left").map(getEntryEndpoint);
     if (left.length > 0) {
       const reason =
         'all members have left; keeping the last servers until a member joins or you run "gossipd lb accept" (set allow_empty to allow an empty pool)';
-      addHold(ctx, "last server", left, reason);
+      addPoolHold(ctx, "last server", left, reason);
     }
-    const failed = held.filter((entry) => !isAwaitingRejoin(entry) && entry.loss.reason !== "left");
+    const failed = held.filter(
+      (entry) => !isAwaitingRejoin(entry) && entry.downState.reason !== "left",
+    );
     if (failed.length === 0) return;
-    for (const { loss } of failed) {
-      if (loss.reason === "vanished") deadlines.push(loss.at + guard.window);
+    for (const { downState } of failed) {
+      if (downState.reason === "vanished") deadlines.push(downState.at + guard.window);
     }
     deadlines.push(this.#recovery?.end);
-    const endpoints = failed.map(getEndpoint);
+    const endpoints = failed.map(getEntryEndpoint);
     const releaseCondition =
       'until they recover or leave, enough other members join, or you run "gossipd lb accept"';
     if (ctx.isolated) {
       const reason =
         "this node cannot reach any other member; keeping all servers because its view of the cluster may be wrong";
-      addHold(ctx, "isolated", endpoints, reason);
+      addPoolHold(ctx, "isolated", endpoints, reason);
     } else if (present === 0 && endpoints.length === 1) {
-      addHold(
+      addPoolHold(
         ctx,
         "last server",
         endpoints,
@@ -217,10 +226,10 @@ export class SharedPool implements PoolPolicy {
     } else if (this.#recovery !== undefined) {
       const reason =
         "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";
-      addHold(ctx, "mass loss", endpoints, reason, this.#recovery.end);
+      addPoolHold(ctx, "mass loss", endpoints, reason, this.#recovery.end);
     } else {
       const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present}, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
-      addHold(ctx, "mass loss", endpoints, reason);
+      addPoolHold(ctx, "mass loss", endpoints, reason);
     }
   }
 }
@@ -228,15 +237,15 @@ export class SharedPool implements PoolPolicy {
 /**
  * Returns true for a server restored after a restart whose member the cluster has not reported yet.
  */
-function isAwaitingRejoin({ seenSinceStart, loss }: DownServer): boolean {
-  return !seenSinceStart && loss.reason === "vanished" && loss.phase === "held";
+function isAwaitingRejoin({ seenSinceStart, downState }: DownPoolEntry): boolean {
+  return !seenSinceStart && downState.reason === "vanished" && downState.phase === "held";
 }
 
 /**
  * Ranks the departing servers to choose the one that a pool keeps as its last. The server that is
  * already being kept ranks highest, followed by one that has not failed.
  */
-function retentionPriority({ loss }: PoolEntry): number {
-  if (loss?.reason === "left") return 2;
-  return loss === undefined ? 1 : 0;
+function retentionPriority({ downState }: PoolEntry): number {
+  if (downState?.reason === "left") return 2;
+  return downState === undefined ? 1 : 0;
 }

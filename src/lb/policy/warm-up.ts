@@ -6,14 +6,14 @@ import type { ClusterView } from "../model.js";
  * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not
  * wait.
  */
-export type SettleConfig = Pick<LbConfig, "settleTime" | "settleLimit">;
+export type WarmUpConfig = Pick<LbConfig, "settleTime" | "settleLimit">;
 
 /**
  * Delays all changes after startup until the agent has joined and membership is stable, because a
  * new process starts with no members.
  */
-export class WarmUp {
-  readonly #config: SettleConfig;
+export class WarmUpGate {
+  readonly #config: WarmUpConfig;
   #start: Instant | undefined;
   #stableSince = 0;
   #joined = false;
@@ -22,7 +22,7 @@ export class WarmUp {
   /** Time at which the warm-up ended, or undefined while it lasts. */
   endedAt: Instant | undefined;
 
-  constructor(config: SettleConfig) {
+  constructor(config: WarmUpConfig) {
     this.#config = config;
   }
 

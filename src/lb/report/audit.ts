@@ -2,13 +2,13 @@ import { appendFile, rename, stat } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
-import type { LastReconcile } from "./status.js";
+import type { ReconcileSummary } from "./status.js";
 
 /** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */
 const rotateBytes = 1_000_000;
 
 /** The audit record of one successful or attempted reconciliation. */
-export interface AuditEntry extends Pick<LastReconcile, "cause" | "way"> {
+export interface AuditEntry extends Pick<ReconcileSummary, "cause" | "way"> {
   readonly time: string;
   readonly balancer: string;
   readonly version: string;

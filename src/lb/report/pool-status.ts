@@ -1,5 +1,5 @@
-import type { DesiredState, LiveServer, ProxyObservation, Server } from "../model.js";
-import { indexPoolServers, serverKey } from "../model.js";
+import type { DesiredServer, DesiredState, LiveServer, ProxyObservation } from "../model.js";
+import { getServerKey, indexPoolServers } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
 
 /** Each server's state signature and the time at which it last changed. */
@@ -32,9 +32,9 @@ export class PoolStatusTable {
       const slots = all.filter(({ pool }) => pool === name);
       const wanted = indexPoolServers(desired, name);
       const owned = slots.filter(({ node }) => node !== undefined);
-      const liveByKey = new Map(owned.map((live) => [serverKey(live), live]));
+      const liveByKey = new Map(owned.map((live) => [getServerKey(live), live]));
       // Live servers that are not in the desired state come last.
-      const merged = new Map<string, Server | LiveServer>([...wanted, ...liveByKey]);
+      const merged = new Map<string, DesiredServer | LiveServer>([...wanted, ...liveByKey]);
       const servers = Array.from(merged, ([key, server]) => {
         const desiredServer = wanted.get(key);
         const liveServer = liveByKey.get(key);

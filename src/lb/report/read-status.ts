@@ -7,7 +7,7 @@ import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
-export function statusFilePath(stateDir: string): string {
+export function getStatusFilePath(stateDir: string): string {
   return join(stateDir, "status.json");
 }
 

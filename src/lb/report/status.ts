@@ -103,8 +103,8 @@ export interface BalancerStatus {
   readonly appliedAt: string | null;
   /** The version that the file on disk was last written for. */
   readonly written: string | null;
-  readonly last: LastReconcile | null;
-  readonly next: NextAction | null;
+  readonly last: ReconcileSummary | null;
+  readonly next: NextBalancerAction | null;
   /**
    * Matching members that receive no traffic, with reasons (`web2: no response from 10.0.0.3:8080
    * (...)`), followed by the driver's pending operations (`web/s04: 3 requests in flight`).
@@ -122,7 +122,7 @@ export interface BalancerStatus {
 }
 
 /** Summary of the most recent reconciliation. */
-export interface LastReconcile {
+export interface ReconcileSummary {
   readonly at: string;
   /** The trigger, such as `membership changed`, `periodic sync` or `start`. */
   readonly cause: string;
@@ -136,7 +136,7 @@ export interface LastReconcile {
   readonly lastError: string | null;
 }
 
-export interface NextAction {
+export interface NextBalancerAction {
   /** One-line description of the action, such as `reload: a server was added`. */
   readonly what: string;
   /** One-line description of what the action waits for, such as `the minimum reload interval`. */

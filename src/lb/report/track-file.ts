@@ -8,20 +8,25 @@ import type { BalancerStatus } from "./status.js";
  * `unfit` causes FAULT, `preferred` preempts a holder of equal priority, and `unwilling` yields to
  * any other eligible node.
  */
-export const trackValues = { unfit: -254, unwilling: -20, normal: 0, preferred: 20 } as const;
+export const keepalivedTrackValues = {
+  unfit: -254,
+  unwilling: -20,
+  normal: 0,
+  preferred: 20,
+} as const;
 
 /**
  * Returns this node's keepalived priority adjustment. Only an unreachable proxy makes the node
  * unfit, because a proxy that serves its last good state is better than none.
  */
-export function computeTrackValue(
+export function computeKeepalivedTrackValue(
   balancers: readonly BalancerStatus[],
   preferred: boolean,
   isDraining = false,
 ): number {
-  if (!areProxiesReachable(balancers)) return trackValues.unfit;
-  if (isDraining) return trackValues.unwilling;
-  return preferred ? trackValues.preferred : trackValues.normal;
+  if (!areProxiesReachable(balancers)) return keepalivedTrackValues.unfit;
+  if (isDraining) return keepalivedTrackValues.unwilling;
+  return preferred ? keepalivedTrackValues.preferred : keepalivedTrackValues.normal;
 }
 
 /** Returns true if no local proxy is known to be unreachable. */
@@ -32,7 +37,7 @@ export function areProxiesReachable(balancers: readonly BalancerStatus[]): boole
 }
 
 /** Writes keepalived's `track_file`. */
-export class TrackFile {
+export class KeepalivedTrackFile {
   readonly #path: string;
   readonly #log: StructuredLogger;
   #written: number | undefined;

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../../base/address.js";
-import type { DesiredState, MemberRejection, Server } from "../model.js";
+import type { DesiredServer, DesiredState, MemberRejection } from "../model.js";
 import type { PoolStatus } from "./status.js";
 
 /**
@@ -14,9 +14,9 @@ export interface UnservedMember extends MemberRejection {
  * Explains why a server receives no traffic. Returns undefined if it is ready, deliberately
  * removed, failed or flap-damped.
  */
-function explainUnserved(server: Omit<Server, "tags" | "weight">) {
-  const { admission, cause, ip, node, port } = server;
-  if (admission === "ready") return undefined;
+function explainUnserved(server: Omit<DesiredServer, "tags" | "weight">) {
+  const { admission: adminState, cause, ip, node, port } = server;
+  if (adminState === "ready") return undefined;
   const address = formatHostPort(ip, port);
   switch (cause) {
     case "pending":
@@ -47,10 +47,10 @@ export function findUnservedMembers(pools: readonly PoolStatus[]): readonly Unse
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap(({ desired, ip, node, port, served }): readonly UnservedMember[] => {
       if (desired === null) return [];
-      const { admission, cause } = desired;
-      const wait = explainUnserved({ node, ip, port, admission, cause });
-      if (wait !== undefined) return [{ pool, node, ...wait }];
-      if (admission !== "ready" || served?.state !== "ready" || served.up) return [];
+      const { admission: adminState, cause } = desired;
+      const explanation = explainUnserved({ node, ip, port, admission: adminState, cause });
+      if (explanation !== undefined) return [{ pool, node, ...explanation }];
+      if (adminState !== "ready" || served?.state !== "ready" || served.up) return [];
       const reason = `the proxy's health check of ${formatHostPort(ip, port)} is failing`;
       return [
         { pool, node, reason, remedy: "check the service and the proxy's health check settings" },
@@ -72,8 +72,10 @@ export function findWaitingMembers({ frozen, pools }: DesiredState): readonly Me
   if (frozen) return [];
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap((server) => {
-      const wait = explainUnserved(server);
-      return wait === undefined ? [] : [{ pool, node: server.node, reason: wait.reason }];
+      const explanation = explainUnserved(server);
+      return explanation === undefined
+        ? []
+        : [{ pool, node: server.node, reason: explanation.reason }];
     }),
   );
 }

@@ -4,14 +4,14 @@ import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../confi
 import type { ClusterView, LbMember } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import {
-  compareClaims,
+  compareVipClaims,
+  getNextElectionTerm,
   holdsVirtualIp,
-  nextTerm,
   parseVipClaim,
   type VirtualIpClaim,
   vipClaimTag,
 } from "../vip-claim.js";
-import { isSuspectOrDown, Quorum } from "./quorum.js";
+import { isSuspectOrDown, QuorumTracker } from "./quorum.js";
 
 /**
  * Number of consecutive failed checks before the address counts as down. A single failure may be
@@ -84,7 +84,7 @@ type Claimant = LbMember & VirtualIpClaim;
 export class VirtualIpElection {
   /** The peer that holds the address, or undefined if no peer claims it. */
   holder: Claimant | undefined;
-  readonly quorum = new Quorum();
+  readonly quorum = new QuorumTracker();
   readonly #config: ElectionConfig;
   /** Time since which membership has been known. */
   #joinedAt: Instant | undefined;
@@ -131,7 +131,7 @@ export class VirtualIpElection {
     this.quorum.update(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossWindow);
     const peers = findPeerClaimants(view, stripPrefixLength(this.#config));
-    this.holder = peers.filter(isPresentHolder).sort(compareClaims)[0];
+    this.holder = peers.filter(isPresentHolder).sort(compareVipClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // Without quorum our view of the peers is stale, so restart the settle time.
     if (this.quorum.isLost && this.#joinedAt !== undefined) this.#joinedAt = now;
@@ -153,11 +153,11 @@ export class VirtualIpElection {
     const isNewer =
       rival !== undefined &&
       !rival.suspected &&
-      compareClaims(rival, { name: self, term: this.#term }) < 0;
+      compareVipClaims(rival, { name: self, term: this.#term }) < 0;
     if (isNewer) return this.#stepDown(now, input, `${rival.name} has a newer claim`);
     this.#supersededSince = undefined;
     this.holder = undefined;
-    const yieldReason = reasonToYield(input);
+    const yieldReason = getYieldReason(input);
     if (yieldReason === undefined) return this.#decision("holds", "this node is healthy");
     const hasSuccessor = peers.some(canTakeOver);
     return hasSuccessor
@@ -178,7 +178,7 @@ export class VirtualIpElection {
     // Leave our term at 0 if a peer holds the address, so that its claim wins.
     const isFree = this.holder === undefined;
     if (isOwn) this.#term = ownClaim.term;
-    else if (isFree) this.#term = nextTerm(peers.map(({ term }) => term));
+    else if (isFree) this.#term = getNextElectionTerm(peers.map(({ term }) => term));
   }
 
   #stepDown(now: Instant, input: ElectionInput, reason: string): ElectionDecision {
@@ -187,7 +187,7 @@ export class VirtualIpElection {
     if (isOverlapping) return this.#decision("holds", `${reason}; finishing in-flight requests`);
     this.#supersededSince = undefined;
     const isRequested = now < this.#handoverUntil;
-    const isVoluntary = isRequested || this.#term === 0 || reasonToYield(input) !== undefined;
+    const isVoluntary = isRequested || this.#term === 0 || getYieldReason(input) !== undefined;
     return isVoluntary ? this.#decision("dropping", reason) : this.#recordLoss(now, reason);
   }
 
@@ -204,12 +204,12 @@ export class VirtualIpElection {
     this.#supersededSince = undefined;
     const unsettled = "waiting for membership to stabilise";
     if (this.#joinedAt === undefined) return this.#decision("waiting", unsettled);
-    const unfitReason = this.#reasonNotToTake(now, input);
+    const unfitReason = this.#getIneligibilityReason(now, input);
     if (unfitReason !== undefined) return this.#decision("unfit", unfitReason);
     // Wait until the peers know about us too, or two nodes that start together would both take the
     // address.
     if (now - this.#joinedAt < this.#config.settleTime) return this.#decision("ready", unsettled);
-    const term = nextTerm([this.#term, ...peers.map((peer) => peer.term)]);
+    const term = getNextElectionTerm([this.#term, ...peers.map((peer) => peer.term)]);
     if (now < this.#preferredUntil)
       return { state: "taking", term, reason: 'this node was selected with "gossipd lb prefer"' };
     const holdDownUntil = this.#holdDownUntil();
@@ -227,10 +227,10 @@ export class VirtualIpElection {
     return { state: "taking", term, reason: vacancy.reason };
   }
 
-  #reasonNotToTake(now: Instant, input: ElectionInput): string | undefined {
+  #getIneligibilityReason(now: Instant, input: ElectionInput): string | undefined {
     if (this.quorum.isLost) return noQuorumReason;
     if (now < this.#failedUntil) return "failed to add the address to the interface";
-    return reasonToYield(input);
+    return getYieldReason(input);
   }
 
   #holdDownUntil(): Instant {
@@ -254,7 +254,7 @@ export class VirtualIpElection {
     const isUnreachable = failedChecks !== undefined && failedChecks >= failureThreshold;
     if (holder === undefined) {
       // The last holder has released the address, so there is no need to wait for failed checks.
-      const last = peers.toSorted(compareClaims)[0];
+      const last = peers.toSorted(compareVipClaims)[0];
       if (last !== undefined && last.term > this.#term && last.status === "alive") {
         return { reason: `${last.name} released the address` };
       }
@@ -325,7 +325,7 @@ function canTakeOver(claimant: Claimant): boolean {
 }
 
 /** Returns why this node should not hold the address, or undefined if it is eligible. */
-function reasonToYield({ isProxyReachable, view }: ElectionInput): string | undefined {
+function getYieldReason({ isProxyReachable, view }: ElectionInput): string | undefined {
   if (!isProxyReachable) return "the local proxy is unreachable";
   const localMember = view.members.find(({ name }) => name === view.self);
   if (localMember === undefined || getMemberState(localMember.tags) === "ready") return undefined;

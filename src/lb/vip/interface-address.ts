@@ -4,11 +4,16 @@ import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
-import { type Ipv4Network, isInNetwork, parseNetwork, pickHost } from "../ipv4-network.js";
+import {
+  type Ipv4Network,
+  isInNetwork,
+  parseIpv4Network,
+  pickHostAddress,
+} from "../ipv4-network.js";
 import { runProgram } from "../run-program.js";
 
 /** The public interface of {@link InterfaceAddress}, so that tests can replace it. */
-export type FloatingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
+export type VirtualIpAddressManager = Pick<InterfaceAddress, keyof InterfaceAddress>;
 
 /** Timeout for the `ip` and `arping` commands. */
 const commandTimeout: Millis = seconds(3);
@@ -28,7 +33,7 @@ let cachedInterfaces: ReturnType<typeof networkInterfaces> = {};
  * Returns the addresses of all interfaces. Uses the previous result if the lookup fails, such as
  * when file descriptors are exhausted.
  */
-function assignedAddresses() {
+function listAssignedAddresses() {
   try {
     cachedInterfaces = networkInterfaces();
   } catch {
@@ -49,7 +54,7 @@ export class InterfaceAddress {
 
   constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: StructuredLogger) {
     this.#ip = stripPrefixLength({ address });
-    this.#network = parseNetwork(address) ?? { base: 0, prefix: 32 };
+    this.#network = parseIpv4Network(address) ?? { base: 0, prefix: 32 };
     this.#configuredInterface = configuredInterface;
     this.#log = log;
   }
@@ -134,7 +139,7 @@ export class InterfaceAddress {
       socket.bind({ address: this.#ip, port: 0, exclusive: true }, () => {
         let pending = announcePackets;
         for (let count = 0; count < announcePackets; count += 1) {
-          socket.send("", discardPort, pickHost(this.#localNetwork(), Math.random()), () => {
+          socket.send("", discardPort, pickHostAddress(this.#localNetwork(), Math.random()), () => {
             pending -= 1;
             if (pending === 0) finish();
           });
@@ -147,18 +152,18 @@ export class InterfaceAddress {
   #localNetwork(): Ipv4Network {
     if (this.#network.prefix < 31) return this.#network;
     const { interface: name } = this;
-    const all = assignedAddresses().filter((info) => info.name === name);
-    const networks = all.flatMap(({ cidr }) => parseNetwork(cidr ?? "") ?? []);
+    const all = listAssignedAddresses().filter((info) => info.name === name);
+    const networks = all.flatMap(({ cidr }) => parseIpv4Network(cidr ?? "") ?? []);
     return networks.find(({ prefix }) => prefix < 31) ?? this.#network;
   }
 
   #findAssigned() {
-    return assignedAddresses().find(({ address }) => address === this.#ip);
+    return listAssignedAddresses().find(({ address }) => address === this.#ip);
   }
 
   #findMatchingInterface(): string | undefined {
-    return assignedAddresses().find(({ cidr, internal }) => {
-      const network = internal ? undefined : parseNetwork(cidr ?? "");
+    return listAssignedAddresses().find(({ cidr, internal }) => {
+      const network = internal ? undefined : parseIpv4Network(cidr ?? "");
       return network !== undefined && isInNetwork(this.#ip, network);
     })?.name;
   }

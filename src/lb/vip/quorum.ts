@@ -12,7 +12,7 @@ const memberExpiry: Millis = seconds(60);
  * Gossip provides no lease, so a holder on the minority side keeps the address until it notices. A
  * cluster of two never loses quorum, because neither node could otherwise take over from the other.
  */
-export class Quorum {
+export class QuorumTracker {
   /** Time at which each member was last seen alive. Bounded by the number of members. */
   readonly #lastSeenAlive = new Map<string, Instant>();
   isLost = false;

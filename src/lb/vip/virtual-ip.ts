@@ -5,14 +5,14 @@ import { runHealthCheck } from "../health-check.js";
 import type { LbHost } from "../host.js";
 import type { ClusterView } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { type ClaimState, formatVipClaim, holdsVirtualIp } from "../vip-claim.js";
+import { formatVipClaim, holdsVirtualIp, type VipClaimState } from "../vip-claim.js";
 import {
   type ElectionConfig,
   type ElectionDecision,
   findPeerClaimants,
   VirtualIpElection,
 } from "./election.js";
-import type { FloatingAddress } from "./interface-address.js";
+import type { VirtualIpAddressManager } from "./interface-address.js";
 
 /**
  * Delays at which the announcement is repeated after a takeover. Packets can be lost, and a
@@ -22,7 +22,7 @@ const announceDelays: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5
 
 export interface VirtualIpDeps {
   readonly config: ElectionConfig;
-  readonly address: FloatingAddress;
+  readonly address: VirtualIpAddressManager;
   readonly host: LbHost;
   /** Returns true if the local proxies are reachable. */
   readonly isProxyReachable: () => boolean;
@@ -31,7 +31,7 @@ export interface VirtualIpDeps {
 }
 
 /** Acquires and releases the virtual IP according to the {@link VirtualIpElection}. */
-export class VirtualIp {
+export class VirtualIpController {
   readonly #deps: VirtualIpDeps;
   readonly #ip: string;
   readonly #election: VirtualIpElection;
@@ -261,7 +261,7 @@ export class VirtualIp {
     });
   }
 
-  #publishClaim(state: ClaimState, term: number): void {
+  #publishClaim(state: VipClaimState, term: number): void {
     const text = formatVipClaim({ address: this.#ip, state, term });
     if (text === this.#publishedClaim) return;
     this.#publishedClaim = text;

@@ -1,5 +1,5 @@
 import { isSuccessReply } from "../../../src/lb/haproxy/runtime-perform.js";
-import { placeholderAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
+import { freeSlotAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
 import type { LiveServer } from "../../../src/lb/model.js";
 
 interface ModelServer {
@@ -69,7 +69,7 @@ export class HaproxyModel {
     const usable = this.usable();
     const server = this.servers.get(usable[choice % Math.max(1, usable.length)] ?? "");
     if (server === undefined) return;
-    if (server.ip === placeholderAddress.ip && server.port === placeholderAddress.port) {
+    if (server.ip === freeSlotAddress.ip && server.port === freeSlotAddress.port) {
       this.violations.push("a request to a free slot");
     }
     server.inUse += 1;

@@ -1,8 +1,8 @@
 import { OperatorError } from "../../../src/base/errors.js";
-import type { FileStore } from "../../../src/lb/executor.js";
+import type { ConfigFileStore } from "../../../src/lb/executor.js";
 
 /** An in-memory config file with fault injection. */
-export class MemoryFile implements FileStore {
+export class MemoryFile implements ConfigFileStore {
   /** The on-disk contents. Tests assign to this field to simulate manual edits. */
   text: string | undefined;
   /** Every version that was written through the store. */

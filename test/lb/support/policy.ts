@@ -1,12 +1,12 @@
 import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
-import type { ClusterView, LbMember, Server } from "../../../src/lb/model.js";
+import type { ClusterView, DesiredServer, LbMember } from "../../../src/lb/model.js";
 import type {
   HealthCheckResults,
   PolicyCommand,
   PolicyDecision,
 } from "../../../src/lb/policy/decision.js";
-import { Policy } from "../../../src/lb/policy/policy.js";
-import type { SettleConfig } from "../../../src/lb/policy/warm-up.js";
+import { BalancerPolicy } from "../../../src/lb/policy/policy.js";
+import type { WarmUpConfig } from "../../../src/lb/policy/warm-up.js";
 import { parseSelector } from "../../../src/lb/selector.js";
 
 export const webPool: PoolConfig = {
@@ -73,7 +73,7 @@ export const edgeConfig: BalancerConfig = {
   backups: 5,
 };
 
-export const settleConfig: SettleConfig = { settleTime: 1_000, settleLimit: 10_000 };
+export const settleConfig: WarmUpConfig = { settleTime: 1_000, settleLimit: 10_000 };
 
 export interface MemberOverrides {
   readonly ip?: string;
@@ -117,7 +117,7 @@ export function createView(
 /** Runs a policy with a manual clock and scripted health check results. */
 export class PolicyHarness {
   now = 1_000_000;
-  policy: Policy;
+  policy: BalancerPolicy;
   view: ClusterView = createView([]);
   /** Health check results by `ip:port`. Other addresses are "unknown". */
   readonly checkResults = new Map<string, "yes" | "no">();
@@ -136,7 +136,7 @@ export class PolicyHarness {
     cold = false,
   ) {
     this.config = config;
-    this.policy = new Policy(config, settleConfig);
+    this.policy = new BalancerPolicy(config, settleConfig);
     this.view = createView(members);
     if (cold) return;
     this.decide();
@@ -172,7 +172,7 @@ export class PolicyHarness {
   /** Simulates a restart from the saved state, with a new clock origin. */
   restart(elapsed = 0): void {
     const savedState = JSON.parse(JSON.stringify(this.policy.serialize())) as unknown;
-    this.policy = new Policy(this.config, settleConfig, savedState, elapsed);
+    this.policy = new BalancerPolicy(this.config, settleConfig, savedState, elapsed);
     this.now = 5_000;
   }
 }
@@ -196,7 +196,7 @@ export function readyNodes(
 export function poolServers(
   { desired }: Pick<PolicyDecision, "desired">,
   pool = "web",
-): readonly Server[] {
+): readonly DesiredServer[] {
   return desired.pools.find(({ name }) => name === pool)?.servers ?? [];
 }
 

@@ -1,5 +1,10 @@
 import type { BalancerConfig, ReloadThrottleConfig } from "../../../src/lb/config/config.js";
-import type { AdminState, AdminStateCause, DesiredState, Server } from "../../../src/lb/model.js";
+import type {
+  AdminState,
+  AdminStateCause,
+  DesiredServer,
+  DesiredState,
+} from "../../../src/lb/model.js";
 import type { StateStore } from "../../../src/lb/proxy.js";
 import { hashText } from "../../../src/lb/text-hash.js";
 
@@ -82,7 +87,7 @@ export function sampleDesiredState(
   return { pools, version, refused: [], holds: [], frozen: false, ...changes };
 }
 
-function server(node: string, admission: AdminState): Server {
+function server(node: string, admission: AdminState): DesiredServer {
   const causes: Readonly<Record<AdminState, AdminStateCause>> = {
     ready: "alive",
     drain: "draining",

@@ -1,8 +1,8 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { ClusterView, LbMember } from "../../../src/lb/model.js";
-import type { FloatingAddress } from "../../../src/lb/vip/interface-address.js";
-import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
+import type { VirtualIpAddressManager } from "../../../src/lb/vip/interface-address.js";
+import { VirtualIpController } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
 import { VirtualHost } from "./virtual-host.js";
 
@@ -36,7 +36,7 @@ class Machine {
   /** If set, `ip addr add` fails with this message. */
   addError: string | undefined;
   tags = new Map<string, string>();
-  virtualIp: VirtualIp | undefined;
+  virtualIp: VirtualIpController | undefined;
   readonly moves: BalancerReconciled[] = [];
   /** Time at which each unreachable peer was lost. */
   readonly unreachableSince = new Map<string, number>();
@@ -102,7 +102,7 @@ export class VipCluster {
     const machine = this.machine(name);
     void machine.virtualIp?.stop();
     const { host } = this;
-    machine.virtualIp = new VirtualIp({
+    machine.virtualIp = new VirtualIpController({
       config: { ...config, settleTime: 1_000 },
       address: this.#createAddress(machine),
       host: {
@@ -222,7 +222,7 @@ export class VipCluster {
     return target.proxyServes && (ip !== virtualAddress || target.hasAddress);
   }
 
-  #createAddress(machine: Machine): FloatingAddress {
+  #createAddress(machine: Machine): VirtualIpAddressManager {
     return {
       interface: "eth0",
       isAssigned: () => machine.hasAddress,

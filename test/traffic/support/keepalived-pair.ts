@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { timeUntil } from "#harness/waiting.js";
-import { TrackFile, trackValues } from "#lb/report/track-file.js";
+import { KeepalivedTrackFile, keepalivedTrackValues } from "#lb/report/track-file.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./haproxy.js";
 import { type Host, Network } from "./network.js";
 import { WebProcess } from "./web-process.js";
@@ -20,7 +20,7 @@ const silentLog = { trace: noop, debug: noop, info: noop, warn: noop, error: noo
 export interface BalancerHost {
   readonly host: Host;
   readonly haproxy: Haproxy;
-  readonly track: TrackFile;
+  readonly track: KeepalivedTrackFile;
 }
 
 export interface KeepalivedPairOptions {
@@ -80,7 +80,7 @@ export class KeepalivedPair {
   }
 
   resetPriorities(): void {
-    for (const { track } of this.#balancers) track.set(trackValues.normal);
+    for (const { track } of this.#balancers) track.set(keepalivedTrackValues.normal);
   }
 
   async stop(): Promise<void> {
@@ -111,8 +111,8 @@ export class KeepalivedPair {
     });
     this.#processes.push(haproxy);
     const path = (suffix: string): string => join(this.#directory, `${host.ip}${suffix}`);
-    const track = new TrackFile(path(".track"), silentLog);
-    track.set(trackValues.normal);
+    const track = new KeepalivedTrackFile(path(".track"), silentLog);
+    track.set(keepalivedTrackValues.normal);
     const config = renderKeepalivedConfig({
       "/etc/gossipd/check-haproxy.sh": `${samples}/check-haproxy.sh`,
       "/run/haproxy/admin.sock": haproxy.layout.statsSocket,
