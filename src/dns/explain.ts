@@ -1,17 +1,17 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import { type DnsView, NameIndex, type NamingConfig } from "./name-index.js";
+import { type DnsMemberView, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
 import type { DnsTarget } from "./targets.js";
 
 /**
  * Returns the DNS result for `name` with the reason for each member. The domain suffix is optional.
  */
 export function explainResolution(
-  naming: NamingConfig,
-  view: DnsView,
+  naming: DnsNamingConfig,
+  view: DnsMemberView,
   name: string,
 ): Omit<Resolution, "servers"> {
-  const index = new NameIndex(naming, view);
+  const index = new DnsNameIndex(naming, view);
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isQualified = index.find(bare).kind !== "foreign";
   const fqdn = isQualified ? bare : `${bare}.${naming.domain}`;
@@ -22,13 +22,13 @@ export function explainResolution(
   }
   if (lookup.kind !== "group") return { ...emptyResult, result: "found" };
   const { targetSet, members = [], maxTargets } = lookup;
-  const places = [false, true].flatMap((suspected) =>
+  const targetsInOrder = [false, true].flatMap((suspected) =>
     targetSet.targets.filter((target) => target.suspected === suspected),
   );
   return {
     name: fqdn,
-    result: places.length === 0 ? "empty" : "found",
-    places: places.map(toResolvedPlace),
+    result: targetsInOrder.length === 0 ? "empty" : "found",
+    places: targetsInOrder.map(toResolvedPlace),
     some: maxTargets ?? null,
     members: members.map((member) => {
       const { target, reason } = index.evaluate(member);

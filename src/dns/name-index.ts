@@ -8,13 +8,13 @@ import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import {
   type DnsEligibility,
   type DnsTarget,
-  defaultWeight,
+  DnsTargetSet,
+  defaultDnsWeight,
   evaluateDnsEligibility,
   hashToRing,
-  TargetSet,
 } from "./targets.js";
 
-export interface NamingConfig {
+export interface DnsNamingConfig {
   /** The cluster domain, in lower case and without a trailing dot. */
   readonly domain: string;
   /**
@@ -25,7 +25,7 @@ export interface NamingConfig {
 }
 
 /** A snapshot of the member list. */
-export interface DnsView {
+export interface DnsMemberView {
   /** Name of the local node. */
   readonly self: string;
   /** All known members, including failed and left ones. */
@@ -36,9 +36,9 @@ export interface DnsView {
  * The targets of an existing name. The set is empty if the name has no records or is an empty
  * non-terminal.
  */
-export interface TargetMatch {
+export interface DnsTargetMatch {
   readonly kind: "group";
-  readonly targetSet: TargetSet;
+  readonly targetSet: DnsTargetSet;
   /** Number of randomly chosen targets per response. Defaults to all. */
   readonly maxTargets?: number;
   /** The candidate members, or undefined if the name does not select among members. */
@@ -50,12 +50,12 @@ export interface TargetMatch {
  * subdomain exists), `zone` (the zone apex), `reverse` (PTR names of an address) or a set of
  * targets.
  */
-export type NameLookup =
+export type DnsLookupResult =
   | { readonly kind: "foreign" }
   | { readonly kind: "unknown" }
   | { readonly kind: "zone" }
   | { readonly kind: "reverse"; readonly names: readonly string[] }
-  | TargetMatch;
+  | DnsTargetMatch;
 
 /** Labels that have subdomains but no records of their own. */
 const emptyNonTerminals: ReadonlySet<string> = new Set(["node", "service", "addr", "tag", "one"]);
@@ -63,7 +63,7 @@ const emptyNonTerminals: ReadonlySet<string> = new Set(["node", "service", "addr
 /** Maximum number of members returned to an agent that is looking for seeds. */
 const maxSeeds = 10;
 
-const emptyMatch: TargetMatch = { kind: "group", targetSet: new TargetSet([]) };
+const emptyMatch: DnsTargetMatch = { kind: "group", targetSet: new DnsTargetSet([]) };
 
 /** A valid hostname label. Underscores are allowed because resolvers accept them. */
 const hostLabelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/i;
@@ -73,21 +73,21 @@ const maxNameLength = 253;
  * Resolves DNS names against a snapshot of the member list. Members are indexed by name and role up
  * front. Each name's targets are computed on first use and cached for all clients.
  */
-export class NameIndex {
-  readonly #naming: NamingConfig;
-  readonly #view: DnsView;
+export class DnsNameIndex {
+  readonly #naming: DnsNamingConfig;
+  readonly #view: DnsMemberView;
   readonly #byName = new Map<string, LbMember>();
   readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
   /**
    * Cached matches, at most one per existing name. Keys that are not derived from a role start with
    * a dot.
    */
-  readonly #matches = new Map<string, TargetMatch>();
+  readonly #matches = new Map<string, DnsTargetMatch>();
   #byTag: ReadonlyMap<string, readonly LbMember[]> | undefined;
   #byAddress: ReadonlyMap<string, readonly string[]> | undefined;
   #parents: ReadonlySet<string> | undefined;
 
-  constructor(naming: NamingConfig, view: DnsView) {
+  constructor(naming: DnsNamingConfig, view: DnsMemberView) {
     this.#naming = naming;
     this.#view = view;
     for (const member of view.members) {
@@ -98,7 +98,7 @@ export class NameIndex {
   }
 
   /** Looks up `name`, which is case-insensitive and has no trailing dot. */
-  find(name: string): NameLookup {
+  find(name: string): DnsLookupResult {
     const { domain } = this.#naming;
     const lowerName = name.toLowerCase();
     if (lowerName === domain) return { kind: "zone" };
@@ -126,7 +126,7 @@ export class NameIndex {
   };
 
   /** Handles the `one.` prefix, which limits a name to a single random target. */
-  #findOne([first, ...labels]: readonly string[]): NameLookup | undefined {
+  #findOne([first, ...labels]: readonly string[]): DnsLookupResult | undefined {
     const isSingleTarget = ["node", "addr", "ns"].includes(labels.at(-1) as string);
     if (first !== "one" || labels.length === 0 || isSingleTarget) return undefined;
     const match = this.#findInZone(labels);
@@ -137,7 +137,7 @@ export class NameIndex {
    * Returns undefined if the name does not exist. A name that has only subdomains does exist (RFC
    * 8020).
    */
-  #findInZone(labels: readonly string[]): TargetMatch | undefined {
+  #findInZone(labels: readonly string[]): DnsTargetMatch | undefined {
     const rest = labels.slice(0, -1);
     const last = labels.at(-1);
     if (last === "balancer") return this.#findBalancer(rest.join("."));
@@ -159,7 +159,7 @@ export class NameIndex {
   }
 
   /** Resolves `ROLE`, `_ROLE._tcp`, `_ROLE._udp` and `_ROLE._VALUE`. */
-  #findService(labels: readonly string[]): TargetMatch | undefined {
+  #findService(labels: readonly string[]): DnsTargetMatch | undefined {
     const [first = "", second, ...extra] = labels;
     if (second === undefined) return first.startsWith("_") ? emptyMatch : this.#findRole(first);
     if (extra.length > 0 || !first.startsWith("_") || !second.startsWith("_")) return undefined;
@@ -168,7 +168,7 @@ export class NameIndex {
   }
 
   /** Resolves a role. A configured service takes precedence over members' `role` tags. */
-  #findRole(name: string): TargetMatch | undefined {
+  #findRole(name: string): DnsTargetMatch | undefined {
     const selector = this.#naming.services.get(name);
     if (selector === undefined) return this.#getOrCreateMatch(name, this.#byRole.get(name));
     const isSelected = ({ tags }: LbMember): boolean => matchesSelector(selector, tags);
@@ -178,7 +178,9 @@ export class NameIndex {
   }
 
   /** Resolves `VALUE.ROLE` to the members of the role that have any tag with that value. */
-  #findByTagValue([value = "", role = "", ...extra]: readonly string[]): TargetMatch | undefined {
+  #findByTagValue([value = "", role = "", ...extra]: readonly string[]):
+    | DnsTargetMatch
+    | undefined {
     const members = extra.length > 0 ? undefined : this.#findRole(role)?.members;
     const selected = members?.filter(({ tags }) =>
       [...tags.values()].some((tagValue) => tagValue.toLowerCase() === value),
@@ -188,7 +190,7 @@ export class NameIndex {
   }
 
   /** Resolves `VALUE.KEY` to the members with that tag, regardless of role. */
-  #findTag(labels: readonly string[]): TargetMatch | undefined {
+  #findTag(labels: readonly string[]): DnsTargetMatch | undefined {
     this.#byTag ??= indexByTag(this.#view.members);
     const name = labels.join(".");
     const members = this.#byTag.get(name);
@@ -200,7 +202,7 @@ export class NameIndex {
    * Resolves to the members that run the named balancer (any balancer if `name` is empty), or to
    * their virtual IP if one of them holds it.
    */
-  #findBalancer(name: string): TargetMatch | undefined {
+  #findBalancer(name: string): DnsTargetMatch | undefined {
     const balancerMembers = this.#view.members.filter(({ tags }) => {
       const names = tags.get(balancerTag)?.toLowerCase() ?? "";
       return name === "" ? names !== "" : names.split(",").includes(name);
@@ -211,44 +213,44 @@ export class NameIndex {
       return this.#getOrCreateMatch(`.balancer.${name}`, balancerMembers);
     return {
       kind: "group",
-      targetSet: new TargetSet(virtualIps.map((ip) => this.#createAddressTarget(ip))),
+      targetSet: new DnsTargetSet(virtualIps.map((ip) => this.#createAddressTarget(ip))),
     };
   }
 
-  #findNode(name: string): TargetMatch | undefined {
+  #findNode(name: string): DnsTargetMatch | undefined {
     const member = this.#byName.get(name.toLowerCase());
     const target = member && this.#getGossipTarget(member);
-    if (target !== undefined) return { kind: "group", targetSet: new TargetSet([target]) };
+    if (target !== undefined) return { kind: "group", targetSet: new DnsTargetSet([target]) };
     this.#parents ??= new Set([...this.#byName.keys()].flatMap(getParentNames));
     return this.#parents.has(name) ? emptyMatch : undefined;
   }
 
-  #findAddress(hex: string): TargetMatch | undefined {
+  #findAddress(hex: string): DnsTargetMatch | undefined {
     if (!this.#getAddressIndex().has(hex)) return undefined;
     return {
       kind: "group",
-      targetSet: new TargetSet([this.#createAddressTarget(Buffer.from(hex, "hex"))]),
+      targetSet: new DnsTargetSet([this.#createAddressTarget(Buffer.from(hex, "hex"))]),
     };
   }
 
   /** Resolves to the gossip addresses and ports of the alive members. */
-  #findSeeds(): TargetMatch {
+  #findSeeds(): DnsTargetMatch {
     const cached = this.#matches.get(".serf");
     if (cached !== undefined) return cached;
     const targets = this.#view.members.flatMap((member) => {
       const gossipTarget = this.#getGossipTarget(member);
       return gossipTarget === undefined ? [] : [{ ...gossipTarget, port: member.gossipPort }];
     });
-    const seeds: TargetMatch = {
+    const seeds: DnsTargetMatch = {
       kind: "group",
-      targetSet: new TargetSet(targets),
+      targetSet: new DnsTargetSet(targets),
       maxTargets: maxSeeds,
     };
     this.#matches.set(".serf", seeds);
     return seeds;
   }
 
-  #findReverse(name: string): NameLookup {
+  #findReverse(name: string): DnsLookupResult {
     const ip = parseReverseName(name);
     const names = ip && this.#getAddressIndex().get(ipToHex(ip));
     if (names === undefined || names.length === 0) return { kind: "foreign" };
@@ -258,12 +260,12 @@ export class NameIndex {
   #getOrCreateMatch(
     key: string,
     members: readonly LbMember[] | undefined,
-  ): TargetMatch | undefined {
+  ): DnsTargetMatch | undefined {
     if (members === undefined) return undefined;
     let match = this.#matches.get(key);
     if (match === undefined) {
       const targets = members.flatMap((member) => this.evaluate(member).target ?? []);
-      match = { kind: "group", targetSet: new TargetSet(targets), members };
+      match = { kind: "group", targetSet: new DnsTargetSet(targets), members };
       this.#matches.set(key, match);
     }
     return match;
@@ -280,7 +282,7 @@ export class NameIndex {
 
   #createAddressTarget(ip: Bytes): DnsTarget {
     const target = `${ipToHex(ip)}.addr.${this.#naming.domain}`;
-    return { ip, port: undefined, weight: defaultWeight, target, hash: 0, suspected: false };
+    return { ip, port: undefined, weight: defaultDnsWeight, target, hash: 0, suspected: false };
   }
 
   /**

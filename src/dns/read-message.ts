@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { type DnsRecord, optType, type RecordTypeName, recordTypeCodes } from "./records.js";
+import { type DnsRecord, optRecordType, type RecordTypeName, recordTypeCodes } from "./records.js";
 
 export interface DnsQuestion {
   readonly name: string;
@@ -36,7 +36,7 @@ export interface DnsHeader {
 }
 
 /** Parses the header. Returns undefined if the packet is too short. */
-export function readHeader(packet: Bytes): DnsHeader | undefined {
+export function readDnsHeader(packet: Bytes): DnsHeader | undefined {
   if (packet.length < dnsHeaderBytes) return undefined;
   const [high, low, flags] = packet as Bytes & [number, number, number];
   return {
@@ -48,7 +48,7 @@ export function readHeader(packet: Bytes): DnsHeader | undefined {
 }
 
 /** Parses a message, or returns undefined if it is malformed. Runs in linear time for any input. */
-export function readMessage(packet: Bytes): DnsMessage | undefined {
+export function readDnsMessage(packet: Bytes): DnsMessage | undefined {
   try {
     return new DnsReader(packet).read();
   } catch (error) {
@@ -118,7 +118,8 @@ class DnsReader {
     const ttl = this.#readUint32();
     const end = this.#readUint16() + this.#offset;
     if (end > this.#bytes.length) throw malformedError;
-    if (typeNumber === optType) this.#edns = { maxBytes: recordClass, version: (ttl >> 16) & 0xff };
+    if (typeNumber === optRecordType)
+      this.#edns = { maxBytes: recordClass, version: (ttl >> 16) & 0xff };
     const record = this.#readData(name, ttl, typeNames.get(typeNumber), end);
     if (this.#offset > end) throw malformedError;
     this.#offset = end;

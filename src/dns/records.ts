@@ -18,8 +18,8 @@ export const recordTypeCodes = {
 } as const;
 
 /** Type code of the EDNS OPT pseudo-record (RFC 6891). */
-export const optType = 41;
-export const classIn = 1;
+export const optRecordType = 41;
+export const dnsClassInternet = 1;
 
 export type RecordTypeName = keyof typeof recordTypeCodes;
 

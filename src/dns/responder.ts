@@ -1,34 +1,34 @@
 import { binarySearch } from "../base/collections.js";
 import { type RandomSource, randomIntBelow, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import type { NameIndex, TargetMatch } from "./name-index.js";
+import type { DnsNameIndex, DnsTargetMatch } from "./name-index.js";
 import {
   type DnsHeader,
   type DnsMessage,
   type DnsQuestion,
   dnsHeaderBytes,
-  readHeader,
-  readMessage,
+  readDnsHeader,
+  readDnsMessage,
 } from "./read-message.js";
-import { classIn, type DnsRecord, type RecordTypeName } from "./records.js";
-import { type DnsTarget, hashToRing, type TargetRecordType, type TargetSet } from "./targets.js";
+import { type DnsRecord, dnsClassInternet, type RecordTypeName } from "./records.js";
+import { type DnsTarget, type DnsTargetSet, hashToRing, type TargetRecordType } from "./targets.js";
 import {
-  ednsBytes,
   emptyQuestionSection,
   getRecordSize,
-  maxMessageBytes,
-  type OutgoingMessage,
-  writeMessage,
+  maxDnsMessageBytes,
+  type OutgoingDnsMessage,
+  optRecordBytes,
+  writeDnsMessage,
 } from "./write-message.js";
 
 /** The data from which the DNS server responds. */
-export interface Zone {
+export interface DnsZone {
   /** The cluster domain, which must match that of the name index. */
   readonly domain: string;
   /** TTL of all records, in seconds. */
   readonly ttl: number;
   /** The name index, or undefined until the member list is known. */
-  readonly directory: NameIndex | undefined;
+  readonly directory: DnsNameIndex | undefined;
   readonly random: RandomSource;
 }
 
@@ -65,7 +65,7 @@ export interface DnsResponse {
 
 /** The content of a response before it is encoded. */
 interface DnsReply
-  extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
+  extends Partial<Pick<OutgoingDnsMessage, "answers" | "authorities" | "additionals">> {
   readonly rcode: Rcode;
   /** Whether to set the AA flag. Omitted for names outside this server's zones. */
   readonly isAuthoritative?: boolean;
@@ -83,14 +83,14 @@ const [classicUdpBytes, safeUdpBytes, loopbackUdpBytes] = [512, 1_232, 8_192] as
 export function handleDnsQuery(
   packet: Bytes,
   client: DnsClient,
-  zone: Zone,
+  zone: DnsZone,
 ): DnsResponse | undefined {
-  const header = readHeader(packet);
+  const header = readDnsHeader(packet);
   // Never reply to a response, or two servers could loop forever.
   if (header === undefined || header.isResponse) return undefined;
   if (header.opcode !== 0)
     return writeReply(header, undefined, { rcode: "NOTIMP" }, classicUdpBytes);
-  const message = readMessage(packet);
+  const message = readDnsMessage(packet);
   const maxBytes = getMaxResponseBytes(message, client);
   return writeReply(header, message, buildReply(message, client, maxBytes, zone), maxBytes);
 }
@@ -99,7 +99,7 @@ function buildReply(
   message: DnsMessage | undefined,
   { ip }: DnsClient,
   maxBytes: number,
-  zone: Zone,
+  zone: DnsZone,
 ): DnsReply {
   const [question, ...extraQuestions] = message?.questions ?? [];
   if (message === undefined || question === undefined || extraQuestions.length > 0) {
@@ -108,9 +108,12 @@ function buildReply(
   const { questionSection, edns } = message;
   if (edns !== undefined && edns.version > 0) return { rcode: "BADVERS" };
   if (question.type === "AXFR" || question.type === "IXFR") return { rcode: "NOTIMP" };
-  if (question.class !== classIn) return { rcode: "REFUSED" };
+  if (question.class !== dnsClassInternet) return { rcode: "REFUSED" };
   const remainingBytes =
-    maxBytes - dnsHeaderBytes - questionSection.bytes.length - (edns === undefined ? 0 : ednsBytes);
+    maxBytes -
+    dnsHeaderBytes -
+    questionSection.bytes.length -
+    (edns === undefined ? 0 : optRecordBytes);
   return lookUp(question, { ip, maxBytes: remainingBytes }, zone);
 }
 
@@ -123,7 +126,7 @@ interface ResponseBudget {
 function lookUp(
   { name, type }: DnsQuestion,
   budget: ResponseBudget,
-  { directory, domain, random, ttl }: Zone,
+  { directory, domain, random, ttl }: DnsZone,
 ): DnsReply {
   if (directory === undefined) {
     const isInZone = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
@@ -175,7 +178,7 @@ function lookUp(
  * target per client.
  */
 function selectTargets(
-  { targetSet, maxTargets = Number.POSITIVE_INFINITY }: TargetMatch,
+  { targetSet, maxTargets = Number.POSITIVE_INFINITY }: DnsTargetMatch,
   type: TargetRecordType,
   { ip, maxBytes }: ResponseBudget,
   random: RandomSource,
@@ -212,11 +215,11 @@ function findRingStart(ring: readonly DnsTarget[], ip: string): number {
  */
 function resolveRecordType(
   type: RecordTypeName | undefined,
-  group: TargetSet,
+  targetSet: DnsTargetSet,
 ): TargetRecordType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;
   if (type !== "ANY") return undefined;
-  const { suspected, healthy } = group.forType("A");
+  const { suspected, healthy } = targetSet.forType("A");
   return healthy.length + suspected.length > 0 ? "A" : "AAAA";
 }
 
@@ -241,7 +244,7 @@ function getMaxResponseBytes(
   message: DnsMessage | undefined,
   { isLocal, protocol }: DnsClient,
 ): number {
-  if (protocol === "tcp") return maxMessageBytes;
+  if (protocol === "tcp") return maxDnsMessageBytes;
   if (message?.edns === undefined) return classicUdpBytes;
   const limit = isLocal ? loopbackUdpBytes : safeUdpBytes;
   return Math.max(classicUdpBytes, Math.min(message.edns.maxBytes, limit));
@@ -262,7 +265,7 @@ function writeReply(
     (isTruncated ? 0x200 : 0) |
     (recursionDesired ? 0x100 : 0) |
     (code & 15);
-  const bytes = writeMessage({
+  const bytes = writeDnsMessage({
     id,
     flags,
     questionSection:

@@ -30,7 +30,7 @@ export interface DnsEligibility {
 }
 
 /** Weight of a member without a `weight` tag, which is the same as in balancer pools. */
-export const defaultWeight = 100;
+export const defaultDnsWeight = 100;
 
 /**
  * Derives a member's DNS target from its status and tags. `getTargetName` returns the name that
@@ -52,7 +52,7 @@ export function evaluateDnsEligibility(
   };
   const addressOverride = read("lb_addr", validateIp);
   const port = read("port", validatePort);
-  const weight = read("weight", validateWeight) ?? defaultWeight;
+  const weight = read("weight", validateWeight) ?? defaultDnsWeight;
   const gossipIp = validateIp(member.ip);
   if (gossipIp.error !== undefined) errors.push(`address ${gossipIp.error}`);
   const ip = parseIp(addressOverride ?? member.ip);
@@ -81,7 +81,7 @@ export function evaluateDnsEligibility(
 export type TargetRecordType = "A" | "AAAA" | "SRV";
 
 /** The targets for one record type. Both lists are sorted by hash. */
-export interface TargetsByType {
+export interface DnsTargetsByHealth {
   readonly healthy: readonly DnsTarget[];
   readonly suspected: readonly DnsTarget[];
 }
@@ -90,21 +90,21 @@ export interface TargetsByType {
  * The targets of one name. They are filtered and sorted once per record type and shared by all
  * clients.
  */
-export class TargetSet {
+export class DnsTargetSet {
   readonly targets: readonly DnsTarget[];
-  readonly #byType: Partial<Record<TargetRecordType, TargetsByType>> = {};
+  readonly #byType: Partial<Record<TargetRecordType, DnsTargetsByHealth>> = {};
 
   constructor(targets: readonly DnsTarget[]) {
     this.targets = targets;
   }
 
-  forType(type: TargetRecordType): TargetsByType {
+  forType(type: TargetRecordType): DnsTargetsByHealth {
     this.#byType[type] ??= this.#select(type);
     return this.#byType[type];
   }
 
   /** Removes duplicate records. A duplicate counts as healthy if any of its members is healthy. */
-  #select(type: TargetRecordType): TargetsByType {
+  #select(type: TargetRecordType): DnsTargetsByHealth {
     const seen = new Set<string>();
     const select = (suspected: boolean): readonly DnsTarget[] =>
       this.targets

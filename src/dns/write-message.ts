@@ -1,14 +1,14 @@
 import type { Bytes } from "../base/units.js";
 import { dnsHeaderBytes, type QuestionSection } from "./read-message.js";
 import {
-  classIn,
   type DnsRecord,
-  optType,
+  dnsClassInternet,
+  optRecordType,
   type RecordTypeName,
   recordTypeCodes,
 } from "./records.js";
 
-export interface OutgoingMessage {
+export interface OutgoingDnsMessage {
   readonly id: number;
   readonly flags: number;
   readonly questionSection: QuestionSection;
@@ -32,17 +32,17 @@ export interface OutgoingMessage {
 export const emptyQuestionSection: QuestionSection = { count: 0, bytes: new Uint8Array() };
 
 /** Size of the trailing OPT record. */
-export const ednsBytes = 11;
+export const optRecordBytes = 11;
 
 /** Maximum size of a DNS message. */
-export const maxMessageBytes = 65_535;
+export const maxDnsMessageBytes = 65_535;
 
 /** Encodes a question section with a single question of class IN. */
 export function encodeQuestionSection(name: string, type: RecordTypeName): QuestionSection {
-  const writer = new DnsWriter(0, maxMessageBytes);
+  const writer = new DnsWriter(0, maxDnsMessageBytes);
   writer.writeName(name, false);
   writer.writeUint16(recordTypeCodes[type]);
-  writer.writeUint16(classIn);
+  writer.writeUint16(dnsClassInternet);
   return { count: 1, bytes: writer.finish([]) };
 }
 
@@ -64,7 +64,7 @@ export function getRecordSize(record: DnsRecord): number {
   }
 }
 
-export function writeMessage(message: OutgoingMessage): Buffer {
+export function writeDnsMessage(message: OutgoingDnsMessage): Buffer {
   const {
     additionals = [],
     answers,
@@ -77,7 +77,7 @@ export function writeMessage(message: OutgoingMessage): Buffer {
   } = message;
   const writer = new DnsWriter(
     dnsHeaderBytes,
-    message.maxBytes - (edns === undefined ? 0 : ednsBytes),
+    message.maxBytes - (edns === undefined ? 0 : optRecordBytes),
   );
   writer.registerName(name, dnsHeaderBytes);
   writer.writeBytes(questionSection.bytes);
@@ -99,7 +99,7 @@ const maxPointer = 0x3fff;
  * Buffer shared by all writers; each finished message is copied out. It has room for records that
  * overflow the limit and are rolled back.
  */
-const scratch = Buffer.alloc(2 * maxMessageBytes);
+const scratch = Buffer.alloc(2 * maxDnsMessageBytes);
 
 class DnsWriter {
   readonly #limit: number;
@@ -140,7 +140,7 @@ class DnsWriter {
   writeRecord(record: DnsRecord): void {
     this.writeName(record.name);
     this.writeUint16(recordTypeCodes[record.type]);
-    this.writeUint16(classIn);
+    this.writeUint16(dnsClassInternet);
     this.#writeUint32(record.ttl);
     const lengthAt = this.#offset;
     this.#offset += 2;
@@ -150,7 +150,7 @@ class DnsWriter {
 
   writeOpt(maxBytes: number, highRcode: number): void {
     this.#writeByte(0);
-    this.writeUint16(optType);
+    this.writeUint16(optRecordType);
     this.writeUint16(maxBytes);
     this.#writeUint32(highRcode * 0x1000000);
     this.writeUint16(0);

@@ -1,6 +1,6 @@
 import packet from "dns-packet";
 import { type RandomSource, SeededRandom } from "../../src/base/random.js";
-import { NameIndex } from "../../src/dns/name-index.js";
+import { DnsNameIndex } from "../../src/dns/name-index.js";
 import { type DnsResponse, handleDnsQuery } from "../../src/dns/responder.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
@@ -48,7 +48,7 @@ export function respondTo(query: Buffer, options: DnsQueryOptions = {}): DnsResp
     Object.entries(options.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),
   );
   const view = { self: "web1", members: options.members ?? [web1, web2, db1] };
-  const nameIndex = isJoined ? new NameIndex({ domain, services }, view) : undefined;
+  const nameIndex = isJoined ? new DnsNameIndex({ domain, services }, view) : undefined;
   const { random = defaultRandom, ttl = 0 } = options;
   return handleDnsQuery(
     query,

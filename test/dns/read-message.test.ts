@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readMessage } from "../../src/dns/read-message.js";
+import { readDnsMessage } from "../../src/dns/read-message.js";
 
 /** Builds a message whose header declares `answerCount` answers, followed by `rest`. */
 function buildMessage(
@@ -43,7 +43,7 @@ test.for([
     bytes: buildMessage(1, "\0", [0, 1], txt.slice(2), [0, 3, 1, 2, 3]),
   },
 ])("rejects a message with $title", ({ bytes }) => {
-  expect(readMessage(bytes)).toBeUndefined();
+  expect(readDnsMessage(bytes)).toBeUndefined();
 });
 
 test("parses compressed and escaped names in an mDNS service response", () => {
@@ -58,7 +58,7 @@ test("parses compressed and escaped names in an mDNS service response", () => {
   );
   const service = "_ipp._tcp.local";
   const name = `A\\.b\\\\c.${service}`;
-  expect(readMessage(bytes)?.records).toEqual([
+  expect(readDnsMessage(bytes)?.records).toEqual([
     { name: service, ttl: 120, type: "PTR", data: name },
     {
       name,

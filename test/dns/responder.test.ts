@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { NameIndex } from "../../src/dns/name-index.js";
+import { DnsNameIndex } from "../../src/dns/name-index.js";
 import type { LbMember } from "../../src/lb/model.js";
 import {
   db1,
@@ -311,7 +311,7 @@ test("does not confuse a balancer name with a role named balancer", () => {
     member("keeper", 1, { balancer: "main" }),
     member("served", 2, { role: "balancer", zone: "main" }),
   ];
-  const nameIndex = new NameIndex(
+  const nameIndex = new DnsNameIndex(
     { domain: "gossipd", services: new Map() },
     { self: "", members },
   );

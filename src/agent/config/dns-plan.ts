@@ -1,13 +1,13 @@
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { NamingConfig } from "../../dns/name-index.js";
+import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/selector.js";
 import { parseListenAddress } from "../net/addresses.js";
 import { type IpRange, parseIpRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */
-export interface DnsPlan extends NamingConfig {
+export interface DnsPlan extends DnsNamingConfig {
   readonly addresses: readonly { readonly host: string; readonly port: number }[];
   /** TTL of DNS records in whole seconds. */
   readonly ttl: number;
@@ -51,7 +51,7 @@ export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefi
 export async function parseDnsNaming({
   dnsDomain,
   dnsServices = {},
-}: Settings): Promise<NamingConfig> {
+}: Settings): Promise<DnsNamingConfig> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
   const isValid = domain.split(".").every((label) => labelPattern.test(label));
   if (!isValid || domain.length > maxDomainLength) {

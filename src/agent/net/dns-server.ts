@@ -10,8 +10,8 @@ import { type Bytes, type Instant, type Millis, seconds } from "../../base/units
 import {
   type DnsClient,
   type DnsResponse,
+  type DnsZone,
   handleDnsQuery,
-  type Zone,
 } from "../../dns/responder.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
@@ -46,7 +46,7 @@ export interface DnsHost {
   readonly now: () => Instant;
   readonly schedule: TimeoutScheduler;
   /** Returns the current zone. */
-  readonly zone: () => Zone;
+  readonly zone: () => DnsZone;
   readonly allows: (ip: Bytes) => boolean;
 }
 

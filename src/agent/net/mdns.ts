@@ -8,12 +8,12 @@ import { formatAddress, isSameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { readHeader, readMessage } from "../../dns/read-message.js";
+import { readDnsHeader, readDnsMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 import {
   emptyQuestionSection,
   encodeQuestionSection,
-  writeMessage,
+  writeDnsMessage,
 } from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
@@ -91,7 +91,8 @@ export async function startDiscovery(options: DiscoveryOptions) {
       const socket = createSocket(link.type);
       querySockets.push(socket);
       socket.on("message", (packet) => {
-        const message = readHeader(packet)?.isResponse === true ? readMessage(packet) : undefined;
+        const message =
+          readDnsHeader(packet)?.isResponse === true ? readDnsMessage(packet) : undefined;
         if (message !== undefined) onRecords(message.records);
       });
       await sendQueryOn(socket, link, service, log);
@@ -155,7 +156,7 @@ async function sendQueryOn(
     name: service,
     answers: [],
   };
-  const packet = writeMessage({ ...query, maxBytes: maxPacketBytes });
+  const packet = writeDnsMessage({ ...query, maxBytes: maxPacketBytes });
   await new Promise<void>((resolve, reject) => {
     socket.send(packet, port, link.group, (error) => (error === null ? resolve() : reject(error)));
   });
@@ -249,15 +250,15 @@ function buildResponse(
   from: RemoteInfo,
   responder: MdnsResponder,
 ): Buffer | undefined {
-  const header = from.port === 0 ? undefined : readHeader(packet);
+  const header = from.port === 0 ? undefined : readDnsHeader(packet);
   if (header === undefined || header.isResponse || header.opcode !== 0) return undefined;
-  const message = readMessage(packet);
+  const message = readDnsMessage(packet);
   const records = new Set(message?.questions.flatMap(responder));
   if (message === undefined || records.size === 0) return undefined;
   // A query from another port is a legacy unicast query, whose response must repeat the ID and
   // question (RFC 6762 section 6.7).
   const isLegacyUnicast = from.port !== port;
-  return writeMessage({
+  return writeDnsMessage({
     id: isLegacyUnicast ? header.id : 0,
     flags: 0x8400,
     questionSection: isLegacyUnicast ? message.questionSection : emptyQuestionSection,

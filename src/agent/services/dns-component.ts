@@ -3,8 +3,8 @@ import { asOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Bytes, Instant } from "../../base/units.js";
-import type { DnsView, NameIndex } from "../../dns/name-index.js";
-import type { Zone } from "../../dns/responder.js";
+import type { DnsMemberView, DnsNameIndex } from "../../dns/name-index.js";
+import type { DnsZone } from "../../dns/responder.js";
 import type { LbMember } from "../../lb/model.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
@@ -39,7 +39,7 @@ export class DnsComponent implements Component {
   /** The running server and its configuration. Undefined if DNS is disabled. */
   #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
   /** Cached name index. It is built on the first query and invalidated when membership changes. */
-  #directory: NameIndex | undefined;
+  #directory: DnsNameIndex | undefined;
   /** The members that were alive when the name index was last built, by name. */
   #lastAlive: ReadonlyMap<string, LbMember> = new Map();
   /** Whether the name index was built while the local node was isolated. */
@@ -54,8 +54,8 @@ export class DnsComponent implements Component {
     const { log, now, plan, schedule } = this.#deps;
     if (plan === undefined) return;
     const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
-    const { NameIndex } = await lazyImport(() => import("../../dns/name-index.js"));
-    const zone = (): Zone => this.#buildZone(listener.plan, NameIndex);
+    const { DnsNameIndex } = await lazyImport(() => import("../../dns/name-index.js"));
+    const zone = (): DnsZone => this.#buildZone(listener.plan, DnsNameIndex);
     const allows = (ip: Bytes): boolean => isClientAllowed(listener.plan, ip);
     const listener = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
     this.#listener = listener;
@@ -115,7 +115,7 @@ export class DnsComponent implements Component {
     await this.#listener?.server.close();
   }
 
-  #buildZone({ domain, ttl, ...naming }: DnsPlan, DirectoryClass: typeof NameIndex): Zone {
+  #buildZone({ domain, ttl, ...naming }: DnsPlan, DirectoryClass: typeof DnsNameIndex): DnsZone {
     const { isJoined, now, serf } = this.#deps;
     const isStale = this.#wasIsolated && !serf.health(now()).isolated;
     if (isStale || !isJoined()) this.#directory = undefined;
@@ -128,7 +128,7 @@ export class DnsComponent implements Component {
    * Returns the members to serve. While the local node is isolated, the failures it detects may be
    * caused by its own partition, so those members keep their last alive state.
    */
-  #buildView(): DnsView {
+  #buildView(): DnsMemberView {
     const { now, serf } = this.#deps;
     const isIsolated = serf.health(now()).isolated;
     const members = getLbMembers(serf).map((member) => {

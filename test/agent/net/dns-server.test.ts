@@ -4,14 +4,14 @@ import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
-import { NameIndex } from "../../../src/dns/name-index.js";
+import { DnsNameIndex } from "../../../src/dns/name-index.js";
 import { queryTcp, queryUdp, splitAddress } from "../../dns/client.js";
 import { db1, encodeQuery, web1, web2 } from "../../dns/query-helpers.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 const domain = "gossipd";
 const naming = { domain, services: new Map() };
-const directory = new NameIndex(naming, { self: "web1", members: [web1, web2, db1] });
+const directory = new DnsNameIndex(naming, { self: "web1", members: [web1, web2, db1] });
 
 /** Starts a DNS server on an ephemeral port with a manual clock. */
 async function startServer(known = true) {
