@@ -4,7 +4,7 @@ import type { StructuredLogger } from "../base/log.js";
 import { type Member, stateTag } from "../base/member.js";
 import { EventHub } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
-import { inheritedEnvironment } from "../handlers/script/handler-input.js";
+import { getInheritedEnvironment } from "../handlers/script/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";
 import type { JoinResult } from "../swim/join.js";
@@ -225,7 +225,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
   /** Addresses of the client listeners. Empty until they are listening. */
   const listeners: ListenAddresses = { rpc: "", http: [] };
   /** Returns the environment that handlers and the supervised application inherit. */
-  const environment = () => inheritedEnvironment(process.env, listeners.rpc);
+  const environment = () => getInheritedEnvironment(process.env, listeners.rpc);
   /** Returns all members, or undefined while the member list may be incomplete. */
   const members = () => (joinState.hasJoined ? serf.members() : undefined);
   const respond: RpcApi["respond"] = (id, payload) =>

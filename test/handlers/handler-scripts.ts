@@ -18,7 +18,7 @@ import { getErrnoCode } from "../../src/base/system-errors.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
-import { parseHandler } from "../../src/handlers/dispatch/handler-spec.js";
+import { parseAnyHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { scheduleTimeout } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
 import { createRecordingLog, member } from "./handler-events.js";
@@ -59,7 +59,7 @@ export function createTestHub(handlers: readonly string[], options: Partial<Even
     },
     ...options,
   });
-  hub.setHandlers(handlers.flatMap(parseHandler));
+  hub.setHandlers(handlers.flatMap(parseAnyHandlerSpec));
   const initialRunCount = hub.journal.runs().length;
   const results = (): string[] =>
     hub.journal

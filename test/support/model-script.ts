@@ -1,6 +1,9 @@
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { matchesFilter, parseStreamFilters } from "../../src/handlers/dispatch/handler-spec.js";
+import {
+  matchesEventFilter,
+  parseStreamFilters,
+} from "../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent } from "../../src/serf/events.js";
 
 /** Event filters that are sufficient for a handler script that maintains a server list. */
@@ -34,7 +37,7 @@ export class ModelScript {
   }
 
   accepts(event: MemberEvent): boolean {
-    return this.#filters.some((filter) => matchesFilter(filter, event));
+    return this.#filters.some((filter) => matchesEventFilter(filter, event));
   }
 
   run({ kind, members }: MemberEvent): void {

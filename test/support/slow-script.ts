@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import { type RandomSource, randomIntBelow } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
-import { parseHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
+import { parseEventHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { HandlerWorker } from "../../src/handlers/dispatch/handler-worker.js";
 import { Semaphore } from "../../src/handlers/dispatch/worker-context.js";
 import type { SerfEvent } from "../../src/serf/events.js";
@@ -30,7 +30,7 @@ export class SlowScript {
 
   constructor({ failurePercent = 0, filter, maxDuration, random }: SlowScriptOptions) {
     this.script = new ModelScript(filter);
-    const specs = parseHandlerSpec(`${failurePercent > 0 ? "retry:" : ""}${filter}=model`);
+    const specs = parseEventHandlerSpec(`${failurePercent > 0 ? "retry:" : ""}${filter}=model`);
     let runs = 0;
     this.#worker = new HandlerWorker(specs, {
       log: new RecordedLog(),

@@ -5,7 +5,11 @@ import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
-import { eventForRerun, type RunRecord, toHandlerRun } from "../../handlers/journal/run-record.js";
+import {
+  type RunRecord,
+  rebuildEventForRerun,
+  toHandlerRun,
+} from "../../handlers/journal/run-record.js";
 import { maxListedNodes } from "../../observe/agent-event.js";
 import { formatIsoTime } from "../../observe/event-history.js";
 import type {
@@ -110,7 +114,8 @@ async function rerun(
     .scripts()
     .find((script) => hub.journal.getHandlerRuns(script).includes(record));
   ensure(handler !== undefined, `handler '${record.script}' is no longer configured on this agent`);
-  const event = handler.kind === "state" ? undefined : eventForRerun(record, members() ?? []);
+  const event =
+    handler.kind === "state" ? undefined : rebuildEventForRerun(record, members() ?? []);
   if (event !== undefined && "refusal" in event) {
     throw new OperatorError(`cannot rerun handler run ${record.id}: ${event.refusal}`);
   }

@@ -3,7 +3,7 @@ import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { stripQuotes } from "../../base/shell-words.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
-import { type AnyHandlerSpec, parseHandler } from "../../handlers/dispatch/handler-spec.js";
+import { type AnyHandlerSpec, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import type { Environment } from "../../system/process-group.js";
 import { getInterfaceAddresses } from "../net/interfaces.js";
 import { getMdnsServiceName } from "../net/mdns-records.js";
@@ -91,7 +91,7 @@ function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Co
   settings.nodeName ||= hostname();
   const handlers = settings.eventHandlers.flatMap((text, index) => {
     const from = origins.eventHandlers.slice(index, index + 1);
-    return tryOrReport(onError, () => parseHandler(text), from) ?? [];
+    return tryOrReport(onError, () => parseAnyHandlerSpec(text), from) ?? [];
   });
   validateNetwork(merged, onError);
   if (settings.role !== "") {

@@ -3,7 +3,7 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { inheritedEnvironment } from "../../handlers/script/handler-input.js";
+import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
 import { Subprocess } from "../../system/child.js";
@@ -106,7 +106,7 @@ export async function resolveRetryJoinEntry(text: string, defaultPort: number): 
 async function runSeedCommand(command: string): Promise<string[]> {
   const [output, errors] = [new OutputTail(maxOutputBytes), new OutputTail(maxStderrBytes)];
   const child = new Subprocess(["/bin/sh", "-c", command], {
-    env: inheritedEnvironment(process.env, ""),
+    env: getInheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
     onStderr: (chunk) => errors.write(chunk),
     killOnExit: true,

@@ -1,5 +1,5 @@
 import type { Instant } from "../../base/units.js";
-import type { QueueCounts } from "../../handlers/dispatch/handler-queue.js";
+import type { HandlerQueueCounters } from "../../handlers/dispatch/handler-queue.js";
 import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { EventHistory } from "../../observe/event-history.js";
@@ -85,7 +85,7 @@ export interface MetricSource {
   readonly joinState: { readonly hasJoined: boolean; readonly isSettled: boolean };
   readonly history: Pick<EventHistory, "subscribe" | "subscribeToRtt" | "since">;
   readonly driver: { readonly sendErrors: number };
-  readonly hub: { readonly counters: QueueCounts };
+  readonly hub: { readonly counters: HandlerQueueCounters };
   /** Returns the handler states in configuration order. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };

@@ -26,7 +26,7 @@ import {
   defaultRpcAddress,
 } from "../../doctor/options.js";
 import { runChecks } from "../../doctor/run-checks.js";
-import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.js";
+import { getHandlerKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import {
   type Command,
   defineFlags,
@@ -176,9 +176,11 @@ function toConnectHost(host: string): string {
 
 /** Parses handler specifications and merges the filters of those that run the same script. */
 function parseConfiguredHandlers(values: readonly string[]): readonly ConfiguredHandler[] {
-  const specs = values.flatMap((text) => runIgnoringOperatorError(() => parseHandler(text)) ?? []);
+  const specs = values.flatMap(
+    (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
+  );
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
-    filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
+    filters: group.map((spec) => getHandlerKey(spec).replace(/:$/, "")),
     script,
   }));
 }

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { type RunOptions, ScriptRun } from "../../handlers/script/handler-runner.js";
+import { ScriptRun, type ScriptRunOptions } from "../../handlers/script/handler-runner.js";
 import { signalProcess } from "../../system/process-group.js";
 import { listProcesses } from "../../system/processes.js";
 
@@ -14,7 +14,7 @@ import { listProcesses } from "../../system/processes.js";
  */
 const pipeCapacityBytes = 60_000;
 
-type TrialInput = Pick<RunOptions, "script" | "cwd" | "environment" | "timeout"> & {
+type TrialInput = Pick<ScriptRunOptions, "script" | "cwd" | "environment" | "timeout"> & {
   readonly stdin: Bytes;
 };
 

@@ -15,8 +15,8 @@ import type { Millis } from "../../base/units.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,
+  getInheritedEnvironment,
   type HandlerEvent,
-  inheritedEnvironment,
 } from "../../handlers/script/handler-input.js";
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
@@ -93,7 +93,7 @@ const maxCallLogBytes = 4 * 1_048_576;
 
 /** Returns exactly the environment and stdin that the agent would pass to the script. */
 export function buildScriptInput({ environment, self, event }: HandlerTestOptions) {
-  const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
+  const inherited = getInheritedEnvironment(environment, "127.0.0.1:7373");
   return {
     environment: buildHandlerEnvironment(event, self, inherited),
     stdin: buildHandlerInput(event),

@@ -4,22 +4,22 @@ import { type MemberEventDispatched, maxListedNodes } from "../../observe/agent-
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
-import { eventForRerun, type RunRecord } from "../journal/run-record.js";
-import type { QueueCounts } from "./handler-queue.js";
+import { type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
+import type { HandlerQueueCounters } from "./handler-queue.js";
 import {
   type AnyHandlerSpec,
   type ConfiguredScript,
-  isEventSpec,
-  isStateSpec,
+  groupScriptsByFilter,
+  isEventHandlerSpec,
+  isStateHandlerSpec,
   listConfiguredScripts,
-  matchesFilter,
+  matchesEventFilter,
   parseStreamFilters,
-  scriptsByFilter,
 } from "./handler-spec.js";
 import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-worker.js";
 import { type HandlerHost, ScriptRunner } from "./script-runner.js";
 import { StateHandlers } from "./state-handlers.js";
-import { type Backoff, Semaphore, type WorkerContext } from "./worker-context.js";
+import { type HandlerWorkerContext, type RetryBackoff, Semaphore } from "./worker-context.js";
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
@@ -46,14 +46,14 @@ const maxConcurrentRuns = 16;
 export class EventHub {
   readonly journal: HandlerJournal;
   readonly stateHandlers: StateHandlers;
-  readonly #context: EventHubOptions & WorkerContext & { readonly runner: ScriptRunner };
+  readonly #context: EventHubOptions & HandlerWorkerContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
   #workers: HandlerWorker[] = [];
   /** Workers from before a reload that still have work to finish. */
   #retired: HandlerWorker[] = [];
   /** Accumulated counters of workers that have been removed. */
-  #removedCounts: QueueCounts = { dropped: 0, expired: 0, merged: 0 };
+  #removedCounts: HandlerQueueCounters = { dropped: 0, expired: 0, merged: 0 };
   #isRecovered = false;
   #isStopped = false;
 
@@ -73,7 +73,7 @@ export class EventHub {
    * The queue counters of all workers. Events discarded by {@link stop} or by removing a handler
    * are not counted.
    */
-  get counters(): QueueCounts {
+  get counters(): HandlerQueueCounters {
     return [...this.#retired, ...this.#workers].reduce(addCounts, this.#removedCounts);
   }
 
@@ -105,7 +105,7 @@ export class EventHub {
   subscribe(filterText: string, sink: EventSink): () => void {
     const filters = parseStreamFilters(filterText);
     const filtered: EventSink = (event) => {
-      if (filters.some((filter) => matchesFilter(filter, event))) sink(event);
+      if (filters.some((filter) => matchesEventFilter(filter, event))) sink(event);
     };
     this.#sinks.add(filtered);
     return () => this.#sinks.delete(filtered);
@@ -119,7 +119,7 @@ export class EventHub {
   setHandlers(specs: readonly AnyHandlerSpec[]): void {
     this.#specs = specs;
     this.journal.setHandlers(this.scripts());
-    const eventSpecs = specs.filter(isEventSpec);
+    const eventSpecs = specs.filter(isEventHandlerSpec);
     const scripts = new Set(eventSpecs.map(({ script }) => script));
     const previous = [...this.#retired, ...this.#workers];
     for (const worker of previous) worker.retire(scripts);
@@ -130,7 +130,7 @@ export class EventHub {
     this.#workers = groupHandlersByWorker(eventSpecs).map(
       (group) => new HandlerWorker(group, this.#context, previous),
     );
-    this.stateHandlers.replace(specs.filter(isStateSpec));
+    this.stateHandlers.replace(specs.filter(isStateHandlerSpec));
   }
 
   /**
@@ -138,7 +138,7 @@ export class EventHub {
    * groupScriptsByFilter}.
    */
   handlers(): ReadonlyMap<string, string> {
-    return scriptsByFilter(this.#specs);
+    return groupScriptsByFilter(this.#specs);
   }
 
   /** Returns the distinct configured scripts in configuration order. */
@@ -152,7 +152,7 @@ export class EventHub {
    */
   getQueueStatus({ kind, script }: ConfiguredScript): {
     waiting: number;
-    backoff: Backoff | undefined;
+    backoff: RetryBackoff | undefined;
   } {
     if (kind === "state") {
       const backoff = this.stateHandlers.getBackoff(script);
@@ -179,7 +179,7 @@ export class EventHub {
       for (const worker of this.#workers) {
         const handler = worker
           .findHandlers(script)
-          .find(({ filter }) => matchesFilter(filter, replay.event));
+          .find(({ filter }) => matchesEventFilter(filter, replay.event));
         if (handler === undefined) continue;
         if (worker.requestRerun({ ...replay, handler, done })) return;
         throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
@@ -210,14 +210,14 @@ export class EventHub {
   async #recover(record: RunRecord, members: readonly Member[]): Promise<void> {
     const { log } = this.#context;
     const { event: kind, id, script: name } = record;
-    const specs = this.#specs.filter(isEventSpec);
+    const specs = this.#specs.filter(isEventHandlerSpec);
     const spec = specs.find(
       ({ retry, script }) => retry && this.journal.redactScript(script) === name,
     );
     // State runs and joins need no replay. After a restart, event handlers receive a join for every
     // alive member and state handlers receive the full member list.
     if (spec === undefined || kind === "state" || kind === "member-join") return;
-    const event = eventForRerun(record, members);
+    const event = rebuildEventForRerun(record, members);
     if ("refusal" in event) {
       log.info(
         { run: id, script: name, reason: event.refusal },
@@ -227,7 +227,8 @@ export class EventHub {
     }
     if (
       !specs.some(
-        (candidate) => candidate.script === spec.script && matchesFilter(candidate.filter, event),
+        (candidate) =>
+          candidate.script === spec.script && matchesEventFilter(candidate.filter, event),
       )
     )
       return;
@@ -243,7 +244,7 @@ export class EventHub {
   }
 }
 
-function addCounts(sum: QueueCounts, { counts }: HandlerWorker): QueueCounts {
+function addCounts(sum: HandlerQueueCounters, { counts }: HandlerWorker): HandlerQueueCounters {
   return {
     dropped: sum.dropped + counts.dropped,
     expired: sum.expired + counts.expired,

@@ -4,7 +4,7 @@ import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 import { isDepartureEvent } from "../journal/run-record.js";
 
-export const queueLimits = {
+export const handlerQueueLimits = {
   /**
    * Maximum number of queued user events and queries. Serf's own queues hold about 3,100 in total.
    */
@@ -15,7 +15,7 @@ export const queueLimits = {
   members: 65_536,
 };
 
-export type QueueCounts = Readonly<Pick<HandlerQueue, "dropped" | "expired" | "merged">>;
+export type HandlerQueueCounters = Readonly<Pick<HandlerQueue, "dropped" | "expired" | "merged">>;
 
 /** A pending event for a single member. */
 interface QueuedChange {
@@ -52,7 +52,7 @@ export class HandlerQueue {
   dropped = 0;
   /** Number of queries whose deadline passed while they were queued. */
   expired = 0;
-  readonly #limits: typeof queueLimits;
+  readonly #limits: typeof handlerQueueLimits;
   /**
    * Pending changes by member name, in sequence order. Holds at most `handlerQueueLimits.members`
    * entries.
@@ -66,9 +66,9 @@ export class HandlerQueue {
    * Whether a message was just dequeued ahead of the pending member changes, so that the changes go
    * next.
    */
-  #yielded = false;
+  #changesGoNext = false;
 
-  constructor(limits = queueLimits) {
+  constructor(limits = handlerQueueLimits) {
     this.#limits = limits;
   }
 
@@ -81,9 +81,9 @@ export class HandlerQueue {
    * Adds an event. `isSubscribed` is true if the filter of any handler on this queue matches the
    * event.
    */
-  push(event: SerfEvent, wanted: boolean): void {
-    if (event.kind !== "user" && event.kind !== "query") this.#pushChanges(event, wanted);
-    else if (wanted) this.#pushMessage(event);
+  push(event: SerfEvent, isSubscribed: boolean): void {
+    if (event.kind !== "user" && event.kind !== "query") this.#pushChanges(event, isSubscribed);
+    else if (isSubscribed) this.#pushMessage(event);
   }
 
   /**
@@ -95,12 +95,12 @@ export class HandlerQueue {
       const [message] = this.#messages;
       const [change] = this.#changes.values();
       const inOrder = message === undefined || (change?.seq ?? 0) < message.seq;
-      if (change !== undefined && (inOrder || this.#yielded)) {
-        this.#yielded = false;
+      if (change !== undefined && (inOrder || this.#changesGoNext)) {
+        this.#changesGoNext = false;
         return this.#dequeueChanges(change.item);
       }
       if (message === undefined) return undefined;
-      this.#yielded = change !== undefined;
+      this.#changesGoNext = change !== undefined;
       this.#shiftMessage();
       const { item } = message;
       if (item.kind === "user" || now < item.deadline) return item;
@@ -161,11 +161,11 @@ export class HandlerQueue {
     this.#payloadBytes -= this.#messages.shift()?.item.payload.length ?? 0;
   }
 
-  #pushChanges(event: MemberEvent, wanted: boolean): void {
+  #pushChanges(event: MemberEvent, isSubscribed: boolean): void {
     for (const member of event.members) {
       const { seq = this.#nextSeq++, item = [] } = this.#changes.get(member.name) ?? {};
-      const next = mergeChange(item, toQueuedChange(event, member), wanted);
-      this.merged += item.length + (wanted ? 1 : 0) - next.length;
+      const next = mergeChange(item, toQueuedChange(event, member), isSubscribed);
+      this.merged += item.length + (isSubscribed ? 1 : 0) - next.length;
       if (next.length > 0) this.#changes.set(member.name, { seq, item: next });
     }
     for (const name of this.#changes.keys()) {
@@ -242,13 +242,13 @@ function rebaseChange(earlier: QueuedChange, later: QueuedChange): QueuedChange 
 function mergeChange(
   pending: readonly QueuedChange[],
   next: QueuedChange,
-  wanted: boolean,
+  isSubscribed: boolean,
 ): readonly QueuedChange[] {
   const last = pending.at(-1);
   if (next.kind === "member-update" && last?.kind === "member-join") {
     return [...pending.slice(0, -1), { kind: "member-join", member: next.member }];
   }
-  if (!wanted) return pending;
+  if (!isSubscribed) return pending;
   const departures = pending.filter(({ kind }) => isDepartureEvent(kind));
   const replaced = pending.find(
     (earlier) => supersedes(next, earlier) && earlier.kind !== "member-join",

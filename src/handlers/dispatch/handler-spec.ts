@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import { memberEventKinds } from "../../base/member.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
-import type { JournalledHandler } from "../journal/run-record.js";
+import type { TrackedHandler } from "../journal/run-record.js";
 
 /** Selects events by kind and, optionally, by name. */
 export interface EventFilter {
@@ -16,7 +16,7 @@ export interface EventFilter {
 }
 
 /** An event handler: a filter and the command to run for matching events. */
-export interface HandlerSpec {
+export interface EventHandlerSpec {
   readonly filter: EventFilter;
   /** A shell command line. */
   readonly script: string;
@@ -32,7 +32,7 @@ const retryPrefix = "retry:";
  * first `=`. As in Serf, each filter yields its own handler, so a duplicate filter runs the script
  * twice. Throws `OperatorError` with Serf's message if a filter is unknown.
  */
-export function parseHandlerSpec(text: string): HandlerSpec[] {
+export function parseEventHandlerSpec(text: string): EventHandlerSpec[] {
   const separator = text.indexOf("=");
   const script = text.slice(separator + 1);
   if (separator < 0) return [{ filter: matchAll, script }];
@@ -51,12 +51,12 @@ export function parseStreamFilters(text: string): EventFilter[] {
 }
 
 /** Formats a filter, for example `member-join`, `user`, `user:deploy` or `*`. */
-export function formatFilter(filter: EventFilter): string {
+export function formatEventFilter(filter: EventFilter): string {
   return filter.name === "" ? filter.kind : `${filter.kind}:${filter.name}`;
 }
 
 /** Whether the event matches the filter. Names must match exactly. */
-export function matchesFilter(filter: EventFilter, event: SerfEvent): boolean {
+export function matchesEventFilter(filter: EventFilter, event: SerfEvent): boolean {
   if (filter.kind === "*") return true;
   if (filter.kind !== event.kind) return false;
   return filter.name === "" || ("name" in event && filter.name === event.name);
@@ -100,7 +100,7 @@ const stateSpecPattern = new RegExp(`^(?::(${tagPattern}(?:,${tagPattern})*))?=(
  * Returns undefined for any other value. A tag value ends at a comma, or at the `=` that introduces
  * the script. Throws {@link OperatorError} if the script is missing or a tag has no value.
  */
-export function parseStateSpec(text: string): StateHandlerSpec | undefined {
+export function parseStateHandlerSpec(text: string): StateHandlerSpec | undefined {
   const [head, format] = /^state(\+json)?(?=[:=])/.exec(text) ?? [];
   if (head === undefined) return undefined;
   const [, terms, script = ""] = stateSpecPattern.exec(text.slice(head.length)) ?? [];
@@ -113,39 +113,41 @@ export function parseStateSpec(text: string): StateHandlerSpec | undefined {
 }
 
 /** An event handler or a state handler. */
-export type AnyHandlerSpec = HandlerSpec | StateHandlerSpec;
+export type AnyHandlerSpec = EventHandlerSpec | StateHandlerSpec;
 
 /**
  * Parses an `-event-handler` value into event or state handlers. Throws `OperatorError` if it is
  * invalid.
  */
-export function parseHandler(text: string): AnyHandlerSpec[] {
+export function parseAnyHandlerSpec(text: string): AnyHandlerSpec[] {
   if (/^retry:state(\+json)?[:=]/.test(text)) {
     throw new OperatorError(
       `Invalid event script: '${text}': state handlers are always retried until they succeed; remove the "retry:" prefix`,
     );
   }
-  const state = parseStateSpec(text);
-  return state === undefined ? parseHandlerSpec(text) : [state];
+  const state = parseStateHandlerSpec(text);
+  return state === undefined ? parseEventHandlerSpec(text) : [state];
 }
 
-export function isStateSpec(spec: AnyHandlerSpec): spec is StateHandlerSpec {
+export function isStateHandlerSpec(spec: AnyHandlerSpec): spec is StateHandlerSpec {
   return "tags" in spec;
 }
 
-export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
-  return !isStateSpec(spec);
+export function isEventHandlerSpec(spec: AnyHandlerSpec): spec is EventHandlerSpec {
+  return !isStateHandlerSpec(spec);
 }
 
 /**
  * Returns the scripts by filter, as `info` lists them. Scripts with the same filter are joined with
  * commas.
  */
-export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<string, string> {
+export function groupScriptsByFilter(
+  specs: readonly AnyHandlerSpec[],
+): ReadonlyMap<string, string> {
   const joinScripts = (group: AnyHandlerSpec[]): string =>
     group.map(({ script }) => script).join(", ");
   return new Map(
-    Array.from(groupBy(specs, handlerKey), ([key, group]) => [key, joinScripts(group)]),
+    Array.from(groupBy(specs, getHandlerKey), ([key, group]) => [key, joinScripts(group)]),
   );
 }
 
@@ -153,13 +155,13 @@ export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<s
  * Returns the handler's key in the stats, for example `member-join:`, `user:deploy`,
  * `state:role=web` or `retry:member-join:`.
  */
-export function handlerKey(spec: AnyHandlerSpec): string {
-  const isBare = isStateSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
+export function getHandlerKey(spec: AnyHandlerSpec): string {
+  const isBare = isStateHandlerSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
   return isBare ? `${formatSpecFilter(spec)}:` : formatSpecFilter(spec);
 }
 
 /** A configured script with all of its filters. */
-export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">;
+export type ConfiguredScript = TrackedHandler & Pick<HandlerState, "retries">;
 
 /**
  * Returns the distinct scripts in configuration order. A script used as both an event handler and a
@@ -168,14 +170,14 @@ export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">
 export function listConfiguredScripts(
   specs: readonly AnyHandlerSpec[],
 ): readonly ConfiguredScript[] {
-  const groups = groupBy(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`);
+  const groups = groupBy(specs, (spec) => `${isStateHandlerSpec(spec)} ${spec.script}`);
   return Array.from(groups.values(), (group) => ({
     script: group[0].script,
-    kind: group.some(isStateSpec) ? "state" : "event",
+    kind: group.some(isStateHandlerSpec) ? "state" : "event",
     filters: [...new Set(group.map(formatSpecFilter))],
-    retries: group.some((spec) => isStateSpec(spec) || spec.retry === true),
+    retries: group.some((spec) => isStateHandlerSpec(spec) || spec.retry === true),
     coversAllMemberEvents: coversAllMemberEvents(
-      group.filter(isEventSpec).map(({ filter }) => filter),
+      group.filter(isEventHandlerSpec).map(({ filter }) => filter),
     ),
   }));
 }
@@ -187,6 +189,8 @@ export function coversAllMemberEvents(filters: readonly EventFilter[]): boolean 
 }
 
 function formatSpecFilter(spec: AnyHandlerSpec): string {
-  if (isStateSpec(spec)) return spec.filter;
-  return spec.retry === true ? `retry:${formatFilter(spec.filter)}` : formatFilter(spec.filter);
+  if (isStateHandlerSpec(spec)) return spec.filter;
+  return spec.retry === true
+    ? `retry:${formatEventFilter(spec.filter)}`
+    : formatEventFilter(spec.filter);
 }

@@ -4,10 +4,18 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { RunOrigin } from "../journal/run-record.js";
-import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
-import { coversAllMemberEvents, type HandlerSpec, matchesFilter } from "./handler-spec.js";
+import { HandlerQueue, type HandlerQueueCounters } from "./handler-queue.js";
+import {
+  coversAllMemberEvents,
+  type EventHandlerSpec,
+  matchesEventFilter,
+} from "./handler-spec.js";
 import type { CompletedRun } from "./script-runner.js";
-import { type Backoff, backoffDelay, type WorkerContext } from "./worker-context.js";
+import {
+  computeRetryDelay,
+  type HandlerWorkerContext,
+  type RetryBackoff,
+} from "./worker-context.js";
 
 /** An event that is delivered to a handler again. */
 export interface ReplayedEvent {
@@ -18,7 +26,7 @@ export interface ReplayedEvent {
 }
 
 interface RerunRequest extends ReplayedEvent {
-  readonly handler: HandlerSpec;
+  readonly handler: EventHandlerSpec;
   /**
    * Called when the request has been processed. Receives the ID of the new run for a manual rerun,
    * and undefined for a crash recovery or if the script did not run.
@@ -46,19 +54,19 @@ const dropWarningInterval: Millis = seconds(10);
  * arrive in the meantime are coalesced.
  */
 export class HandlerWorker {
-  readonly #context: WorkerContext;
+  readonly #context: HandlerWorkerContext;
   readonly #queue = new HandlerQueue();
-  readonly counts: QueueCounts = this.#queue;
+  readonly counts: HandlerQueueCounters = this.#queue;
   /**
    * All scripts that the worker started with, including those removed by {@link retire}, which may
    * still be running.
    */
   readonly #scripts: ReadonlySet<string>;
-  #handlers: readonly HandlerSpec[];
+  #handlers: readonly EventHandlerSpec[];
   /** Queued rerun requests, at most {@link maxQueuedReruns}. */
   readonly #reruns: RerunRequest[] = [];
   /** The current retry backoff, if any. Its `end` callback cuts the wait short. */
-  #backoff: (Backoff & { readonly end: () => void }) | undefined;
+  #backoff: (RetryBackoff & { readonly end: () => void }) | undefined;
   /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
   readonly #mergedReruns: RerunRequest[] = [];
   #stopped = false;
@@ -71,8 +79,8 @@ export class HandlerWorker {
    * with itself.
    */
   constructor(
-    handlers: readonly HandlerSpec[],
-    context: WorkerContext,
+    handlers: readonly EventHandlerSpec[],
+    context: HandlerWorkerContext,
     previous: HandlerWorker[] = [],
   ) {
     this.#handlers = handlers;
@@ -94,17 +102,17 @@ export class HandlerWorker {
     return this.#queue.length + this.#reruns.length;
   }
 
-  get backoff(): Backoff | undefined {
+  get backoff(): RetryBackoff | undefined {
     return this.#backoff;
   }
 
-  findHandlers(script: string): readonly HandlerSpec[] {
+  findHandlers(script: string): readonly EventHandlerSpec[] {
     return this.#handlers.filter((spec) => spec.script === script);
   }
 
   enqueue(event: SerfEvent): void {
-    const wanted = this.#handlers.some(({ filter }) => matchesFilter(filter, event));
-    this.#queue.push(event, wanted);
+    const isSubscribed = this.#handlers.some(({ filter }) => matchesEventFilter(filter, event));
+    this.#queue.push(event, isSubscribed);
     this.#warnAboutDrops(false);
     this.#ensureProcessing();
   }
@@ -162,7 +170,7 @@ export class HandlerWorker {
       const event = this.#queue.dequeue(this.#context.now());
       if (event === undefined) continue;
       for (const handler of this.#handlers) {
-        if (matchesFilter(handler.filter, event))
+        if (matchesEventFilter(handler.filter, event))
           await this.#runWithRetries(handler, event, "event");
       }
     }
@@ -184,7 +192,7 @@ export class HandlerWorker {
 
   /** Runs the handler's script, and retries with backoff on failure if the handler has `retry:`. */
   async #runWithRetries(
-    handler: HandlerSpec,
+    handler: EventHandlerSpec,
     initialEvent: SerfEvent,
     cause: RunOrigin["cause"],
   ): Promise<void> {
@@ -216,7 +224,7 @@ export class HandlerWorker {
     attempts: number,
   ): Promise<boolean> {
     const { log, now, schedule } = this.#context;
-    const delay = backoffDelay(attempts);
+    const delay = computeRetryDelay(attempts);
     const until = now() + delay;
     if (event.kind === "query" && event.deadline <= until) return false;
     log.warn({ script, retryIn: formatDuration(delay) }, "handler failed; retrying");
@@ -230,7 +238,7 @@ export class HandlerWorker {
   }
 
   /** Returns false once a reload has removed the handler or the worker has stopped. */
-  #isActive(handler: HandlerSpec): boolean {
+  #isActive(handler: EventHandlerSpec): boolean {
     return !this.#stopped && this.#handlers.includes(handler);
   }
 
@@ -277,7 +285,7 @@ export class HandlerWorker {
  *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
  *   Serf's order. A script that handles joins, leaves and failures is independent.
  */
-export function groupHandlersByWorker(specs: readonly HandlerSpec[]): HandlerSpec[][] {
+export function groupHandlersByWorker(specs: readonly EventHandlerSpec[]): EventHandlerSpec[][] {
   const groups = groupBy(specs, ({ script }) => {
     const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
     const isPartial =

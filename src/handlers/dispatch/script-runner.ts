@@ -102,15 +102,15 @@ export class ScriptRunner {
     this.#running.add(run);
     const startedAt = now();
     const result = await run.result;
-    const took = now() - startedAt;
+    const duration = now() - startedAt;
     cancelWarning();
-    meter?.sample(`agent.invoke.${script}`, took);
+    meter?.sample(`agent.invoke.${script}`, duration);
     this.#running.delete(run);
     this.#handleResult(script, event, result);
     const isOk = result.failure === undefined;
     const defaultFailure = this.#isStopped ? "stopped" : "failed";
     const failureKind = run.isTimedOut ? "timed out" : defaultFailure;
-    journal.recordEnd(id, { ...result, result: isOk ? "ok" : failureKind, took });
+    journal.recordEnd(id, { ...result, result: isOk ? "ok" : failureKind, took: duration });
     return { id, isOk };
   }
 

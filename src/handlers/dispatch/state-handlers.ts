@@ -5,9 +5,13 @@ import type { Instant, Millis } from "../../base/units.js";
 import { tagsEqual } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
 import type { HandlerHost } from "./script-runner.js";
-import { type Backoff, backoffDelay, type WorkerContext } from "./worker-context.js";
+import {
+  computeRetryDelay,
+  type HandlerWorkerContext,
+  type RetryBackoff,
+} from "./worker-context.js";
 
-type StateContext = WorkerContext & Pick<HandlerHost, "members">;
+type StateContext = HandlerWorkerContext & Pick<HandlerHost, "members">;
 
 /** A state handler and the member list that was last delivered to it. */
 interface StateWorker {
@@ -24,7 +28,7 @@ interface StateWorker {
    * is the member list of the last failed run, and `tries` counts the attempts with that list.
    */
   failed?: { times: number; list: readonly Member[]; tries: number } | undefined;
-  backoff?: (Backoff & { readonly cancel: () => void }) | undefined;
+  backoff?: (RetryBackoff & { readonly cancel: () => void }) | undefined;
   isWorking?: boolean;
   isStopped?: boolean;
 }
@@ -90,7 +94,7 @@ export class StateHandlers {
    * Returns the backoff state of a script, or undefined if none of its handlers is waiting to
    * retry.
    */
-  getBackoff(script: string): Backoff | undefined {
+  getBackoff(script: string): RetryBackoff | undefined {
     return this.#findWorkers(script).find(({ backoff }) => backoff !== undefined)?.backoff;
   }
 
@@ -173,9 +177,9 @@ export class StateHandlers {
     const event = { kind: "state", members: list, json: spec.json } as const;
     const result = await semaphore.run(() => runner.run(spec.script, event, origin));
     for (const done of waiters) done(result?.id);
-    const times = (failed?.times ?? 0) + 1;
+    const failureCount = (failed?.times ?? 0) + 1;
     worker.lastDelivered = list;
-    worker.failed = result?.isOk ? undefined : { times, list, tries: attempt };
+    worker.failed = result?.isOk ? undefined : { times: failureCount, list, tries: attempt };
     this.#scheduleRetry(worker, result?.id ?? 0);
     return true;
   }
@@ -184,7 +188,7 @@ export class StateHandlers {
     if (worker.failed === undefined || worker.isStopped) return;
     const { log, now, schedule } = this.#context;
     const { filter, script } = worker.spec;
-    const delay = backoffDelay(worker.failed.times);
+    const delay = computeRetryDelay(worker.failed.times);
     log.warn({ filter, script, retryIn: formatDuration(delay) }, "state handler failed; retrying");
     const cancel = schedule(delay, () => {
       worker.lastDelivered = undefined;

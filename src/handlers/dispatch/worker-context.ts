@@ -2,7 +2,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { HandlerHost, ScriptRunner } from "./script-runner.js";
 
 /** Dependencies shared by all event and state handler workers. */
-export interface WorkerContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
+export interface HandlerWorkerContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
   readonly semaphore: Semaphore;
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }
@@ -12,12 +12,12 @@ const minBackoff: Millis = seconds(1);
 const maxBackoff: Millis = seconds(60);
 
 /** Returns the exponential backoff delay after the given number of failed attempts. */
-export function backoffDelay(attempts: number): Millis {
+export function computeRetryDelay(attempts: number): Millis {
   return Math.min(minBackoff * 2 ** Math.min(attempts - 1, 16), maxBackoff);
 }
 
 /** The backoff state of a failed script that is waiting to be retried. */
-export interface Backoff {
+export interface RetryBackoff {
   readonly script: string;
   /** The ID of the failed run. */
   readonly run: number;

@@ -16,26 +16,26 @@ import type { HandlerEvent } from "../script/handler-input.js";
 import type { ScriptResult } from "../script/handler-runner.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import {
-  formatEndLine,
-  formatStartLine,
+  formatRunEndLine,
+  formatRunStartLine,
   type JournalLine,
   serializeJournal,
 } from "./journal-lines.js";
 import {
   getHandlerId,
   type HandlerId,
-  interruptedEnd,
+  type HandlerRunOutcome,
+  interruptedRunOutcome,
   isDepartureEvent,
-  isJoinOrUpdate,
-  type JournalledHandler,
+  isJoinOrUpdateEvent,
   maxRecordedDepartures,
   maxRecordedNames,
   maxRecordedPayloadBytes,
   maxRecordedStateNames,
-  type RunEnd,
   type RunOrigin,
   type RunRecord,
   redactSecrets,
+  type TrackedHandler,
 } from "./run-record.js";
 
 export interface HandlerJournalDeps {
@@ -52,7 +52,7 @@ export interface HandlerJournalDeps {
 }
 
 interface RunOutcome extends ScriptResult {
-  readonly result: RunEnd["result"];
+  readonly result: HandlerRunOutcome["result"];
   readonly took: Millis;
 }
 
@@ -67,15 +67,15 @@ class HandlerStats {
   } satisfies RunDurationHistogram;
   lastSuccess: WallTime | undefined;
 
-  add({ cause }: RunOrigin, { result, took }: RunOutcome, at: WallTime): void {
+  add({ cause }: RunOrigin, { result, took: duration }: RunOutcome, at: WallTime): void {
     const { counts, times } = this;
     counts.runs += 1;
     if (result === "ok") this.lastSuccess = at;
     else counts.failures += 1;
     if (result === "timed out") counts.timeouts += 1;
     if (cause === "retry") counts.retries += 1;
-    const bucket = runDurationBucketBounds.filter((bound) => took > bound).length;
-    times.sumMillis += took;
+    const bucket = runDurationBucketBounds.filter((bound) => duration > bound).length;
+    times.sumMillis += duration;
     times.buckets[bucket] = (times.buckets[bucket] ?? 0) + 1;
   }
 }
@@ -165,12 +165,12 @@ export class HandlerJournal {
    * Sets the configured handlers. Statistics and tracked members of removed handlers are discarded,
    * but their runs are kept.
    */
-  setHandlers(handlers: readonly JournalledHandler[]): void {
+  setHandlers(handlers: readonly TrackedHandler[]): void {
     const redacted = handlers.map((handler) => ({
       ...handler,
       script: this.redactScript(handler.script),
     }));
-    this.#filters = new Map(redacted.map((handler) => [statsKey(handler), handler.filters]));
+    this.#filters = new Map(redacted.map((handler) => [getStatsKey(handler), handler.filters]));
     const tracked = new Set(
       redacted.filter((handler) => handler.coversAllMemberEvents).map(({ script }) => script),
     );
@@ -193,7 +193,7 @@ export class HandlerJournal {
     const record: RunRecord = {
       id: this.#nextId++,
       script: name,
-      filters: this.#filters.get(statsKey(getHandlerId({ script: name, event }))) ?? [],
+      filters: this.#filters.get(getStatsKey(getHandlerId({ script: name, event }))) ?? [],
       event,
       names: recorded.map((member) => member.name),
       count: members.length,
@@ -208,7 +208,7 @@ export class HandlerJournal {
           : undefined,
     };
     this.#storeRun(record);
-    this.#file?.append(formatStartLine(record));
+    this.#file?.append(formatRunStartLine(record));
     return record.id;
   }
 
@@ -217,11 +217,11 @@ export class HandlerJournal {
     if (record === undefined) return;
     const { count, event, names, script } = record;
     const { exitStatus, failure, result } = outcome;
-    const took = Math.round(outcome.took);
+    const duration = Math.round(outcome.took);
     const output = truncateToTail(this.redactOutput(outcome));
-    const end = { tookMillis: took, result, failure: failure ?? null, exitStatus, output };
+    const end = { tookMillis: duration, result, failure: failure ?? null, exitStatus, output };
     this.#storeEnd(record, end);
-    this.#file?.append(formatEndLine(id, end));
+    this.#file?.append(formatRunEndLine(id, end));
     this.getStats(getHandlerId(record)).add(record, outcome, this.#deps.wallClock());
     const summary = {
       script: getProgramName(script),
@@ -229,12 +229,12 @@ export class HandlerJournal {
       nodes: names.slice(0, maxListedNodes),
       count,
     };
-    this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took, failure });
+    this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took: duration, failure });
   }
 
   /** Returns the live, mutable statistics of a handler, creating them if necessary. */
   getStats({ kind, script }: HandlerId): HandlerStats {
-    const key = statsKey({ kind, script: this.redactScript(script) });
+    const key = getStatsKey({ kind, script: this.redactScript(script) });
     const stats = this.#stats.get(key) ?? new HandlerStats();
     this.#stats.set(key, stats);
     return stats;
@@ -242,9 +242,10 @@ export class HandlerJournal {
 
   /** Returns the time of a handler's last successful run, or undefined if none is recorded. */
   lastSuccess(handler: HandlerId): WallTime | undefined {
-    const known = this.getStats(handler).lastSuccess;
+    const recorded = this.getStats(handler).lastSuccess;
     return (
-      known ?? this.getHandlerRuns(handler).findLast(({ end }) => end?.result === "ok")?.startedAt
+      recorded ??
+      this.getHandlerRuns(handler).findLast(({ end }) => end?.result === "ok")?.startedAt
     );
   }
 
@@ -288,23 +289,25 @@ export class HandlerJournal {
     if (largest !== undefined) this.#runs.delete(largest[0].id);
   }
 
-  #storeEnd(record: RunRecord, end: RunEnd): void {
+  #storeEnd(record: RunRecord, end: HandlerRunOutcome): void {
     const { event, names, script } = record;
     this.#storeRun({ ...record, names: names.slice(0, maxRecordedNames), end });
     const present = this.#present.get(script);
     if (present === undefined || end.result !== "ok") return;
     for (const name of names) {
       if (isDepartureEvent(event)) present.delete(name);
-      else if (isJoinOrUpdate(event) && present.size < maxTrackedMembers) present.add(name);
+      else if (isJoinOrUpdateEvent(event) && present.size < maxTrackedMembers) present.add(name);
     }
   }
 
   #replay(lines: readonly JournalLine[]): void {
     for (const line of lines) this.#replayLine(line);
     for (const record of this.runs()) {
-      if (record.end === undefined) this.#storeRun({ ...record, end: interruptedEnd });
+      if (record.end === undefined) this.#storeRun({ ...record, end: interruptedRunOutcome });
     }
-    const lastRuns = new Map(this.runs().map((record) => [statsKey(getHandlerId(record)), record]));
+    const lastRuns = new Map(
+      this.runs().map((record) => [getStatsKey(getHandlerId(record)), record]),
+    );
     this.#unfinished = [...lastRuns.values()].filter(isUnfinished).sort((a, b) => a.id - b.id);
   }
 
@@ -329,7 +332,7 @@ export class HandlerJournal {
  * Returns the map key for a handler. `script` must already be redacted with {@link
  * HandlerJournal.redactScript}.
  */
-function statsKey({ kind, script }: HandlerId): string {
+function getStatsKey({ kind, script }: HandlerId): string {
   return `${kind} ${script}`;
 }
 

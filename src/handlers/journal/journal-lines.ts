@@ -8,7 +8,7 @@ import {
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { HandlerRunTrigger } from "../../observe/handler-run.js";
-import { maxRecordedDepartures, type RunEnd, type RunRecord } from "./run-record.js";
+import { type HandlerRunOutcome, maxRecordedDepartures, type RunRecord } from "./run-record.js";
 
 /** A parsed line of the journal file. */
 export type JournalLine =
@@ -16,7 +16,7 @@ export type JournalLine =
   | { readonly kind: "head"; readonly nextId: number }
   /** The start of a run. `run.names` lists all members passed to the script. */
   | { readonly kind: "begun"; readonly run: RunRecord }
-  | { readonly kind: "ended"; readonly id: number; readonly end: RunEnd }
+  | { readonly kind: "ended"; readonly id: number; readonly end: HandlerRunOutcome }
   /**
    * The members whose join a script had processed, and that had not departed, as of the last
    * compaction.
@@ -30,7 +30,7 @@ export type JournalLine =
 const formatVersion = 1;
 
 const runCauses: readonly HandlerRunTrigger[] = ["event", "retry", "rerun", "recovery"];
-const runResults: readonly RunEnd["result"][] = [
+const runResults: readonly HandlerRunOutcome["result"][] = [
   "ok",
   "failed",
   "timed out",
@@ -50,17 +50,19 @@ export function serializeJournal(
   return [
     formatJsonLine({ gossipdHandlerJournal: formatVersion, nextId }),
     ...Array.from(present, ([script, names]) => formatJsonLine({ script, present: [...names] })),
-    ...runs.map((run) => formatStartLine(run) + (run.end ? formatEndLine(run.id, run.end) : "")),
+    ...runs.map(
+      (run) => formatRunStartLine(run) + (run.end ? formatRunEndLine(run.id, run.end) : ""),
+    ),
   ].join("");
 }
 
-export function formatStartLine(record: RunRecord): string {
+export function formatRunStartLine(record: RunRecord): string {
   const { end: _end, message: _message, id, lost, startedAt, ...rest } = record;
   const start = { run: id, startedAt: new Date(startedAt).toISOString(), ...rest };
   return formatJsonLine(lost.length === 0 ? start : { ...start, lost: lost.map(serializeMember) });
 }
 
-export function formatEndLine(id: number, end: RunEnd): string {
+export function formatRunEndLine(id: number, end: HandlerRunOutcome): string {
   return formatJsonLine({ ended: id, ...end });
 }
 

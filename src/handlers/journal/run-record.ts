@@ -40,7 +40,7 @@ export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
 export type HandlerId = Pick<HandlerState, "script" | "kind">;
 
 /** A configured handler, as tracked by the journal. */
-export interface JournalledHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
+export interface TrackedHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
   /** Whether the handler receives joins, leaves and failures. */
   readonly coversAllMemberEvents: boolean;
 }
@@ -62,17 +62,17 @@ export interface RunRecord
    */
   readonly message?: UserEvent | undefined;
   /** The outcome, or undefined while the script is running. */
-  readonly end?: RunEnd | undefined;
+  readonly end?: HandlerRunOutcome | undefined;
 }
 
 /** The outcome of a finished run. */
-export interface RunEnd
+export interface HandlerRunOutcome
   extends Pick<HandlerRun, "tookMillis" | "failure" | "exitStatus" | "output"> {
   readonly result: Exclude<HandlerRunResult, "running">;
 }
 
 /** The outcome recorded for a run that was in progress when the agent crashed. */
-export const interruptedEnd: RunEnd = {
+export const interruptedRunOutcome: HandlerRunOutcome = {
   tookMillis: null,
   result: "interrupted",
   failure: "interrupted because the agent exited",
@@ -81,11 +81,11 @@ export const interruptedEnd: RunEnd = {
 };
 
 /** Placeholder outcome for a run that is still in progress. */
-const runningEnd = { ...interruptedEnd, result: "running", failure: null } as const;
+const runningOutcome = { ...interruptedRunOutcome, result: "running", failure: null } as const;
 
 /** Converts a journal record to the form that clients receive. */
 export function toHandlerRun(record: RunRecord): HandlerRun {
-  const { attempt, cause, count, end = runningEnd, event, filters, id, names, script } = record;
+  const { attempt, cause, count, end = runningOutcome, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
   const identity = { id, script, filters, event, nodes: names.slice(0, maxListedNodes), count };
   const timing = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
@@ -101,14 +101,14 @@ export function getHandlerId({ event, script }: Pick<RunRecord, "event" | "scrip
  * rerun. A join or update keeps the members that are still alive, with their current data. A leave,
  * failure or reap keeps the members that have not rejoined.
  */
-export function eventForRerun(
+export function rebuildEventForRerun(
   { event: kind, lost, message, names }: RunRecord,
   currentMembers: readonly Member[],
 ): MemberEvent | UserEvent | { readonly refusal: string } {
-  if (isJoinOrUpdate(kind)) {
-    const wanted = new Set(names);
+  if (isJoinOrUpdateEvent(kind)) {
+    const recordedNames = new Set(names);
     const members = currentMembers.filter(
-      ({ name, status }) => status === "alive" && wanted.has(name),
+      ({ name, status }) => status === "alive" && recordedNames.has(name),
     );
     if (members.length === 0) return { refusal: "none of the event's members are still alive" };
     return { kind, members };
@@ -136,7 +136,7 @@ export function isDepartureEvent(
 }
 
 /** Whether the event kind reports members that are alive. */
-export function isJoinOrUpdate(event: string): event is "member-join" | "member-update" {
+export function isJoinOrUpdateEvent(event: string): event is "member-join" | "member-update" {
   return event === "member-join" || event === "member-update";
 }
 

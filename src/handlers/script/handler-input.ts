@@ -7,7 +7,7 @@ import type { Environment } from "../../system/process-group.js";
 import { encodeText } from "../../wire/text.js";
 
 /** Environment variables that hold the agent's secrets. Handlers never inherit them. */
-export const secretVariables: ReadonlySet<string> = new Set([
+export const secretEnvVariables: ReadonlySet<string> = new Set([
   "GOSSIPD_ENCRYPT_KEY",
   "GOSSIPD_RPC_AUTH",
   "GOSSIPD_HTTP_TOKEN",
@@ -58,14 +58,16 @@ export function buildHandlerEnvironment(
   inherited: Environment,
 ): Environment {
   const tags = sortEntriesByKey(self.tags).map(
-    ([tag, value]) => [tagVariableName(tag), value] as const,
+    ([tag, value]) => [toTagVariableName(tag), value] as const,
   );
   const variables = Object.entries({
     ...Object.fromEntries(tags),
     SERF_EVENT: event.kind,
     SERF_SELF_NAME: self.name,
     SERF_SELF_ROLE: self.tags.get("role") ?? "",
-    ...("members" in event ? memberPortVariables(event.members) : messageVariables(event)),
+    ...("members" in event
+      ? buildMemberPortVariables(event.members)
+      : buildMessageVariables(event)),
   });
   const values = variables.map(
     ([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const,
@@ -78,9 +80,9 @@ export function buildHandlerEnvironment(
  * `SERF_RPC_ADDR` defaults to the agent's RPC listener, so that `gossipd members` in a script
  * connects to this agent and not to another local agent on the default address.
  */
-export function inheritedEnvironment(agentEnv: Environment, rpcAddress: string): Environment {
+export function getInheritedEnvironment(agentEnv: Environment, rpcAddress: string): Environment {
   // An empty SERF_RPC_ADDR counts as unset, as it does for the client commands.
-  const nonSecret = Object.entries(agentEnv).filter(([name]) => !secretVariables.has(name));
+  const nonSecret = Object.entries(agentEnv).filter(([name]) => !secretEnvVariables.has(name));
   return { ...Object.fromEntries(nonSecret), SERF_RPC_ADDR: agentEnv.SERF_RPC_ADDR || rpcAddress };
 }
 
@@ -128,13 +130,17 @@ function ensureTrailingNewline(payload: Bytes): Bytes {
   return Buffer.concat([payload, Buffer.from("\n")]);
 }
 
-function messageVariables({ kind, ltime, name }: UserEvent | QueryEvent): Record<string, string> {
+function buildMessageVariables({
+  kind,
+  ltime,
+  name,
+}: UserEvent | QueryEvent): Record<string, string> {
   return kind === "user"
     ? { SERF_USER_EVENT: name.slice(0, maxNameLength), SERF_USER_LTIME: String(ltime) }
     : { SERF_QUERY_NAME: name.slice(0, maxNameLength), SERF_QUERY_LTIME: String(ltime) };
 }
 
-function memberPortVariables(members: readonly Member[]): Record<string, string> {
+function buildMemberPortVariables(members: readonly Member[]): Record<string, string> {
   const lines: string[] = [];
   let bytes = 0;
   for (const member of members) {
@@ -148,7 +154,7 @@ function memberPortVariables(members: readonly Member[]): Record<string, string>
   return omitted > 0 ? { ...ports, SERF_MEMBER_PORTS_OMITTED: String(omitted) } : ports;
 }
 
-function tagVariableName(tag: string): string {
+function toTagVariableName(tag: string): string {
   const upper = Array.from(tag, toUpperCodePoint).join("");
   return `SERF_TAG_${upper.replace(/[^A-Z0-9_]/gu, "_")}`;
 }

@@ -15,7 +15,7 @@ export const slowScriptThreshold: Millis = seconds(1);
 /** Default delay between SIGTERM and SIGKILL. */
 const defaultKillGrace: Millis = seconds(5);
 
-export interface RunOptions {
+export interface ScriptRunOptions {
   /** A command line for /bin/sh. */
   readonly script: string;
   /**
@@ -74,7 +74,7 @@ export class ScriptRun {
   /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */
   #killed: Promise<void> | undefined;
 
-  constructor(options: RunOptions) {
+  constructor(options: ScriptRunOptions) {
     const { cwd, environment, onTimeout, script, stdin, timeout } = options;
     this.#schedule = options.schedule ?? scheduleTimeout;
     this.child = new Subprocess(["/bin/sh", "-c", mergeStderrWrapper, script], {

@@ -11,7 +11,7 @@ import { createJoiner } from "../../../src/agent/net/join-targets.js";
 import { TopicRouter } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
-import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
 import { makeSerfMember } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
@@ -144,7 +144,7 @@ describe("RPC stats", () => {
 
   test("returns all of Serf's stats keys with string values", async () => {
     const { api, hub } = await startApi({ configured: { role: "web" } });
-    hub.setHandlers(["x.sh", "user:deploy=y.sh"].flatMap(parseHandlerSpec));
+    hub.setHandlers(["x.sh", "user:deploy=y.sh"].flatMap(parseEventHandlerSpec));
     const stats = api.stats();
     const keys = Object.fromEntries(
       [...stats].map(([name, section]) => [name, [...section.keys()]]),

@@ -4,7 +4,7 @@ import { type Config, loadConfig } from "../../../src/agent/config/config.js";
 import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { readEnvironmentLayer } from "../../../src/agent/config/environment-layer.js";
 import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
-import { secretVariables } from "../../../src/handlers/script/handler-input.js";
+import { secretEnvVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";
 
 type Variables = Readonly<Record<string, string>>;
@@ -36,7 +36,7 @@ describe("environment variables for options", () => {
 
   test("hides the variable of every secret option from handlers", () => {
     const secret = options.filter((option) => option.secret === true).map((o) => o.variable);
-    expect([...secretVariables].sort()).toEqual(secret.sort());
+    expect([...secretEnvVariables].sort()).toEqual(secret.sort());
   });
 
   test("sets every option from its variable", () => {

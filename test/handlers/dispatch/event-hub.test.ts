@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
-import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
@@ -59,7 +59,7 @@ test("lists the currently configured handlers by filter", () => {
     ["user:deploy", "b.sh"],
     ["user:", "c.sh, d.sh"],
   ]);
-  hub.setHandlers(parseHandlerSpec("query:load=e.sh"));
+  hub.setHandlers(parseEventHandlerSpec("query:load=e.sh"));
   expect([...hub.handlers()]).toEqual([["query:load", "e.sh"]]);
 });
 

@@ -1,15 +1,19 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Member, MemberEventKind } from "../../../src/base/member.js";
-import { HandlerQueue, queueLimits } from "../../../src/handlers/dispatch/handler-queue.js";
-import { matchesFilter, parseStreamFilters } from "../../../src/handlers/dispatch/handler-spec.js";
+import { HandlerQueue, handlerQueueLimits } from "../../../src/handlers/dispatch/handler-queue.js";
+import {
+  matchesEventFilter,
+  parseStreamFilters,
+} from "../../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
 /** Creates a queue that applies the given filters on push, as a worker would. */
-function createQueue(filterText: string, limits = queueLimits) {
+function createQueue(filterText: string, limits = handlerQueueLimits) {
   const filters = parseStreamFilters(filterText);
-  const isWanted = (event: SerfEvent) => filters.some((filter) => matchesFilter(filter, event));
+  const isWanted = (event: SerfEvent) =>
+    filters.some((filter) => matchesEventFilter(filter, event));
   return new (class extends HandlerQueue {
     override push(event: SerfEvent): void {
       super.push(event, isWanted(event));
@@ -112,7 +116,7 @@ describe("queued user events and queries", () => {
   });
 
   test("keeps FIFO order and drops the oldest message at the count limit", () => {
-    const queue = createQueue("*", { ...queueLimits, messages: 3 });
+    const queue = createQueue("*", { ...handlerQueueLimits, messages: 3 });
     for (const name of ["a", "b", "c", "d"]) queue.push(userEvent(name));
     queue.push(query("e"));
     expect(drain(queue).map(formatEvent)).toEqual(["user c", "user d", "query e"]);
@@ -120,7 +124,7 @@ describe("queued user events and queries", () => {
   });
 
   test("drops the oldest message at the payload size limit", () => {
-    const queue = createQueue("*", { ...queueLimits, payloadBytes: 10 });
+    const queue = createQueue("*", { ...handlerQueueLimits, payloadBytes: 10 });
     for (const name of ["a", "b", "c"]) queue.push(userEvent(name, "12345"));
     expect(drain(queue).map(formatEvent)).toEqual(["user b", "user c"]);
     for (const name of ["d", "e"]) queue.push(userEvent(name, "12345"));
@@ -142,13 +146,13 @@ describe("queued user events and queries", () => {
     for (let count = 0; count < 10_000; count += 1) queue.push(userEvent(`${count}`));
     const events = drain(queue).map(formatEvent);
     expect(events[0]).toBe("member-join a:7946");
-    expect(events).toHaveLength(1 + queueLimits.messages);
-    expect(queue.dropped).toBe(10_000 - queueLimits.messages);
+    expect(events).toHaveLength(1 + handlerQueueLimits.messages);
+    expect(queue.dropped).toBe(10_000 - handlerQueueLimits.messages);
   });
 });
 
 test("drops the oldest member change at the member limit", () => {
-  const queue = createQueue("*", { ...queueLimits, members: 2 });
+  const queue = createQueue("*", { ...handlerQueueLimits, members: 2 });
   for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", member(name)));
   expect(drain(queue).map(formatEvent)).toEqual(["member-join b:7946,c:7946"]);
   expect(queue.dropped).toBe(1);
@@ -257,7 +261,7 @@ function play(filterText: string, sequence: readonly Step[]) {
     const event = createNextEvent(members.get(name), kind, name, port);
     members.set(name, event.members[0] as Member);
     actual.apply(event);
-    if (filters.some((filter) => matchesFilter(filter, event))) {
+    if (filters.some((filter) => matchesEventFilter(filter, event))) {
       expected.apply(event);
       pushed += 1;
     }

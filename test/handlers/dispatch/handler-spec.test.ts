@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
 import {
-  formatFilter,
-  matchesFilter,
-  parseHandlerSpec,
+  formatEventFilter,
+  matchesEventFilter,
+  parseEventHandlerSpec,
   parseStreamFilters,
 } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
@@ -29,8 +29,8 @@ describe("parseHandlerSpec", () => {
     { text: "user:a:b=x", handlers: ["user:a:b -> x"] },
     { text: "member-reap,member-update=", handlers: ["member-reap -> ", "member-update -> "] },
   ])("parses the handler $text", ({ text, handlers }) => {
-    const parsed = parseHandlerSpec(text);
-    expect(parsed.map(({ filter, script }) => `${formatFilter(filter)} -> ${script}`)).toEqual(
+    const parsed = parseEventHandlerSpec(text);
+    expect(parsed.map(({ filter, script }) => `${formatEventFilter(filter)} -> ${script}`)).toEqual(
       handlers,
     );
   });
@@ -44,17 +44,17 @@ describe("parseHandlerSpec", () => {
     { text: "member-join:web=x.sh", named: "Event 'member-join:web' invoking 'x.sh'" },
     { text: "constructor=x.sh", named: "Event 'constructor' invoking 'x.sh'" },
   ])("rejects the handler $text", ({ text, named }) => {
-    expect(() => parseHandlerSpec(text)).toThrow(
+    expect(() => parseEventHandlerSpec(text)).toThrow(
       new OperatorError(`Invalid event script: ${named}`),
     );
   });
 
   test("parses stream filters with the same syntax and a different error message", () => {
-    expect(parseStreamFilters("member-join,user:x").map(formatFilter)).toEqual([
+    expect(parseStreamFilters("member-join,user:x").map(formatEventFilter)).toEqual([
       "member-join",
       "user:x",
     ]);
-    expect(parseStreamFilters("").map(formatFilter)).toEqual(["*"]);
+    expect(parseStreamFilters("").map(formatEventFilter)).toEqual(["*"]);
     expect(() => parseStreamFilters("nope")).toThrow(new OperatorError("Invalid event filter"));
   });
 });
@@ -75,7 +75,7 @@ test("matches exactly the events that a filter names", () => {
   const matching = (filterText: string): string[] =>
     events
       .filter((event) =>
-        parseStreamFilters(filterText).some((filter) => matchesFilter(filter, event)),
+        parseStreamFilters(filterText).some((filter) => matchesEventFilter(filter, event)),
       )
       .map((event) => ("name" in event ? `${event.kind}:${event.name}` : event.kind));
   expect(matching("*")).toHaveLength(events.length);

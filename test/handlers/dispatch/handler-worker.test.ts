@@ -1,5 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { formatFilter, parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import {
+  formatEventFilter,
+  parseEventHandlerSpec,
+} from "../../../src/handlers/dispatch/handler-spec.js";
 import {
   groupHandlersByWorker,
   HandlerWorker,
@@ -9,7 +12,7 @@ import { Semaphore } from "../../../src/handlers/dispatch/worker-context.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { createRecordingLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 
-const specs = (...texts: string[]) => texts.flatMap(parseHandlerSpec);
+const specs = (...texts: string[]) => texts.flatMap(parseEventHandlerSpec);
 
 describe("groupHandlersByWorker", () => {
   test.for([
@@ -36,7 +39,7 @@ describe("groupHandlersByWorker", () => {
   ])("groups handlers: $what", ({ texts, lanes }) => {
     expect(
       groupHandlersByWorker(specs(...texts)).map((worker) =>
-        worker.map(({ filter, script }) => `${formatFilter(filter)}=${script}`),
+        worker.map(({ filter, script }) => `${formatEventFilter(filter)}=${script}`),
       ),
     ).toEqual(lanes);
   });

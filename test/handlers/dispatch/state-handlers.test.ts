@@ -4,11 +4,14 @@ import type { Member } from "../../../src/base/member.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
 import {
-  parseStateSpec,
+  parseStateHandlerSpec,
   type StateHandlerSpec,
 } from "../../../src/handlers/dispatch/handler-spec.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
-import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/worker-context.js";
+import {
+  type HandlerWorkerContext,
+  Semaphore,
+} from "../../../src/handlers/dispatch/worker-context.js";
 import { createRecordingLog, member } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
 
@@ -31,13 +34,13 @@ describe("parseStateSpec", () => {
       script: "cat >/tmp/x,y",
     },
   ])("parses the state handler $text", ({ text, tags, ...rest }) => {
-    expect(parseStateSpec(text)).toEqual({ ...rest, tags: new Map(Object.entries(tags)) });
+    expect(parseStateHandlerSpec(text)).toEqual({ ...rest, tags: new Map(Object.entries(tags)) });
   });
 
   test.for(["state:role=web", "state:role", "state:", "state=", "state:a=1,a=2=x", "state:=1=x"])(
     "rejects %s and shows the expected syntax",
     (text) => {
-      expect(() => parseStateSpec(text)).toThrow(
+      expect(() => parseStateHandlerSpec(text)).toThrow(
         `Invalid event script: '${text}': expected state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT`,
       );
     },
@@ -46,7 +49,7 @@ describe("parseStateSpec", () => {
   test.for(["stateful=x", "state", "user:state=x", "member-join,state=x", "state+yaml=x"])(
     "returns undefined for %s, which is not a state handler",
     (text) => {
-      expect(parseStateSpec(text)).toBeUndefined();
+      expect(parseStateHandlerSpec(text)).toBeUndefined();
     },
   );
 });
@@ -58,8 +61,8 @@ function createHarness(...specTexts: string[]) {
   let now: Instant = 0;
   let members: readonly Member[] | undefined = [];
   const runs: { text: string; end: (succeeded: boolean) => void; isFinished: boolean }[] = [];
-  const spec = (text: string) => parseStateSpec(text) as StateHandlerSpec;
-  const context: WorkerContext = {
+  const spec = (text: string) => parseStateHandlerSpec(text) as StateHandlerSpec;
+  const context: HandlerWorkerContext = {
     log,
     now: () => now,
     semaphore: new Semaphore(16),

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,
-  inheritedEnvironment,
+  getInheritedEnvironment,
 } from "../../../src/handlers/script/handler-input.js";
 import { decodeText } from "../../../src/wire/text.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
@@ -89,7 +89,7 @@ describe("handler environment", () => {
   ])(
     "defaults SERF_RPC_ADDR to the agent's RPC address given the environment $own",
     ({ own, address }) => {
-      expect(inheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
+      expect(getInheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
         PATH: "/bin",
         SERF_RPC_ADDR: address,
       });
@@ -98,7 +98,7 @@ describe("handler environment", () => {
 
   test("omits the agent's secrets from the inherited environment", () => {
     const agentEnv = { GOSSIPD_ENCRYPT_KEY: "k", GOSSIPD_RPC_AUTH: "t", GOSSIPD_BIND: "b" };
-    expect(inheritedEnvironment(agentEnv, "10.0.0.1:1")).toEqual({
+    expect(getInheritedEnvironment(agentEnv, "10.0.0.1:1")).toEqual({
       GOSSIPD_BIND: "b",
       SERF_RPC_ADDR: "10.0.0.1:1",
     });
