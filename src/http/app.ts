@@ -6,22 +6,22 @@ import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import { rejectForeignRequest, rejectIfBacklogged, requireToken } from "./guard.js";
+import { rejectCrossSiteRequest, rejectIfBacklogged, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import { HttpError } from "./http-error.js";
-import { readParameters } from "./inputs.js";
+import { readQueryParameters } from "./inputs.js";
 import { readRoutes } from "./read-routes.js";
 import {
-  get,
+  defineGetRoute,
   type HttpEnv,
   type HttpExchange,
+  type HttpRoute,
   type HttpServerState,
   healthCheckPaths,
-  json,
   notFoundResponse,
-  type Route,
+  sendJson,
 } from "./route.js";
-import { responseSpec, stringSchema } from "./schema.js";
+import { createResponseSpec, stringSchema } from "./schema.js";
 import { writeRoutes } from "./write-routes.js";
 
 /**
@@ -42,16 +42,16 @@ const bundledPage = new URL("../page/page.html", import.meta.url);
  * Serves the dashboard. The file is read on each request, because visits are rare and caching it
  * would waste memory.
  */
-const pageRoute = get("/", "page", {
+const pageRoute = defineGetRoute("/", "page", {
   summary: "Show the live dashboard",
-  successResponse: responseSpec(
+  successResponse: createResponseSpec(
     "A self-contained HTML page that only calls the /v1 API.",
     stringSchema,
     "text/html",
   ),
   otherResponses: notFoundResponse,
   handler(c) {
-    const html = readPage(c.env.site.page ?? bundledPage);
+    const html = readPage(c.env.server.page ?? bundledPage);
     return c.body(html, 200, {
       "content-type": "text/html; charset=utf-8",
       "content-security-policy": buildContentSecurityPolicy(html),
@@ -59,16 +59,16 @@ const pageRoute = get("/", "page", {
   },
 });
 
-export const routes: readonly Route[] = [
+export const httpRoutes: readonly HttpRoute[] = [
   pageRoute,
   ...readRoutes,
   ...writeRoutes,
-  get("/v1/openapi.json", "openapi", {
+  defineGetRoute("/v1/openapi.json", "openapi", {
     summary: "Get the OpenAPI document",
-    successResponse: responseSpec("An OpenAPI 3.1 document.", { type: "object" }),
+    successResponse: createResponseSpec("An OpenAPI 3.1 document.", { type: "object" }),
     async handler(c): Promise<Response> {
       const { buildOpenApiDocument } = await lazyImport(() => import("./openapi.js"));
-      return json(c, buildOpenApiDocument(routes));
+      return sendJson(c, buildOpenApiDocument(httpRoutes));
     },
   }),
 ];
@@ -81,7 +81,7 @@ export function createRequestHandler({
   const app = new Hono<HttpEnv>();
   app.use(async ({ env, req }, next) => {
     for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);
-    rejectForeignRequest(env);
+    rejectCrossSiteRequest(env);
     if (!healthCheckPaths.includes(req.path)) rejectIfBacklogged(env);
     await next();
   });
@@ -91,16 +91,16 @@ export function createRequestHandler({
       throw new HttpError(413, `the request body exceeds ${limits.bodyBytes} bytes`);
     },
   });
-  for (const { handler, method, parameters, path } of routes) {
+  for (const { handler, method, parameters, path } of httpRoutes) {
     if (method === "POST") {
       app.post(path, (c, next) => {
         requireToken(c.env, c.req.path);
         return limitBody(c, next);
       });
     }
-    app.on(method, path, (c) => handler(c, parameters ? readParameters(c, parameters) : {}));
+    app.on(method, path, (c) => handler(c, parameters ? readQueryParameters(c, parameters) : {}));
   }
-  for (const [path, pathRoutes] of groupBy(routes, (route) => route.path)) {
+  for (const [path, pathRoutes] of groupBy(httpRoutes, (route) => route.path)) {
     const methods = pathRoutes.map(({ method }) => method);
     app.all(path, (c) => {
       c.env.outgoing.setHeader("allow", methods.includes("GET") ? ["HEAD", ...methods] : methods);

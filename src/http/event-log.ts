@@ -37,7 +37,7 @@ export interface ResumePoint {
 }
 
 /** A bounded buffer of recent events, serialised once in SSE format and shared by all streams. */
-export class EventLog {
+export class EventReplayBuffer {
   /** Random ID of this agent process, used to recognise event IDs from a previous one. */
   readonly #epoch = randomBytes(6).toString("hex");
   readonly #maxChars: number;
@@ -152,8 +152,8 @@ export class EventLog {
   }
 }
 
-export function toHistoryEntryJson({ at, deed, seq }: EventHistoryEntry): HistoryEntryJson {
-  return { seq, at: new Date(at).toISOString(), deed };
+export function toHistoryEntryJson({ at, deed: event, seq }: EventHistoryEntry): HistoryEntryJson {
+  return { seq, at: new Date(at).toISOString(), deed: event };
 }
 
 /** Returns a payload's JSON fields: base64, plus text if it is valid UTF-8. */

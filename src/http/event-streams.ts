@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import type { EventLog, ResumePoint } from "./event-log.js";
+import type { EventReplayBuffer, ResumePoint } from "./event-log.js";
 import type { HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";
 
@@ -22,7 +22,7 @@ interface Stream {
   stalledSince: number | undefined;
 }
 
-export const streamHeaders = {
+export const sseHeaders = {
   "content-type": "text/event-stream; charset=utf-8",
   "cache-control": "no-store",
   // Disable nginx response buffering, which would delay events.
@@ -34,7 +34,7 @@ export const streamHeaders = {
  * has drained. A client that stalls for too long is disconnected and can resume later.
  */
 export class EventStreams {
-  readonly #log: EventLog;
+  readonly #log: EventReplayBuffer;
   readonly #limits: HttpLimits;
   /** Holds at most `limits.streams` streams. */
   readonly #streams = new Set<Stream>();
@@ -43,7 +43,7 @@ export class EventStreams {
   #isFlushing = false;
   #heartbeat: NodeJS.Timeout | undefined;
 
-  constructor(log: EventLog, limits: HttpLimits) {
+  constructor(log: EventReplayBuffer, limits: HttpLimits) {
     this.#log = log;
     this.#limits = limits;
   }
@@ -68,7 +68,7 @@ export class EventStreams {
       stream.stalledSince = undefined;
       this.#write(stream);
     });
-    response.writeHead(200, streamHeaders);
+    response.writeHead(200, sseHeaders);
     response.write(`retry: ${retryMillis}\n${this.#formatPreamble(seq, reset)}`);
     this.#write(stream);
   }

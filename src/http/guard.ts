@@ -17,8 +17,8 @@ interface HostCheckRequest {
  * Without CORS headers such a page cannot read the response, but it could still hold an event
  * stream open.
  */
-export function rejectForeignRequest({ connection, incoming, site }: HttpExchange): void {
-  if (!connection.isTrusted && !isAllowedHost(incoming, site.host.allowedHosts)) {
+export function rejectCrossSiteRequest({ connection, incoming, server }: HttpExchange): void {
+  if (!connection.isTrusted && !isAllowedHost(incoming, server.host.allowedHosts)) {
     throw new HttpError(
       403,
       "the Host header is not an allowed host name",
@@ -32,10 +32,10 @@ export function rejectForeignRequest({ connection, incoming, site }: HttpExchang
   }
 }
 
-export function rejectIfBacklogged({ site }: HttpExchange): void {
+export function rejectIfBacklogged({ server }: HttpExchange): void {
   let bytes = 0;
-  for (const { unsentBytes } of site.connections.values()) bytes += unsentBytes;
-  if (bytes <= site.limits.unsentBytes) return;
+  for (const { unsentBytes } of server.connections.values()) bytes += unsentBytes;
+  if (bytes <= server.limits.unsentBytes) return;
   throw new HttpError(
     503,
     "too much response data is waiting for slow clients",
@@ -47,10 +47,10 @@ export function rejectIfBacklogged({ site }: HttpExchange): void {
  * Authorises a write request to `path` and logs it. Throws `HttpError` if the token is missing or
  * wrong.
  */
-export function requireToken({ connection, incoming, site }: HttpExchange, path: string): void {
-  if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
+export function requireToken({ connection, incoming, server }: HttpExchange, path: string): void {
+  if (!connection.isTrusted) checkToken(incoming.headers, server.host.token);
   const client = connection.isTrusted ? "unix socket" : getClientIp(incoming.socket);
-  site.host.log.info({ client, path }, "http write request");
+  server.host.log.info({ client, path }, "http write request");
 }
 
 function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {

@@ -10,12 +10,12 @@ import { HttpError } from "./http-error.js";
 import type { RouteContext } from "./route.js";
 import {
   arraySchema,
+  type BodyFieldSpecs,
   booleanSchema,
-  type FieldTable,
   type InputSpec,
   integerSchema,
-  type ParameterTable,
-  type Schema,
+  type JsonSchema,
+  type QueryParameterSpecs,
   stringMapSchema,
   stringSchema,
   withDescription,
@@ -24,7 +24,7 @@ import {
 type Parameter<Value> = InputSpec<readonly string[], Value>;
 type BodyField<Value> = InputSpec<unknown, Value>;
 
-export const queryParam = {
+export const queryParamParsers = {
   text: (description: string): Parameter<string> => ({
     schema: withDescription(description, stringSchema),
     read: ([raw = ""]) => raw,
@@ -42,7 +42,7 @@ export const queryParam = {
   }),
 };
 
-export const bodyField = {
+export const bodyFieldParsers = {
   name: (): BodyField<string> => ({
     schema: stringSchema,
     isRequired: true,
@@ -77,7 +77,7 @@ export const bodyField = {
   },
 };
 
-export function withDefault<Value>(
+export function withFieldDefault<Value>(
   value: Value,
   { read, schema }: BodyField<Value | undefined>,
 ): BodyField<Value> {
@@ -87,9 +87,9 @@ export function withDefault<Value>(
 /**
  * Parses the query parameters. Rejects unknown parameters, and repeated ones unless they are lists.
  */
-export function readParameters<Values>(
+export function readQueryParameters<Values>(
   c: RouteContext,
-  table: ParameterTable<Values>,
+  table: QueryParameterSpecs<Values>,
 ): Partial<Values> {
   const query = new Map(Object.entries(c.req.queries()));
   const known = Object.keys(table) as (keyof Values & string)[];
@@ -113,9 +113,9 @@ export function readParameters<Values>(
  * Parses the JSON body and rejects unknown fields. Returns a function that reads and validates one
  * field.
  */
-export async function readFields<Values>(
+export async function readBodyFields<Values>(
   c: RouteContext,
-  table: FieldTable<Values>,
+  table: BodyFieldSpecs<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
   const body = tryParseJson(await readJsonText(c));
   if (body === undefined) throw new HttpError(400, "the request body is not valid JSON");
@@ -145,7 +145,7 @@ export async function readJsonText(c: RouteContext): Promise<string> {
 }
 
 function optionalField<Value>(
-  schema: Schema,
+  schema: JsonSchema,
   expectedType: string,
   isValid: (raw: unknown) => raw is Value,
 ): BodyField<Value | undefined> {

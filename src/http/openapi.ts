@@ -3,25 +3,25 @@ import { adminStates } from "../lb/model.js";
 import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
 import { agentEventKinds } from "../observe/why/event-descriptors.js";
 import { httpErrorCodes } from "./http-error.js";
-import { healthCheckPaths, type Route } from "./route.js";
+import { type HttpRoute, healthCheckPaths } from "./route.js";
 import {
   arraySchema,
+  type BodyFieldSpecs,
   booleanSchema,
+  createResponseSpec,
   dateTimeSchema,
   enumSchema,
-  type FieldTable,
   integerSchema,
-  nullable,
+  type JsonSchema,
+  nullableSchema,
   numberSchema,
   objectSchema,
-  responseSpec,
-  type Schema,
   schemaRef,
   stringMapSchema,
   stringSchema,
   withDescription,
 } from "./schema.js";
-import { eventFields, queryFields, rerunFields } from "./write-routes.js";
+import { eventRequestFields, queryRequestFields, rerunRequestFields } from "./write-routes.js";
 
 const info = {
   title: "gossipd",
@@ -42,8 +42,8 @@ const token = {
 };
 
 /** Builds the OpenAPI document for `routes`. */
-export function buildOpenApiDocument(routes: readonly Route[]) {
-  const paths: Record<string, Schema> = {};
+export function buildOpenApiDocument(routes: readonly HttpRoute[]) {
+  const paths: Record<string, JsonSchema> = {};
   for (const route of routes) {
     paths[route.path] = {
       ...paths[route.path],
@@ -53,7 +53,7 @@ export function buildOpenApiDocument(routes: readonly Route[]) {
   return { openapi: "3.1.0", info, paths, components: { securitySchemes: { token }, schemas } };
 }
 
-function buildOperation(route: Route): Schema {
+function buildOperation(route: HttpRoute): JsonSchema {
   const { operationId, summary, requestSchema } = route;
   const parameters = buildParameters(route);
   const requestBody = {
@@ -73,8 +73,8 @@ function buildOperation(route: Route): Schema {
   };
 }
 
-function buildParameters({ headers = {}, parameters = {} }: Route): Schema[] {
-  const result: Schema[] = [];
+function buildParameters({ headers = {}, parameters = {} }: HttpRoute): JsonSchema[] {
+  const result: JsonSchema[] = [];
   for (const [name, parameter] of Object.entries(parameters)) {
     const { description, ...schema } = parameter.schema;
     const repeated = schema.type === "array" && { style: "form", explode: true };
@@ -86,10 +86,10 @@ function buildParameters({ headers = {}, parameters = {} }: Route): Schema[] {
   return result;
 }
 
-function buildErrorResponses({ parameters, path, requestSchema }: Route): Schema {
-  const responses: Record<number, Schema> = {};
+function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): JsonSchema {
+  const responses: Record<number, JsonSchema> = {};
   const add = (status: number, description: string): void => {
-    responses[status] = responseSpec(description, schemaRef("Error"));
+    responses[status] = createResponseSpec(description, schemaRef("Error"));
   };
   add(
     403,
@@ -105,24 +105,24 @@ function buildErrorResponses({ parameters, path, requestSchema }: Route): Schema
   return responses;
 }
 
-function buildBodySchema(table: FieldTable<Record<string, unknown>>): Schema {
-  const fields: Record<string, Schema> = {};
+function buildBodySchema(table: BodyFieldSpecs<Record<string, unknown>>): JsonSchema {
+  const fields: Record<string, JsonSchema> = {};
   for (const [name, { isRequired, schema }] of Object.entries(table)) {
     fields[isRequired ? name : `${name}?`] = schema;
   }
   return objectSchema(fields);
 }
 
-const describedRecord = (description: string, fields: Record<string, Schema>) =>
+const describedRecord = (description: string, fields: Record<string, JsonSchema>) =>
   withDescription(description, objectSchema(fields));
-const recordOrNull = (fields: Record<string, Schema>) => nullable(objectSchema(fields));
+const recordOrNull = (fields: Record<string, JsonSchema>) => nullableSchema(objectSchema(fields));
 const integers = (...names: string[]) =>
   objectSchema(Object.fromEntries(names.map((name) => [name, integerSchema])));
 
 const program = withDescription("The executable, without its arguments.", stringSchema);
-const runOrNull = nullable(schemaRef("HandlerRun"));
+const runOrNull = nullableSchema(schemaRef("HandlerRun"));
 const payload = {
-  payload: withDescription("Null if the payload is not valid UTF-8.", nullable(stringSchema)),
+  payload: withDescription("Null if the payload is not valid UTF-8.", nullableSchema(stringSchema)),
   payloadBase64: stringSchema,
 };
 
@@ -149,19 +149,19 @@ const schemas = {
     delegate: schemaRef("VersionRange"),
     rttMillis: withDescription(
       "Round-trip time estimated from network coordinates. Null if either coordinate is unknown.",
-      nullable(numberSchema),
+      nullableSchema(numberSchema),
     ),
     lastRttMillis: withDescription(
       "Round-trip time of the last probe that was acknowledged in time.",
-      nullable(numberSchema),
+      nullableSchema(numberSchema),
     ),
-    lastAckedAt: nullable(dateTimeSchema),
+    lastAckedAt: nullableSchema(dateTimeSchema),
     lostProbes: withDescription("Number of unanswered probes in the event history.", integerSchema),
     suspectedBy: withDescription(
       "Members that suspect this member, earliest first. Empty if it is not suspected.",
       arraySchema(stringSchema),
     ),
-    suspectedSince: nullable(dateTimeSchema),
+    suspectedSince: nullableSchema(dateTimeSchema),
   }),
   LoopDelays: describedRecord("Event loop delay over the last minute, in milliseconds.", {
     p50: numberSchema,
@@ -170,7 +170,7 @@ const schemas = {
   }),
   ResolvedPlace: objectSchema({
     ip: stringSchema,
-    port: withDescription("Null if there is no SRV record.", nullable(integerSchema)),
+    port: withDescription("Null if there is no SRV record.", nullableSchema(integerSchema)),
     weight: integerSchema,
     target: withDescription("The host name that resolves to this address.", stringSchema),
   }),
@@ -180,14 +180,14 @@ const schemas = {
     places: arraySchema(schemaRef("ResolvedPlace")),
     some: withDescription(
       "Maximum number of records per response, chosen at random. Null if there is no limit.",
-      nullable(integerSchema),
+      nullableSchema(integerSchema),
     ),
     members: withDescription(
       "All members that were considered for the response.",
       arraySchema(
         objectSchema({
           name: stringSchema,
-          place: nullable(schemaRef("ResolvedPlace")),
+          place: nullableSchema(schemaRef("ResolvedPlace")),
           reason: withDescription(
             "Why the member is excluded, or another note about it.",
             stringSchema,
@@ -294,13 +294,13 @@ const schemas = {
     startedAt: dateTimeSchema,
     tookMillis: withDescription(
       "Null if the run is in progress or was interrupted.",
-      nullable(numberSchema),
+      nullableSchema(numberSchema),
     ),
     attempt: integerSchema,
     cause: enumSchema("event", "retry", "rerun", "recovery"),
     result: enumSchema("running", "ok", "failed", "timed out", "stopped", "interrupted"),
-    failure: nullable(stringSchema),
-    exitStatus: nullable(integerSchema),
+    failure: nullableSchema(stringSchema),
+    exitStatus: nullableSchema(integerSchema),
     output: withDescription("The last part of the handler's output.", stringSchema),
   }),
   HandlerState: objectSchema({
@@ -314,7 +314,7 @@ const schemas = {
     counts: integers("runs", "failures", "timeouts", "retries", "givenUp"),
     times: objectSchema({ sumMillis: numberSchema, buckets: arraySchema(integerSchema) }),
     lastRun: runOrNull,
-    lastSuccessAt: nullable(dateTimeSchema),
+    lastSuccessAt: nullableSchema(dateTimeSchema),
     seen: recordOrNull({
       present: integerSchema,
       gone: arraySchema(stringSchema),
@@ -325,7 +325,7 @@ const schemas = {
     handlers: arraySchema(schemaRef("HandlerState")),
     journal: withDescription(
       "Path of the handler journal. Null if runs are kept only in memory.",
-      nullable(stringSchema),
+      nullableSchema(stringSchema),
     ),
   }),
   Rerun: objectSchema({
@@ -363,25 +363,25 @@ const schemas = {
     condition: enumSchema(...balancerConditions),
     since: dateTimeSchema,
     ok: booleanSchema,
-    reason: nullable(stringSchema),
-    version: nullable(stringSchema),
-    applied: nullable(stringSchema),
-    appliedAt: nullable(dateTimeSchema),
-    written: nullable(stringSchema),
+    reason: nullableSchema(stringSchema),
+    version: nullableSchema(stringSchema),
+    applied: nullableSchema(stringSchema),
+    appliedAt: nullableSchema(dateTimeSchema),
+    written: nullableSchema(stringSchema),
     last: recordOrNull({
       at: dateTimeSchema,
       cause: stringSchema,
       result: enumSchema("confirmed", "waiting", "failed", "nothing to do"),
       way: enumSchema("none", "runtime", "reload"),
       tookMillis: numberSchema,
-      error: nullable(stringSchema),
-      failedAt: nullable(dateTimeSchema),
-      lastError: nullable(stringSchema),
+      error: nullableSchema(stringSchema),
+      failedAt: nullableSchema(dateTimeSchema),
+      lastError: nullableSchema(stringSchema),
     }),
     next: recordOrNull({
       what: stringSchema,
       waitsFor: stringSchema,
-      at: nullable(dateTimeSchema),
+      at: nullableSchema(dateTimeSchema),
     }),
     waits: arraySchema(stringSchema),
     pools: arraySchema(
@@ -397,16 +397,20 @@ const schemas = {
         kind: stringSchema,
         nodes: arraySchema(stringSchema),
         reason: stringSchema,
-        until: nullable(dateTimeSchema),
+        until: nullableSchema(dateTimeSchema),
       }),
     ),
     refused: arraySchema(
       objectSchema({ pool: stringSchema, node: stringSchema, reason: stringSchema }),
     ),
     damped: arraySchema(
-      objectSchema({ node: stringSchema, penalty: numberSchema, until: nullable(dateTimeSchema) }),
+      objectSchema({
+        node: stringSchema,
+        penalty: numberSchema,
+        until: nullableSchema(dateTimeSchema),
+      }),
     ),
-    process: nullable(stringSchema),
+    process: nullableSchema(stringSchema),
     lingering: integerSchema,
     counters: integers(...Object.keys(createBalancerCounters())),
   }),
@@ -419,7 +423,7 @@ const schemas = {
       "The virtual IP, or null if none is configured.",
       recordOrNull({
         address: stringSchema,
-        interface: nullable(stringSchema),
+        interface: nullableSchema(stringSchema),
         state: enumSchema(
           "holds",
           "yields",
@@ -430,12 +434,12 @@ const schemas = {
           "dropping",
           "waiting",
         ),
-        holder: nullable(stringSchema),
+        holder: nullableSchema(stringSchema),
         rivals: arraySchema(stringSchema),
-        term: nullable(integerSchema),
+        term: nullableSchema(integerSchema),
         since: dateTimeSchema,
         reason: stringSchema,
-        trouble: nullable(stringSchema),
+        trouble: nullableSchema(stringSchema),
         cutOff: booleanSchema,
         moves: integerSchema,
       }),
@@ -456,8 +460,8 @@ const schemas = {
     "admission?": withDescription("Used by `override`.", enumSchema(...adminStates, "none")),
     "for?": withDescription("Duration of an override, such as 10m.", stringSchema),
   }),
-  UserEventRequest: buildBodySchema(eventFields),
-  QueryRequest: buildBodySchema(queryFields),
+  UserEventRequest: buildBodySchema(eventRequestFields),
+  QueryRequest: buildBodySchema(queryRequestFields),
   QueryAnswers: objectSchema({
     acks: withDescription("Members that acknowledged the query.", arraySchema(stringSchema)),
     responses: arraySchema(objectSchema({ from: stringSchema, ...payload })),
@@ -466,5 +470,5 @@ const schemas = {
       booleanSchema,
     ),
   }),
-  RerunRequest: buildBodySchema(rerunFields),
+  RerunRequest: buildBodySchema(rerunRequestFields),
 };

@@ -4,62 +4,73 @@ import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import { type ResumePoint, toHistoryEntryJson } from "./event-log.js";
-import { streamHeaders } from "./event-streams.js";
+import { sseHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
-import { queryParam } from "./inputs.js";
-import { get, json, notFoundResponse, type Route, type RouteContext, sendText } from "./route.js";
+import { queryParamParsers } from "./inputs.js";
+import {
+  defineGetRoute,
+  type HttpRoute,
+  notFoundResponse,
+  type RouteContext,
+  sendJson,
+  sendText,
+} from "./route.js";
 import {
   arraySchema,
   booleanSchema,
+  createResponseSpec,
   objectSchema,
-  responseSpec,
   schemaRef,
   stringSchema,
 } from "./schema.js";
 
-const within = queryParam.count("How far back to search, in milliseconds.");
+const within = queryParamParsers.count("How far back to search, in milliseconds.");
 
 /** Read-only routes, which require no token. */
-export const readRoutes: readonly Route[] = [
-  get("/v1/members", "members", {
+export const readRoutes: readonly HttpRoute[] = [
+  defineGetRoute("/v1/members", "members", {
     summary: "List members, sorted by name",
     parameters: {
-      name: queryParam.text("Regular expression that must match the whole name."),
-      status: queryParam.text("Regular expression that must match the status."),
-      tag: queryParam.pairs("Tag filter of the form KEY=REGEX. Can be repeated."),
+      name: queryParamParsers.text("Regular expression that must match the whole name."),
+      status: queryParamParsers.text("Regular expression that must match the status."),
+      tag: queryParamParsers.pairs("Tag filter of the form KEY=REGEX. Can be repeated."),
     },
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The members that match the filters.",
       arraySchema(schemaRef("MemberInfo")),
     ),
     async handler(c, { tag: tags = {}, ...filter }) {
-      const { members } = await requestTopic(c, "members", { ...filter, tags });
-      return json(c, members);
+      const { members } = await requestAgentTopic(c, "members", { ...filter, tags });
+      return sendJson(c, members);
     },
   }),
-  get("/v1/self", "self", {
+  defineGetRoute("/v1/self", "self", {
     summary: "Get the local agent's state",
     parameters: {},
-    successResponse: responseSpec("The agent's configuration and health.", schemaRef("SelfInfo")),
-    handler: async (c) => json(c, await requestTopic(c, "self", {})),
+    successResponse: createResponseSpec(
+      "The agent's configuration and health.",
+      schemaRef("SelfInfo"),
+    ),
+    handler: async (c) => sendJson(c, await requestAgentTopic(c, "self", {})),
   }),
-  get("/v1/resolve", "resolve", {
+  defineGetRoute("/v1/resolve", "resolve", {
     summary: "Explain how a DNS name resolves",
     parameters: {
-      name: queryParam.text(
+      name: queryParamParsers.text(
         "Name to resolve, such as web, _web._tcp or db1.node. The domain is optional.",
       ),
     },
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The lookup result. Available even if the DNS server is disabled.",
       schemaRef("Resolution"),
     ),
-    handler: async (c, { name = "" }) => json(c, await requestTopic(c, "resolve", { name })),
+    handler: async (c, { name = "" }) =>
+      sendJson(c, await requestAgentTopic(c, "resolve", { name })),
   }),
-  get("/v1/events", "events", {
+  defineGetRoute("/v1/events", "events", {
     summary: "Stream events (server-sent events)",
     parameters: {
-      since: queryParam.text(
+      since: queryParamParsers.text(
         "Resume after this event ID, or from this ISO 8601 time. A `reset` event is sent first " +
           "if some events are no longer available.",
       ),
@@ -67,7 +78,7 @@ export const readRoutes: readonly Route[] = [
     headers: {
       "Last-Event-ID": "ID of the last event received. Browsers send this header automatically.",
     },
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
         "`deed` (any other event history entry) and `reset` events, each with a JSON object " +
         "as data. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
@@ -77,89 +88,99 @@ export const readRoutes: readonly Route[] = [
     ),
     handler(c, { since }) {
       const resumePoint = getResumePoint(c, since);
-      if (c.req.method === "HEAD") return c.body(null, 200, streamHeaders);
-      c.env.site.streams.open(c.env.outgoing, resumePoint);
+      if (c.req.method === "HEAD") return c.body(null, 200, sseHeaders);
+      c.env.server.streams.open(c.env.outgoing, resumePoint);
       return RESPONSE_ALREADY_SENT;
     },
   }),
-  get("/v1/chronicle", "chronicle", {
+  defineGetRoute("/v1/chronicle", "chronicle", {
     summary: "List the agent's event history, oldest first",
     parameters: {
-      node: queryParam.text("Return only entries that may concern this member."),
+      node: queryParamParsers.text("Return only entries that may concern this member."),
       within,
-      after: queryParam.count("Return only entries with a higher `seq`."),
+      after: queryParamParsers.count("Return only entries with a higher `seq`."),
     },
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The matching entries that are still retained.",
       objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
     ),
     async handler(c, { after = 0, ...filter }) {
-      const { entries } = await requestTopic(c, "chronicle", filter);
-      return json(c, { entries: entries.filter(({ seq }) => seq > after).map(toHistoryEntryJson) });
+      const { entries } = await requestAgentTopic(c, "chronicle", filter);
+      return sendJson(c, {
+        entries: entries.filter(({ seq }) => seq > after).map(toHistoryEntryJson),
+      });
     },
   }),
-  get("/v1/lb", "lb", {
+  defineGetRoute("/v1/lb", "lb", {
     summary: "Get the desired and live state of the load balancers",
-    successResponse: responseSpec("The same content as `status.json`.", schemaRef("LbStatus")),
+    successResponse: createResponseSpec(
+      "The same content as `status.json`.",
+      schemaRef("LbStatus"),
+    ),
     parameters: {},
     otherResponses: notFoundResponse,
     handler(c) {
-      return json(c, requireBalancer(c));
+      return sendJson(c, requireLbStatus(c));
     },
   }),
-  get("/v1/handlers", "handlers", {
+  defineGetRoute("/v1/handlers", "handlers", {
     summary: "List event handlers and their status",
     parameters: {},
-    successResponse: responseSpec("The handlers, in configuration order.", schemaRef("Handlers")),
+    successResponse: createResponseSpec(
+      "The handlers, in configuration order.",
+      schemaRef("Handlers"),
+    ),
     async handler(c) {
-      const { handlers, journal } = await requestTopic(c, "handlers", {});
-      return json(c, { handlers: handlers.map(redactHandlerState), journal });
+      const { handlers, journal } = await requestAgentTopic(c, "handlers", {});
+      return sendJson(c, { handlers: handlers.map(redactHandlerState), journal });
     },
   }),
-  get("/v1/handlers/log", "handlersLog", {
+  defineGetRoute("/v1/handlers/log", "handlersLog", {
     summary: "List recorded handler runs, oldest first",
     parameters: {
-      script: queryParam.text("Return only runs of this handler."),
-      node: queryParam.text("Return only runs that may have included this member."),
+      script: queryParamParsers.text("Return only runs of this handler."),
+      node: queryParamParsers.text("Return only runs that may have included this member."),
       within,
-      limit: queryParam.count("Maximum number of runs to return, counting from the most recent."),
+      limit: queryParamParsers.count(
+        "Maximum number of runs to return, counting from the most recent.",
+      ),
     },
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The matching runs.",
       objectSchema({ runs: arraySchema(schemaRef("HandlerRun")) }),
     ),
     async handler(c, filter) {
-      const { runs } = await requestTopic(c, "handlers-log", filter);
-      return json(c, { runs: runs.map(redactScript) });
+      const { runs } = await requestAgentTopic(c, "handlers-log", filter);
+      return sendJson(c, { runs: runs.map(redactScriptArguments) });
     },
   }),
-  get("/healthz", "healthz", {
+  defineGetRoute("/healthz", "healthz", {
     summary: "Check that the agent is running",
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The agent is running.",
       objectSchema({ ok: { ...booleanSchema, const: true } }),
     ),
-    handler: (c) => json(c, { ok: true }),
+    handler: (c) => sendJson(c, { ok: true }),
   }),
-  get("/readyz", "readyz", {
+  defineGetRoute("/readyz", "readyz", {
     summary: "Check that the agent has joined, membership is stable and the agent is not leaving",
-    successResponse: responseSpec("The agent is ready.", schemaRef("Readiness")),
-    otherResponses: { 503: responseSpec("The agent is not ready.", schemaRef("Readiness")) },
+    successResponse: createResponseSpec("The agent is ready.", schemaRef("Readiness")),
+    otherResponses: { 503: createResponseSpec("The agent is not ready.", schemaRef("Readiness")) },
     handler(c) {
-      const { joined, leaving, settled } = c.env.site.host.readiness();
+      const { joined, leaving, settled } = c.env.server.host.readiness();
       const ready = joined && settled && !leaving;
-      return json(c, { ready, joined, settled, leaving }, ready ? 200 : 503);
+      return sendJson(c, { ready, joined, settled, leaving }, ready ? 200 : 503);
     },
   }),
-  get("/metrics", "metrics", {
+  defineGetRoute("/metrics", "metrics", {
     summary: "Get Prometheus metrics",
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "Metrics in the Prometheus text format.",
       stringSchema,
       "text/plain",
     ),
     async handler(c) {
-      const metrics = await c.env.site.host.metrics();
+      const metrics = await c.env.server.host.metrics();
       return sendText(c, metrics.text, metrics.contentType, 200);
     },
   }),
@@ -168,17 +189,17 @@ export const readRoutes: readonly Route[] = [
 /**
  * Sends an introspection request to the agent and returns the response with the type of that topic.
  */
-export function requestTopic<Name extends IntrospectionTopicName>(
+export function requestAgentTopic<Name extends IntrospectionTopicName>(
   c: RouteContext,
   topic: Name,
   request: IntrospectionTopics[Name]["ask"],
 ) {
-  return c.env.site.host.api.ask(topic, request) as Promise<IntrospectionTopics[Name]["answer"]>;
+  return c.env.server.host.api.ask(topic, request) as Promise<IntrospectionTopics[Name]["answer"]>;
 }
 
 /** Returns the balancer status. Throws {@link HttpError} if no balancer is configured. */
-export function requireBalancer(c: RouteContext): LbStatus {
-  const status = c.env.site.host.lbStatus();
+export function requireLbStatus(c: RouteContext): LbStatus {
+  const status = c.env.server.host.lbStatus();
   if (status !== undefined) return status;
   const hint = "Configure one with -lb or load_balancer.";
   throw new HttpError(404, "this agent has no load balancer", hint);
@@ -188,16 +209,16 @@ export function requireBalancer(c: RouteContext): LbStatus {
  * Strips the arguments from `script`, because they may contain secrets and read routes are
  * unauthenticated.
  */
-export function redactScript<Run extends { readonly script: string }>(run: Run): Run {
+export function redactScriptArguments<Run extends { readonly script: string }>(run: Run): Run {
   return { ...run, script: getProgramName(run.script) };
 }
 
 function redactHandlerState(handler: HandlerState): HandlerState {
   const { lastRun, running } = handler;
   return {
-    ...redactScript(handler),
-    running: running && redactScript(running),
-    lastRun: lastRun && redactScript(lastRun),
+    ...redactScriptArguments(handler),
+    running: running && redactScriptArguments(running),
+    lastRun: lastRun && redactScriptArguments(lastRun),
   };
 }
 
@@ -206,7 +227,7 @@ function redactHandlerState(handler: HandlerState): HandlerState {
  * can pass an ID or a time in `since`.
  */
 function getResumePoint(c: RouteContext, since: string | undefined): ResumePoint {
-  const { events } = c.env.site;
+  const { events } = c.env.server;
   const lastEventId = c.env.incoming.headers["last-event-id"];
   if (typeof lastEventId === "string" && lastEventId !== "") {
     // An ID that we cannot parse came from a different server.

@@ -1,10 +1,15 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Context } from "hono";
-import type { EventLog } from "./event-log.js";
+import type { EventReplayBuffer } from "./event-log.js";
 import type { EventStreams } from "./event-streams.js";
 import type { HttpHost, HttpLimits } from "./host.js";
-import { type ParameterTable, responseSpec, type Schema, schemaRef } from "./schema.js";
+import {
+  createResponseSpec,
+  type JsonSchema,
+  type QueryParameterSpecs,
+  schemaRef,
+} from "./schema.js";
 
 /** Per-connection state. */
 interface HttpConnection {
@@ -20,7 +25,7 @@ interface HttpConnection {
 export interface HttpServerState {
   readonly host: HttpHost;
   readonly limits: HttpLimits;
-  readonly events: EventLog;
+  readonly events: EventReplayBuffer;
   readonly streams: EventStreams;
   /** Holds at most `limits.connections` entries per listen address. */
   readonly connections: Map<Socket, HttpConnection>;
@@ -35,14 +40,14 @@ export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly connection: HttpConnection;
-  readonly site: HttpServerState;
+  readonly server: HttpServerState;
 }
 
 export type HttpEnv = { readonly Bindings: HttpExchange };
 export type RouteContext = Context<HttpEnv>;
 
 /** An API route. The server dispatches on it and openapi.ts generates its documentation. */
-export interface Route<Params = Record<string, unknown>> {
+export interface HttpRoute<Params = Record<string, unknown>> {
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly operationId: string;
@@ -50,32 +55,32 @@ export interface Route<Params = Record<string, unknown>> {
   /**
    * The accepted query parameters. If set, all others are rejected; if omitted, they are ignored.
    */
-  readonly parameters?: ParameterTable<Params>;
+  readonly parameters?: QueryParameterSpecs<Params>;
   /** Descriptions of the request headers that the route reads, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  readonly requestSchema?: Schema;
-  readonly successResponse: Schema;
+  readonly requestSchema?: JsonSchema;
+  readonly successResponse: JsonSchema;
   /** Additional responses by status code, beyond those implied by the other fields. */
-  readonly otherResponses?: Readonly<Record<number, Schema>>;
+  readonly otherResponses?: Readonly<Record<number, JsonSchema>>;
   /** Handles a request. Throws `HttpError` or `OperatorError` to send an error response. */
   handler(c: RouteContext, params: Partial<Params>): Response | Promise<Response>;
 }
 
-type RouteOptions<Params> = Omit<Route<Params>, "method" | "path" | "operationId">;
+type RouteOptions<Params> = Omit<HttpRoute<Params>, "method" | "path" | "operationId">;
 
-export function get<Params = Record<never, never>>(
+export function defineGetRoute<Params = Record<never, never>>(
   path: string,
   operationId: string,
   options: RouteOptions<Params>,
-): Route<Params> {
+): HttpRoute<Params> {
   return { method: "GET", path, operationId, ...options };
 }
 
-export function post(
+export function definePostRoute(
   path: string,
   operationId: string,
   options: RouteOptions<Record<never, never>>,
-): Route {
+): HttpRoute {
   return { method: "POST", path, operationId, ...options };
 }
 
@@ -86,13 +91,13 @@ export function post(
 export const healthCheckPaths = ["/healthz", "/readyz"];
 
 export const notFoundResponse = {
-  404: responseSpec("The resource was not found.", schemaRef("Error")),
+  404: createResponseSpec("The resource was not found.", schemaRef("Error")),
 };
 
 /** Responses up to this size do not count towards the unsent-bytes limit. */
 const smallResponseBytes = 4_096;
 
-export function json(c: RouteContext, value: unknown, status: 200 | 503 = 200): Response {
+export function sendJson(c: RouteContext, value: unknown, status: 200 | 503 = 200): Response {
   return sendText(c, JSON.stringify(value), "application/json", status);
 }
 

@@ -16,7 +16,7 @@ import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { bindServer } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
-import { EventLog } from "./event-log.js";
+import { EventReplayBuffer } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
 import { createHttpLimits, type HttpHost, type HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";
@@ -52,7 +52,9 @@ export class HttpServer {
   constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
     const { load = () => lazyImport(() => import("./app.js")), page } = options;
     const limits = { ...createHttpLimits(connections), ...options.limits };
-    const events: EventLog = new EventLog(limits.eventBytes, () => streams.wake());
+    const events: EventReplayBuffer = new EventReplayBuffer(limits.eventBytes, () =>
+      streams.wake(),
+    );
     const streams = new EventStreams(events, limits);
     this.#state = { host, limits, events, streams, connections: new Map(), page, queries: 0 };
     this.#load = load;
@@ -167,7 +169,7 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    this.#queue.push({ incoming, outgoing, connection, site: this.#state });
+    this.#queue.push({ incoming, outgoing, connection, server: this.#state });
     if (this.#queue.length === 1) setImmediate(() => void this.#handleNext());
   }
 
@@ -178,7 +180,7 @@ export class HttpServer {
     const exchange = this.#queue.shift();
     if (exchange === undefined) return;
     if (this.#queue.length > 0) setImmediate(() => void this.#handleNext());
-    const { incoming, outgoing, site: state } = exchange;
+    const { incoming, outgoing, server: state } = exchange;
     try {
       this.#app ??= this.#load().then((loaded) => loaded.createRequestHandler(state));
       const handle = await this.#app;

@@ -2,10 +2,22 @@ import type { RpcQueryParams } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";
 import { toPayloadJson } from "./event-log.js";
 import { HttpError } from "./http-error.js";
-import { bodyField, readFields, readJsonText, withDefault } from "./inputs.js";
-import { redactScript, requestTopic, requireBalancer } from "./read-routes.js";
-import { json, notFoundResponse, post, type Route, type RouteContext } from "./route.js";
-import { booleanSchema, objectSchema, responseSpec, schemaRef, stringSchema } from "./schema.js";
+import { bodyFieldParsers, readBodyFields, readJsonText, withFieldDefault } from "./inputs.js";
+import { redactScriptArguments, requestAgentTopic, requireLbStatus } from "./read-routes.js";
+import {
+  definePostRoute,
+  type HttpRoute,
+  notFoundResponse,
+  type RouteContext,
+  sendJson,
+} from "./route.js";
+import {
+  booleanSchema,
+  createResponseSpec,
+  objectSchema,
+  schemaRef,
+  stringSchema,
+} from "./schema.js";
 
 interface QueryResponse {
   readonly from: string;
@@ -27,29 +39,29 @@ const maxWaitMillis = 60_000;
 const maxResponseBytes = 4 * 1_048_576;
 
 const messageFields = {
-  name: bodyField.name(),
-  payload: bodyField.text("Payload as a string. Mutually exclusive with payloadBase64."),
-  payloadBase64: bodyField.text(),
+  name: bodyFieldParsers.name(),
+  payload: bodyFieldParsers.text("Payload as a string. Mutually exclusive with payloadBase64."),
+  payloadBase64: bodyFieldParsers.text(),
 };
 
 const coalesceDescription =
   "Allow events with the same name in quick succession to be coalesced, so that handlers " +
   "receive only the latest.";
 
-export const eventFields = {
+export const eventRequestFields = {
   ...messageFields,
-  coalesce: withDefault(true, bodyField.boolean(coalesceDescription)),
+  coalesce: withFieldDefault(true, bodyFieldParsers.boolean(coalesceDescription)),
 };
 
-export const queryFields = {
+export const queryRequestFields = {
   ...messageFields,
-  nodes: bodyField.stringList("Send the query only to these members."),
-  tags: bodyField.pairs(
+  nodes: bodyFieldParsers.stringList("Send the query only to these members."),
+  tags: bodyFieldParsers.pairs(
     "Send the query only to members whose tags match these regular expressions.",
   ),
-  acks: withDefault(false, bodyField.boolean()),
-  relayFactor: withDefault(0, bodyField.count({ minimum: 0, maximum: 255 })),
-  timeoutMillis: bodyField.count(
+  acks: withFieldDefault(false, bodyFieldParsers.boolean()),
+  relayFactor: withFieldDefault(0, bodyFieldParsers.count({ minimum: 0, maximum: 255 })),
+  timeoutMillis: bodyFieldParsers.count(
     { minimum: 1, maximum: maxWaitMillis },
     "Time to wait for responses. The default depends on the cluster size.",
   ),
@@ -57,76 +69,82 @@ export const queryFields = {
 
 const waitDescription = "Maximum time to wait for the run to finish.";
 
-export const rerunFields = {
-  id: bodyField.count({ minimum: 1 }, "ID of the run to repeat."),
-  script: bodyField.text(
+export const rerunRequestFields = {
+  id: bodyFieldParsers.count({ minimum: 1 }, "ID of the run to repeat."),
+  script: bodyFieldParsers.text(
     "Handler whose last failed run is repeated, or its last run if none failed.",
   ),
-  waitMillis: withDefault(
+  waitMillis: withFieldDefault(
     0,
-    bodyField.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
+    bodyFieldParsers.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
   ),
 };
 
 /** Routes that modify the cluster or the agent. All of them require the token. */
-export const writeRoutes: readonly Route[] = [
-  post("/v1/event", "sendEvent", {
+export const writeRoutes: readonly HttpRoute[] = [
+  definePostRoute("/v1/event", "sendEvent", {
     summary: "Broadcast a user event",
     requestSchema: schemaRef("UserEventRequest"),
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The event was queued for broadcast.",
       objectSchema({ sent: { ...booleanSchema, const: true } }),
     ),
     async handler(c) {
-      const read = await readFields(c, eventFields);
-      c.env.site.host.api.userEvent(read("name"), decodePayload(read), read("coalesce"));
-      return json(c, { sent: true });
+      const read = await readBodyFields(c, eventRequestFields);
+      c.env.server.host.api.userEvent(read("name"), decodePayload(read), read("coalesce"));
+      return sendJson(c, { sent: true });
     },
   }),
-  post("/v1/query", "query", {
+  definePostRoute("/v1/query", "query", {
     summary: "Send a query and collect responses until it times out",
     requestSchema: schemaRef("QueryRequest"),
-    successResponse: responseSpec("The acks and responses received.", schemaRef("QueryAnswers")),
+    successResponse: createResponseSpec(
+      "The acks and responses received.",
+      schemaRef("QueryAnswers"),
+    ),
     async handler(c) {
-      const { site } = c.env;
-      const isBusy = site.queries >= site.limits.queries;
+      const { server } = c.env;
+      const isBusy = server.queries >= server.limits.queries;
       if (isBusy) throw new HttpError(503, "too many queries in progress");
-      site.queries += 1;
+      server.queries += 1;
       try {
-        return json(c, await runQuery(c));
+        return sendJson(c, await runQuery(c));
       } finally {
-        site.queries -= 1;
+        server.queries -= 1;
       }
     },
   }),
-  post("/v1/lb", "orderLb", {
+  definePostRoute("/v1/lb", "orderLb", {
     summary: "Send a command to the agent's load balancers",
     requestSchema: schemaRef("LbOrder"),
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "A one-line summary of the result.",
       objectSchema({ done: stringSchema }),
     ),
     otherResponses: notFoundResponse,
     async handler(c) {
       const command = await readJsonText(c);
-      requireBalancer(c);
-      return json(c, { done: c.env.site.host.runLbCommand(command) });
+      requireLbStatus(c);
+      return sendJson(c, { done: c.env.server.host.runLbCommand(command) });
     },
   }),
-  post("/v1/handlers/rerun", "rerunHandler", {
+  definePostRoute("/v1/handlers/rerun", "rerunHandler", {
     summary: "Repeat an event handler run with the current member data",
     requestSchema: schemaRef("RerunRequest"),
-    successResponse: responseSpec(
+    successResponse: createResponseSpec(
       "The event that was delivered to the handler.",
       schemaRef("Rerun"),
     ),
     async handler(c) {
-      const read = await readFields(c, rerunFields);
+      const read = await readBodyFields(c, rerunRequestFields);
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
       const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
       extendIdleTimeout(c, wait);
-      const { run, ...rerun } = await requestTopic(c, "handlers-rerun", { ...selector, wait });
-      return json(c, { ...redactScript(rerun), run: run && redactScript(run) });
+      const { run, ...rerun } = await requestAgentTopic(c, "handlers-rerun", { ...selector, wait });
+      return sendJson(c, {
+        ...redactScriptArguments(rerun),
+        run: run && redactScriptArguments(run),
+      });
     },
   }),
 ];
@@ -144,7 +162,7 @@ function decodePayload(read: (key: "payload" | "payloadBase64") => string | unde
 
 /** Runs a query and collects replies until it ends or the client disconnects. */
 async function runQuery(c: RouteContext): Promise<QueryResult> {
-  const read = await readFields(c, queryFields);
+  const read = await readBodyFields(c, queryRequestFields);
   const params: RpcQueryParams = {
     timeout: read("timeoutMillis"),
     name: read("name"),
@@ -158,7 +176,7 @@ async function runQuery(c: RouteContext): Promise<QueryResult> {
   const acks: string[] = [];
   const responses: QueryResponse[] = [];
   let remainingBytes = maxResponseBytes;
-  const { done, stop } = queryInProcess(c.env.site.host.api, params, (reply) => {
+  const { done, stop } = queryInProcess(c.env.server.host.api, params, (reply) => {
     remainingBytes -= reply.from.length + (reply.kind === "response" ? reply.payload.length : 0);
     if (remainingBytes < 0) return;
     if (reply.kind === "ack") acks.push(reply.from);

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { EventLog } from "../../src/http/event-log.js";
+import { EventReplayBuffer } from "../../src/http/event-log.js";
 import { formatGetRequest, RawHttpClient } from "./raw-client.js";
 import { fixedTime, type HttpFixture, startHttpFixture } from "./scripted-host.js";
 
@@ -222,7 +222,7 @@ test("HEAD returns the stream headers without opening a stream", async () => {
 });
 
 test("EventLog evicts old events at its size limit but keeps the latest", () => {
-  const log = new EventLog(1_000);
+  const log = new EventReplayBuffer(1_000);
   const append = (name: string) =>
     log.append("query", fixedTime, { at: fixedTime, name, ltime: 1 });
   for (let count = 0; count < 1_000; count += 1) append("x");
@@ -236,7 +236,7 @@ test("EventLog evicts old events at its size limit but keeps the latest", () => 
 });
 
 test("EventLog returns a reset for a time before its oldest retained event", () => {
-  const log = new EventLog(1_000);
+  const log = new EventReplayBuffer(1_000);
   const append = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   append("2026-01-01T00:00:01.000Z");
   expect(log.resumeSince("2026-01-01").reset).toBeUndefined();
@@ -248,7 +248,7 @@ test("EventLog returns a reset for a time before its oldest retained event", () 
 });
 
 test("EventLog escapes newlines so that event data cannot inject another event", () => {
-  const log = new EventLog(10_000);
+  const log = new EventReplayBuffer(10_000);
   log.append("query", fixedTime, { at: fixedTime, name: "a\n\nevent: evil\r\nü", ltime: 1 });
   expect(log.readFrom(1, 1)?.text.match(/^event:/gm)).toHaveLength(1);
 });

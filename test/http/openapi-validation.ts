@@ -1,8 +1,8 @@
-import { routes } from "../../src/http/app.js";
+import { httpRoutes } from "../../src/http/app.js";
 import { buildOpenApiDocument } from "../../src/http/openapi.js";
 import { type Schema, validateSchema } from "../support/json-schema.js";
 
-export const openapi = buildOpenApiDocument(routes);
+export const openapi = buildOpenApiDocument(httpRoutes);
 
 interface Operation {
   readonly responses: Readonly<

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { routes } from "../../src/http/app.js";
+import { httpRoutes } from "../../src/http/app.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";
@@ -109,7 +109,7 @@ test("the test calls cover every documented response", () => {
   expect(documented.filter((operation) => !covered.has(operation))).toEqual([]);
 });
 
-const routed = new Set([...routes.map(({ path }) => path), ...Object.keys(paths)]);
+const routed = new Set([...httpRoutes.map(({ path }) => path), ...Object.keys(paths)]);
 
 test.for([...routed])("%s accepts exactly the documented methods", async (path) => {
   const { url } = await startHttpFixture();
