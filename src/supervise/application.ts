@@ -280,7 +280,7 @@ function describeSpawnFailure(
   error: unknown,
 ): ApplicationExit {
   const code = getErrnoCode(error);
-  const found = listExecutableCandidates(program, environment.PATH).find((path) =>
+  const existingPath = listExecutableCandidates(program, environment.PATH).find((path) =>
     existsSync(path),
   );
   const failure = (status: 126 | 127, reason: string): ApplicationExit => ({
@@ -288,7 +288,7 @@ function describeSpawnFailure(
     status,
     reason: `${JSON.stringify(program)}: ${reason}`,
   });
-  if (code === "ENOENT" && found === undefined) {
+  if (code === "ENOENT" && existingPath === undefined) {
     return failure(
       127,
       program.includes("/") ? "no such file or directory" : "command not found in PATH",
@@ -296,8 +296,8 @@ function describeSpawnFailure(
   }
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
-  if (code === "ENOENT") return failure(126, `the interpreter for ${found} was not found`);
-  if (code === "EACCES" && found !== undefined && getPathKind(found) === "folder") {
+  if (code === "ENOENT") return failure(126, `the interpreter for ${existingPath} was not found`);
+  if (code === "EACCES" && existingPath !== undefined && getPathKind(existingPath) === "folder") {
     return failure(126, "is a directory");
   }
   if (code === "EACCES")

@@ -9,14 +9,16 @@ export type ReadinessCheck =
 /** Maximum number of readiness checks, which all run concurrently. */
 const maxChecks = 32;
 
-export type CheckSettings = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;
+export type ReadinessCheckSettings = Readonly<
+  Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>
+>;
 
 /** Parses the configured readiness checks. Throws {@link OperatorError} if one is invalid. */
-export function parseChecks({
+export function parseReadinessChecks({
   checkExec,
   checkHttp,
   checkTcp,
-}: CheckSettings): readonly ReadinessCheck[] {
+}: ReadinessCheckSettings): readonly ReadinessCheck[] {
   const checks = [
     ...checkTcp.map(parseTcpCheck),
     ...checkHttp.map(parseHttpCheck),

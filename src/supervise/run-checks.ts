@@ -19,7 +19,7 @@ const maxOutputBytes = 512;
  * Runs all checks concurrently and resolves with the first failure in list order, if any. Never
  * rejects.
  */
-export async function runChecks(
+export async function runReadinessChecks(
   checks: readonly ReadinessCheck[],
   timeout: Millis,
   environment: Environment,

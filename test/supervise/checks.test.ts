@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import {
-  type CheckSettings,
-  parseChecks,
+  parseReadinessChecks,
   type ReadinessCheck,
+  type ReadinessCheckSettings,
 } from "../../src/supervise/checks.js";
 
 const noChecks = { checkTcp: [], checkHttp: [], checkExec: [] };
@@ -20,7 +20,7 @@ test.for<{ text: string; check: ReadinessCheck }>([
   },
   { text: "[::1]:80", check: { kind: "tcp", target: "::1:80", host: "::1", port: 80 } },
 ])("parses -check-tcp $text", ({ text, check }) => {
-  expect(parseChecks({ ...noChecks, checkTcp: [text] })).toEqual([check]);
+  expect(parseReadinessChecks({ ...noChecks, checkTcp: [text] })).toEqual([check]);
 });
 
 test.for<{ text: string; url: string }>([
@@ -32,10 +32,12 @@ test.for<{ text: string; url: string }>([
   { text: "http://[::1]:81/x", url: "http://[::1]:81/x" },
   { text: "https://localhost/x", url: "https://localhost/x" },
 ])("parses -check-http $text", ({ text, url }) => {
-  expect(parseChecks({ ...noChecks, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
+  expect(parseReadinessChecks({ ...noChecks, checkHttp: [text] })).toEqual([
+    { kind: "http", target: url },
+  ]);
 });
 
-test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
+test.for<{ given: Partial<ReadinessCheckSettings>; fault: RegExp }>([
   { given: { checkTcp: ["0"] }, fault: /^-check-tcp \(check_tcp\): invalid address "0"/ },
   { given: { checkTcp: ["65536"] }, fault: /invalid address "65536"/ },
   { given: { checkTcp: ["::1:80"] }, fault: /invalid address/ },
@@ -54,6 +56,6 @@ test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
     fault: /too many readiness checks: 33 configured/,
   },
 ])("rejects the invalid check settings $given", ({ given, fault }) => {
-  expect(() => parseChecks({ ...noChecks, ...given })).toThrow(OperatorError);
-  expect(() => parseChecks({ ...noChecks, ...given })).toThrow(fault);
+  expect(() => parseReadinessChecks({ ...noChecks, ...given })).toThrow(OperatorError);
+  expect(() => parseReadinessChecks({ ...noChecks, ...given })).toThrow(fault);
 });

@@ -7,7 +7,7 @@ import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
 import { spawnInForeground } from "../../src/supervise/application.js";
-import { runChecks } from "../../src/supervise/run-checks.js";
+import { runReadinessChecks } from "../../src/supervise/run-checks.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Test files share a module cache, so reset it before and after mocking.
@@ -45,7 +45,7 @@ vi.mock("node:os", async (original) => {
 });
 
 test("fails an exec check without throwing when file descriptors are exhausted", async () => {
-  const failure = await runChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
+  const failure = await runReadinessChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
   expect(failure).toBe("true: too many open files");
 });
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { ReadinessCheck } from "../../src/supervise/checks.js";
-import { runChecks } from "../../src/supervise/run-checks.js";
+import { runReadinessChecks } from "../../src/supervise/run-checks.js";
 import { isProcessAlive } from "../agent/run-process.js";
 import { closedPort } from "../support/ports.js";
 
@@ -17,7 +17,7 @@ function tcpCheck(port: number): ReadinessCheck {
 }
 
 function runCheck(check: ReadinessCheck, timeout = defaultTimeout): Promise<string | undefined> {
-  return runChecks([check], timeout, { ...process.env, GIVEN: "given" });
+  return runReadinessChecks([check], timeout, { ...process.env, GIVEN: "given" });
 }
 
 describe("exec checks", () => {
@@ -107,6 +107,8 @@ describe("TCP and HTTP checks", () => {
       { kind: "exec", target: "exit 1" },
       { kind: "exec", target: "exit 2" },
     ];
-    expect(await runChecks(checks, defaultTimeout, process.env)).toBe("exit 1: exit status 1");
+    expect(await runReadinessChecks(checks, defaultTimeout, process.env)).toBe(
+      "exit 1: exit status 1",
+    );
   });
 });

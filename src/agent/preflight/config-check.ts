@@ -4,7 +4,7 @@ import { asOperatorError, type OperatorError, withErrorPrefix } from "../../base
 import type { WarningCallback } from "../../base/trailing-data.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
-import { parseChecks } from "../../supervise/checks.js";
+import { parseReadinessChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type Config, type ConfigInputs, loadConfig } from "../config/config.js";
@@ -67,7 +67,7 @@ const checks: readonly SettingCheck[] = [
     parseMetricServers({ statsdAddr: "", statsiteAddr }),
   ),
   { fields: ["syslogFacility"], run: checkFacility },
-  { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseChecks },
+  { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseReadinessChecks },
   fieldCheck("restart", parseRestartPolicy),
   fieldCheck("stopSignal", parseStopSignal),
   fieldCheck("snapshotPath", checkSnapshotPath),

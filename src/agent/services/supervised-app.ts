@@ -1,9 +1,9 @@
 import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ProcessApplication } from "../../supervise/application.js";
-import { parseChecks } from "../../supervise/checks.js";
+import { parseReadinessChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
-import { runChecks } from "../../supervise/run-checks.js";
+import { runReadinessChecks } from "../../supervise/run-checks.js";
 import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { Watchdog } from "../../supervise/watchdog.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
@@ -33,7 +33,7 @@ function createSupervisedApp(
   program: string,
   args: readonly string[],
 ): SupervisedApp {
-  const checks = parseChecks(settings);
+  const checks = parseReadinessChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
   const stopSignal = parseStopSignal(settings.stopSignal);
   const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
@@ -69,7 +69,7 @@ function createSupervisedApp(
         now,
         after: scheduleTimeout,
         start: () => new ProcessApplication({ program, args, environment }, watchdog),
-        check: () => runChecks(checks, settings.checkTimeout, environment),
+        check: () => runReadinessChecks(checks, settings.checkTimeout, environment),
         onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
         onExit: () => {
           process.off("exit", kill);
