@@ -22,7 +22,10 @@ export interface AgentConnection extends ClusterCheckContext {
 /**
  * Connects to the agent and fetches its state. Throws `OperatorError` if the agent is unreachable.
  */
-export async function connectToAgent({ plan, target }: DoctorOptions): Promise<AgentConnection> {
+export async function openAgentConnection({
+  agentConfig,
+  target,
+}: DoctorOptions): Promise<AgentConnection> {
   const connect = () => RpcClient.connect(target);
   const agent = await connect();
   try {
@@ -37,7 +40,7 @@ export async function connectToAgent({ plan, target }: DoctorOptions): Promise<A
     const self = stats.get("agent")?.get("name") ?? "";
     const peers = new PeerClient(agent, self, setup && connect);
     const encrypted = stats.get("serf")?.get("encrypted") === "true";
-    const seeds = setup?.seeds ?? plan.seeds;
+    const seeds = setup?.seeds ?? agentConfig.seeds;
     return {
       agent,
       peers,
@@ -72,7 +75,7 @@ export function checkAgent(
   findings.ok(`running as member ${self}${versionNote}`);
   // If a configuration was given, the configuration check has already warned about unauthenticated
   // RPC access.
-  if (!options.plan.isConfigured && setup?.isRpcOpen === true) {
+  if (!options.agentConfig.isConfigured && setup?.isRpcOpen === true) {
     findings
       .forSubject("RPC access")
       .warn("other hosts can control the agent without authentication", {
@@ -89,7 +92,7 @@ export function checkAgent(
       remedy: "check the load on this host with top, and watch health_score in gossipd info",
     });
   }
-  if (setup !== undefined) checkRestartNeeded(options.plan, setup, findings);
+  if (setup !== undefined) checkRestartNeeded(options.agentConfig, setup, findings);
   return findings.all;
 }
 
@@ -98,10 +101,11 @@ function reportUnreachable(
   options: DoctorOptions,
   findings: FindingCollector,
 ): readonly Finding[] {
-  const { plan, proxyConfigs, services, addressError } = options;
+  const { agentConfig, proxyConfigs, services, addressError } = options;
   // An unreachable agent is only a warning if the user is checking a configuration, or only
   // `-service` commands, because neither needs one.
-  const isAgentOptional = plan.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
+  const isAgentOptional =
+    agentConfig.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
   if (addressError !== undefined) {
     const variable = new FindingCollector("agent", "SERF_RPC_ADDR");
     const details = { remedy: "set it to HOST:PORT, or unset it" };
@@ -116,7 +120,7 @@ function reportUnreachable(
   const summary = `not running: ${message}`;
   if (isAgentOptional) {
     return findings.warn(summary, {
-      remedy: `start the agent: ${plan.withFlags("gossipd agent")}`,
+      remedy: `start the agent: ${agentConfig.appendConfigFlags("gossipd agent")}`,
     });
   }
   return findings.fail(summary, {
@@ -131,24 +135,24 @@ function reportUnreachable(
  * started.
  */
 function checkRestartNeeded(
-  plan: AgentConfigSummary,
+  agentConfig: AgentConfigSummary,
   setup: AgentSetup,
   findings: FindingCollector,
 ): void {
-  const { advertised, successor } = setup;
-  if (successor !== undefined) {
+  const { advertised, successor: newAddress } = setup;
+  if (newAddress !== undefined) {
     const summary = `${advertised} is no longer an address of this host`;
     findings.forSubject("advertised address").fail(summary, {
-      cause: `the host's address changed to ${successor} after the agent started`,
+      cause: `the host's address changed to ${newAddress} after the agent started`,
       remedy: [
-        `restart the agent with ${successor} in -bind or -advertise`,
+        `restart the agent with ${newAddress} in -bind or -advertise`,
         "or omit the address, so that the agent follows the host's address automatically",
       ],
     });
   }
-  if (!plan.isConfigured || plan.handlerSpecs.length === 0) return;
+  if (!agentConfig.isConfigured || agentConfig.handlerSpecs.length === 0) return;
   const handlers = findings.forSubject("handlers of the running agent", "restart");
-  const missing = plan.handlerSpecs.filter((text) => !setup.handlers.includes(text));
+  const missing = agentConfig.handlerSpecs.filter((text) => !setup.handlers.includes(text));
   if (missing.length === 0) handlers.ok("match the configuration");
   else {
     handlers.fail(`configured but not loaded: ${missing.join("; ")}`, {

@@ -51,19 +51,19 @@ function reportExit(
   isExplained: boolean,
   findings: FindingCollector,
 ): readonly Finding[] {
-  const { lastEnd, nextStart, phase, restarts } = state;
-  const ended = lastEnd === null ? "not running" : `not running: ${lastEnd}`;
+  const { lastEnd: lastExit, nextStart: restartDelay, phase, restarts } = state;
+  const ended = lastExit === null ? "not running" : `not running: ${lastExit}`;
   const restartNote = restarts === 0 ? "" : `, restarted ${pluralize(restarts, "time")}`;
-  const delay = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)}s`;
+  const delay = restartDelay === null ? "" : ` in ${Math.ceil(restartDelay / 1_000)}s`;
   const next = phase === "ended" ? "it will not be restarted" : `it will be restarted${delay}`;
   const summary = `${ended}${restartNote}; ${next}`;
   if (isExplained)
     return findings.warn(summary, { cause: "a prerequisite is missing (see the problems above)" });
-  return findings.fail(summary, { cause: explainExit(lastEnd ?? ""), remedy: checkLogsRemedy });
+  return findings.fail(summary, { cause: explainExit(lastExit ?? ""), remedy: checkLogsRemedy });
 }
 
-function explainExit(lastEnd: string): string | undefined {
-  const exit = classifyExit(lastEnd);
+function explainExit(lastExit: string): string | undefined {
+  const exit = classifyExit(lastExit);
   if (exit === "killed") {
     return "the process was killed, most likely for exceeding its memory limit";
   }
@@ -151,13 +151,13 @@ function explainPortMismatch(
 
 /** Reports the state of the readiness checks. Called only if no port problem was found. */
 function checkReadiness(state: ApplicationState, findings: FindingCollector): readonly Finding[] {
-  const { checks, complaint, isReady } = state;
+  const { checks, complaint: checkError, isReady } = state;
   if (isReady)
     return findings.ok(checks.length === 0 ? "running" : "running and passing its health checks");
   const checkList = checks.map(formatCheck).join(", ");
-  if (complaint === null)
+  if (checkError === null)
     return findings.skip(`running; ${checkList || "readiness"} has not been checked yet`);
-  return findings.fail(`running but not ready: ${complaint}`, {
+  return findings.fail(`running but not ready: ${checkError}`, {
     cause: `the application receives no traffic until its health checks pass: ${checkList}`,
     remedy: "check the application's logs, or correct the health check",
   });

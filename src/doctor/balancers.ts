@@ -13,18 +13,18 @@ import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import {
-  type CheckName,
+  createHostRemedy,
+  type DoctorCheckName,
   FindingCollector,
   type FindingDetails,
   formatNameList,
-  onHost,
   quoteOperand,
   quotePath,
 } from "./finding.js";
 import { checkReadableFile, checkWritableDirectory } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
 import { checkProxy } from "./proxy.js";
-import type { ServerDeps } from "./servers.js";
+import type { ServerCheckDeps } from "./servers.js";
 import { checkVirtualIp } from "./virtual-ip.js";
 
 export interface BalancerCheckContext {
@@ -33,7 +33,7 @@ export interface BalancerCheckContext {
   readonly path: string;
   /** Undefined if no agent was reachable. */
   readonly view: ClusterView | undefined;
-  readonly deps: ServerDeps;
+  readonly deps: ServerCheckDeps;
   readonly status: LbStatus | undefined;
   /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
   readonly agentStatuses: readonly LbStatusResponse[];
@@ -47,7 +47,7 @@ export interface BalancerCheckContext {
  * Checks that can give false results when doctor runs as a different user or in a different
  * container than the agent.
  */
-const accessDependentChecks: ReadonlySet<CheckName> = new Set([
+const accessDependentChecks: ReadonlySet<DoctorCheckName> = new Set([
   "proxy-program",
   "proxy-files",
   "proxy-config",
@@ -64,15 +64,15 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
   const findings = [...checkManager(context), ...checkVirtualIp(config, path, view, status)];
   for (const balancer of config.balancers) {
     const agentStatus = context.agentStatuses.find((entry) => entry.balancer === balancer.name);
-    const isServed =
+    const isInSync =
       agentStatus?.ok === true &&
       agentStatus.version !== null &&
       agentStatus.version === agentStatus.applied;
     const localFindings = [
       ...checkBalancerFiles(balancer, config.stateDir),
-      ...(await checkBalancerProxy(balancer, isServed, context)),
+      ...(await checkBalancerProxy(balancer, isInSync, context)),
     ];
-    const trustAgent = isServed && !hasAgentAccess;
+    const trustAgent = isInSync && !hasAgentAccess;
     for (const finding of localFindings) {
       findings.push(
         trustAgent && accessDependentChecks.has(finding.check)
@@ -83,7 +83,7 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
     for (const pool of balancer.pools) findings.push(...(await checkPool(balancer, pool, context)));
     const balancerStatus = status?.balancers.find(({ name }) => name === balancer.name);
     if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
-    else if (agentStatus !== undefined) findings.push(...checkReportedStatus(agentStatus));
+    else if (agentStatus !== undefined) findings.push(...checkReportedBalancerStatus(agentStatus));
   }
   return findings;
 }
@@ -106,9 +106,9 @@ function checkManager({
   }
   const stale = describeStaleness(status, new Date(), isPidRunning);
   if (stale !== undefined) return findings.fail(`not running: ${stale}`, { remedy });
-  const { keeper } = status;
+  const { keeper: manager } = status;
   return findings.ok(
-    keeper === null ? "last updated by a one-off sync" : `managed by PID ${keeper.pid}`,
+    manager === null ? "last updated by a one-off sync" : `managed by PID ${manager.pid}`,
   );
 }
 
@@ -129,7 +129,7 @@ function checkBalancerFiles(
 
 async function checkBalancerProxy(
   balancer: BalancerConfig,
-  isServed: boolean,
+  isInSync: boolean,
   { deps, path }: BalancerCheckContext,
 ): Promise<readonly Finding[]> {
   const { file, name, proxy, template } = balancer;
@@ -139,7 +139,7 @@ async function checkBalancerProxy(
     const emptyCause =
       "gossipd has not added any servers; see the findings for the balancer's pools and members";
     return checkProxy(
-      { ...balancer, proxy, path, isInSync: isServed, pools, reloadRemedy: reload, emptyCause },
+      { ...balancer, proxy, path, isInSync, pools, reloadRemedy: reload, emptyCause },
       deps,
     );
   }
@@ -169,11 +169,11 @@ async function checkPool(
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
     const remedy = candidates.portRejections.has(node)
-      ? onHost(
+      ? createHostRemedy(
           node,
           `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
         )
-      : onHost(node, "correct the member's name, address or tags (see gossipd members)");
+      : createHostRemedy(node, "correct the member's name, address or tags (see gossipd members)");
     findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
   }
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
@@ -224,7 +224,7 @@ function explainNotReady(
     }
     return {
       cause,
-      remedy: starting.slice(0, 5).map(({ node }) => onHost(node, "gossipd doctor")),
+      remedy: starting.slice(0, 5).map(({ node }) => createHostRemedy(node, "gossipd doctor")),
     };
   }
   return {
@@ -257,7 +257,7 @@ function explainNoMembers(
   return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
     cause: describeMemberTags(view, pool),
     remedy: [
-      onHost("each web server", `gossipd tags -set ${tag}`),
+      createHostRemedy("each web server", `gossipd tags -set ${tag}`),
       'or change the pool\'s "members" selector; to list the current tags, run: gossipd members',
     ],
   });
@@ -280,14 +280,14 @@ function describeMemberTags(
 }
 
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
-export function checkReportedStatus({
+export function checkReportedBalancerStatus({
   balancer,
   ok,
   reason,
 }: LbStatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
   if (ok) return findings.ok("healthy, according to the agent");
-  const remedy = onHost("the agent's host, as the agent's user", "gossipd lb status");
+  const remedy = createHostRemedy("the agent's host, as the agent's user", "gossipd lb status");
   return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
 }
 

@@ -6,14 +6,14 @@ import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import type { Finding, RemedyStep } from "./finding.js";
 import {
-  type CheckName,
+  createHostRemedy,
+  type DoctorCheckName,
   FindingCollector,
   formatNameList,
-  onHost,
   quoteOperand,
 } from "./finding.js";
-import type { PeerClient, ReachResponses } from "./peer-client.js";
-import { describeReachResult } from "./peer-client.js";
+import type { PeerClient, ReachabilityResponses } from "./peer-client.js";
+import { describePingOutcome } from "./peer-client.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;
@@ -64,7 +64,7 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   return findings.warn("the agent has no live peers", {
     cause: "no seeds are configured",
     remedy: [
-      onHost("another member", `gossipd join ${address}`),
+      createHostRemedy("another member", `gossipd join ${address}`),
       `to rejoin automatically, start the other agents with -retry-join ${address}`,
     ],
   });
@@ -93,14 +93,14 @@ async function checkFailedMembers({
 async function checkFailedMember(member: Member, peers: PeerClient): Promise<readonly Finding[]> {
   const { name } = member;
   const address = formatAddress(member.address);
-  const createFindings = (check: CheckName) =>
+  const createFindings = (check: DoctorCheckName) =>
     new FindingCollector(check, `member ${name} at ${address}`);
   const findings = createFindings("members");
-  const reach = await peers.probe(name);
-  if (reach === undefined) {
+  const reachability = await peers.probe(name);
+  if (reachability === undefined) {
     return findings.warn("marked as failed", { remedy: `gossipd why ${quoteOperand(name)}` });
   }
-  if (respondsOnTcpAndUdp(reach)) {
+  if (respondsOnTcpAndUdp(reachability)) {
     return createFindings("split").fail("marked as failed, but an agent responds at that address", {
       cause: "the cluster is partitioned, or the member has only just restarted",
       remedy: [
@@ -109,7 +109,7 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
       ],
     });
   }
-  if (reach.tcp === "answers") {
+  if (reachability.tcp === "answers") {
     return createFindings("reach").fail("marked as failed; reachable over TCP but not over UDP", {
       cause: "a firewall is probably blocking UDP, which gossip and probes use",
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
@@ -119,20 +119,20 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
   if (seenAt !== undefined) {
     return findings.warn(`marked as failed; its packets come from ${seenAt} instead`, {
       cause: "the host's address has changed, or it is behind NAT",
-      remedy: onHost(name, `restart the agent with ${seenAt} in -bind or -advertise`),
+      remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
     });
   }
   const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quoteOperand(name)}`;
-  const isRefused = reach.tcp === "refused";
-  const summary = `marked as failed and not responding (${describeReachResult(reach.tcp)})`;
+  const isRefused = reachability.tcp === "refused";
+  const summary = `marked as failed and not responding (${describePingOutcome(reachability.tcp)})`;
   const cause = isRefused
     ? "its agent stopped without leaving the cluster"
     : "its host is down, or a firewall or network problem is blocking traffic";
   return findings.warn(summary, { cause, remedy });
 }
 
-function respondsOnTcpAndUdp(reach: Reachability | undefined): boolean {
-  return reach?.tcp === "answers" && reach.udp === "answers";
+function respondsOnTcpAndUdp(reachability: Reachability | undefined): boolean {
+  return reachability?.tcp === "answers" && reachability.udp === "answers";
 }
 
 /** Checks that every alive member acks Serf's built-in ping query. */
@@ -156,7 +156,9 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Fi
     return findings.fail(summary, { cause, remedy: formatAllowUdpRemedy(`${port}`) });
   }
   return findings.fail(`no acknowledgement from ${listed}`, {
-    cause: results.some((reach) => reach?.tcp === "answers" && reach.udp !== "answers")
+    cause: results.some(
+      (reachability) => reachability?.tcp === "answers" && reachability.udp !== "answers",
+    )
       ? "TCP works but UDP does not, so a firewall is probably blocking UDP"
       : "packets are being lost, or these members have just failed",
     remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quoteOperand(name)}`),
@@ -185,14 +187,14 @@ async function checkPeers(context: ClusterCheckContext): Promise<readonly Findin
 
 function checkInbound(
   self: string,
-  responses: ReachResponses,
+  responses: ReachabilityResponses,
   findings: FindingCollector,
 ): readonly Finding[] {
   const results = [...responses].flatMap(([name, { response }]) =>
     response.reach === null ? [] : [{ name, reach: response.reach }],
   );
   const failingOn = (protocol: "tcp" | "udp") =>
-    results.filter(({ reach }) => reach[protocol] !== "answers");
+    results.filter(({ reach: reachability }) => reachability[protocol] !== "answers");
   const [noTcp, noUdp] = [failingOn("tcp"), failingOn("udp")];
   const address = results[0]?.reach.address ?? "";
   const port = extractPort(address);
@@ -207,19 +209,19 @@ function checkInbound(
   }
   if (noUdp.length > 0) {
     findings.fail(`${address} is unreachable over UDP from ${formatNameList(noUdp, 5)}`, {
-      cause: noUdp.every(({ reach }) => reach.tcp === "answers")
+      cause: noUdp.every(({ reach: reachability }) => reachability.tcp === "answers")
         ? "TCP works, so a firewall is probably blocking UDP, which gossip and probes use"
         : undefined,
       remedy: formatAllowUdpRemedy(port),
     });
   }
   if (noTcp.length > 0) {
-    const refused = noTcp.every(({ reach }) => reach.tcp === "refused");
+    const refused = noTcp.every(({ reach: reachability }) => reachability.tcp === "refused");
     findings.fail(`${address} is unreachable over TCP from ${formatNameList(noTcp, 5)}`, {
       cause: refused
         ? "connections are refused; the address may belong to another host"
         : undefined,
-      remedy: onHost("this host", `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`),
+      remedy: createHostRemedy("this host", `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`),
     });
   }
   return findings.okIfNoProblems(
@@ -235,23 +237,23 @@ async function checkOutbound(
   const results = await Promise.all(
     names.slice(0, 4).map(async (name) => ({ name, reach: await peers.probe(name) })),
   );
-  for (const { name, reach } of results) {
-    if (reach === undefined || respondsOnTcpAndUdp(reach)) continue;
+  for (const { name, reach: reachability } of results) {
+    if (reachability === undefined || respondsOnTcpAndUdp(reachability)) continue;
     let problem = "unreachable over TCP and UDP";
-    if (reach.tcp === "answers") problem = "unreachable over UDP";
-    if (reach.udp === "answers") problem = "unreachable over TCP";
-    findings.fail(`${name} at ${reach.address}: ${problem}`, {
+    if (reachability.tcp === "answers") problem = "unreachable over UDP";
+    if (reachability.udp === "answers") problem = "unreachable over TCP";
+    findings.fail(`${name} at ${reachability.address}: ${problem}`, {
       cause: "probes or their replies are being dropped",
-      remedy: onHost(
+      remedy: createHostRemedy(
         name,
-        `allow TCP and UDP port ${extractPort(reach.address)} in both directions`,
+        `allow TCP and UDP port ${extractPort(reachability.address)} in both directions`,
       ),
     });
   }
   return findings.okIfNoProblems("peers are reachable over TCP and UDP");
 }
 
-function checkClockSkew(responses: ReachResponses): readonly Finding[] {
+function checkClockSkew(responses: ReachabilityResponses): readonly Finding[] {
   const findings = new FindingCollector("clock", "clocks");
   for (const [name, { response, sentAt, receivedAt }] of responses) {
     // The peer read its clock between `sentAt` and `receivedAt`, so only an offset outside that
@@ -269,7 +271,7 @@ function checkClockSkew(responses: ReachResponses): readonly Finding[] {
   return findings.okIfNoProblems(`synchronised with ${pluralize(responses.size, "peer")}`);
 }
 
-function checkMemberCounts(alive: number, responses: ReachResponses): readonly Finding[] {
+function checkMemberCounts(alive: number, responses: ReachabilityResponses): readonly Finding[] {
   const findings = new FindingCollector("split", "member count");
   const disagreeing = [...responses].filter(([, { response }]) => response.alive !== alive);
   if (disagreeing.length === 0) return findings.ok("peers report the same number of live members");
@@ -317,7 +319,7 @@ function extractPort(address: string): string {
 }
 
 function formatAllowUdpRemedy(port: string): RemedyStep {
-  return onHost(
+  return createHostRemedy(
     "this host",
     `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
   );

@@ -4,7 +4,7 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
  * Check names, ordered from cause to effect. When several checks fail, the earliest is the most
  * likely root cause.
  */
-export const causalOrder = [
+export const checkNamesInCausalOrder = [
   "service",
   "application",
   "config",
@@ -33,20 +33,20 @@ export const causalOrder = [
   "clock",
 ] as const;
 
-export type CheckName = (typeof causalOrder)[number];
+export type DoctorCheckName = (typeof checkNamesInCausalOrder)[number];
 
 /** Outcome of a check. `skipped` means that it could not run or did not apply. */
-export type CheckResult = "ok" | "warn" | "fail" | "skipped";
+export type DoctorCheckResult = "ok" | "warn" | "fail" | "skipped";
 
 /**
  * The result of one check. Its strings may contain untrusted input and must be escaped when
  * printed.
  */
 export interface Finding {
-  readonly check: CheckName;
+  readonly check: DoctorCheckName;
   /** Subject of the check, such as `handler /etc/gossipd/haproxy.sh`. */
   readonly about: string;
-  readonly result: CheckResult;
+  readonly result: DoctorCheckResult;
   /** One-line summary of the result. */
   readonly found: string;
   /** The cause, or null if it is obvious or unknown. */
@@ -61,19 +61,19 @@ export interface Finding {
  * A remedy step to be performed on a named host. Its commands do not get the local agent's
  * `-rpc-addr` flag.
  */
-export interface HostStep {
+export interface HostRemedyStep {
   readonly host: string;
   readonly action: string;
 }
 
-export type RemedyStep = string | HostStep;
+export type RemedyStep = string | HostRemedyStep;
 
 export interface FindingDetails {
   readonly cause?: string | undefined;
   readonly remedy?: RemedyStep | readonly RemedyStep[];
 }
 
-export function onHost(host: string, action: string): HostStep {
+export function createHostRemedy(host: string, action: string): HostRemedyStep {
   return { host, action };
 }
 
@@ -87,11 +87,11 @@ export class FindingCollector {
   readonly warn = this.#createAdder("warn");
   readonly fail = this.#createAdder("fail");
   readonly skip = this.#createAdder("skipped");
-  readonly #check: CheckName;
+  readonly #check: DoctorCheckName;
   readonly #subject: string;
   readonly #parent: FindingCollector | undefined;
 
-  constructor(check: CheckName, subject: string, parent?: FindingCollector) {
+  constructor(check: DoctorCheckName, subject: string, parent?: FindingCollector) {
     this.#check = check;
     this.#subject = subject;
     this.#parent = parent;
@@ -120,9 +120,9 @@ export class FindingCollector {
     return this.all.some(({ result }) => result === "fail" || result === "warn");
   }
 
-  #createAdder(result: CheckResult) {
-    return (found: string, { cause, remedy = [] }: FindingDetails = {}): readonly Finding[] => {
-      const base = { check: this.#check, about: this.#subject, result, found };
+  #createAdder(result: DoctorCheckResult) {
+    return (summary: string, { cause, remedy = [] }: FindingDetails = {}): readonly Finding[] => {
+      const base = { check: this.#check, about: this.#subject, result, found: summary };
       return this.addAll([{ ...base, cause: cause ?? null, ...formatRemedy([remedy].flat()) }]);
     };
   }

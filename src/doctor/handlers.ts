@@ -7,7 +7,7 @@ import { findInPath, isExecutable } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quoteOperand, quotePath } from "./finding.js";
 import { resolvePathIn } from "./paths.js";
-import type { CommandEnv } from "./programs.js";
+import type { ExecutionEnvironment } from "./programs.js";
 import { checkExecutable } from "./script.js";
 
 /** An event handler script and the filters that trigger it. */
@@ -31,7 +31,7 @@ const shellBuiltins: ReadonlySet<string> = new Set(
 /** Checks that the program or script in a handler's command line can be executed. */
 export async function checkHandler(
   handler: ConfiguredHandler,
-  commandEnv: CommandEnv,
+  commandEnv: ExecutionEnvironment,
 ): Promise<readonly Finding[]> {
   const { cwd, path } = commandEnv;
   const findings = new FindingCollector(
@@ -92,14 +92,23 @@ const slowRunThreshold = 5_000;
  * changes.
  */
 export function checkHandlerRuns(state: HandlerState, now: number): readonly Finding[] {
-  const { counts, filters, lastRun, resting, running, script, seen, times } = state;
+  const {
+    counts,
+    filters,
+    lastRun,
+    resting: backoff,
+    running,
+    script,
+    seen: memberView,
+    times,
+  } = state;
   const findings = new FindingCollector(
     "handler-runs",
     `runs of handler ${filters.join(",")}=${script}`,
   );
   const rerun = `gossipd handlers rerun ${quoteOperand(script)}`;
   if (lastRun !== null && lastRun.result !== "ok" && lastRun.result !== "running") {
-    const retryNote = resting === null ? "" : `; next retry at ${resting.until}`;
+    const retryNote = backoff === null ? "" : `; next retry at ${backoff.until}`;
     findings.fail(`the last run (${lastRun.event}) ${describeRunOutcome(lastRun)}${retryNote}`, {
       cause: explainRunFailure(lastRun),
       remedy: [suggestRunRemedy(lastRun), `then run: ${rerun}`],
@@ -119,10 +128,10 @@ export function checkHandlerRuns(state: HandlerState, now: number): readonly Fin
       remedy: "list the duration of each run: gossipd handlers log",
     });
   }
-  if (seen !== null && running === null && resting === null) {
+  if (memberView !== null && running === null && backoff === null) {
     const missed = [
-      ...seen.unknown.map((name) => `${name} joined`),
-      ...seen.gone.map((name) => `${name} left or failed`),
+      ...memberView.unknown.map((name) => `${name} joined`),
+      ...memberView.gone.map((name) => `${name} left or failed`),
     ];
     if (missed.length > 0 && !findings.hasProblems) {
       findings.warn(`membership changes were not handled successfully: ${missed.join(", ")}`, {

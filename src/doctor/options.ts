@@ -4,13 +4,13 @@ import type { Environment } from "../system/process-group.js";
 import type { Finding } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
 import type { HostPort } from "./ports.js";
-import type { SeedDeps } from "./seeds.js";
+import type { SeedCheckDeps } from "./seeds.js";
 
 export const defaultRpcAddress: HostPort = { host: "127.0.0.1", port: 7_373 };
 
 /** The inputs of one doctor run. */
 export interface DoctorOptions {
-  readonly plan: AgentConfigSummary;
+  readonly agentConfig: AgentConfigSummary;
   /** RPC address and auth token of the running agent. */
   readonly target: HostPort & { readonly authKey: string };
   /** Set if SERF_RPC_ADDR applies but is invalid. No agent is contacted in that case. */
@@ -51,14 +51,14 @@ export interface ConfigProblem {
  * The configuration that an agent would start with. It also carries the agent's own parsing and
  * probing functions, which doctor does not import directly.
  */
-export interface AgentConfigSummary extends SeedDeps {
+export interface AgentConfigSummary extends SeedCheckDeps {
   /** Whether any flag, file or environment variable configures more than the RPC address. */
   readonly isConfigured: boolean;
   /**
    * Appends the configuration flags of this invocation to `command`, for use in a remedy. If any
    * flag is a secret, it appends "(with the same flags)" instead.
    */
-  withFlags(command: string): string;
+  appendConfigFlags(command: string): string;
   /** Configuration errors, one line each. */
   readonly errors: readonly ConfigProblem[];
   readonly warnings: readonly string[];

@@ -101,7 +101,7 @@ export function findNearbyFile(path: string): string | undefined {
 /**
  * Returns the shell-quoted path of a file that ships with gossipd, such as `handlers/haproxy.sh`.
  */
-export function quoteBundledPath(file: string): string {
+export function getQuotedBundledPath(file: string): string {
   // The bundle is one directory deeper than the sources.
   const candidates = ["../../", "../../../"].map((up) =>
     fileURLToPath(new URL(up + file, import.meta.url)),
@@ -137,7 +137,7 @@ export function checkReadableFile(
   const createRemedy =
     sample === undefined
       ? "create the file"
-      : `start from the sample: install -D ${quoteBundledPath(sample)} ${quotePath(file)}`;
+      : `start from the sample: install -D ${getQuotedBundledPath(sample)} ${quotePath(file)}`;
   findings.fail("file does not exist", {
     cause: explainMissingPath(file),
     remedy:

@@ -13,7 +13,7 @@ import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/top
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
 import type { Finding } from "./finding.js";
-import { FindingCollector, onHost } from "./finding.js";
+import { createHostRemedy, FindingCollector } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedResponse {
@@ -22,7 +22,7 @@ interface TimedResponse {
   readonly receivedAt: number;
 }
 
-export type ReachResponses = ReadonlyMap<string, TimedResponse>;
+export type ReachabilityResponses = ReadonlyMap<string, TimedResponse>;
 
 /** Time allowed for a member to probe an address and respond. */
 const queryTimeout = 3_000;
@@ -67,9 +67,9 @@ export class PeerClient {
     const { entries = [] } = (await this.#request("chronicle", { node })) ?? {};
     // Ignore events from before the member last joined or changed address.
     const lastJoinIndex = entries.findLastIndex(
-      ({ deed }) => deed.kind === "appeared" || deed.kind === "moved",
+      ({ deed: event }) => event.kind === "appeared" || event.kind === "moved",
     );
-    const events = entries.slice(lastJoinIndex + 1).map(({ deed }) => deed);
+    const events = entries.slice(lastJoinIndex + 1).map(({ deed: event }) => event);
     return events.findLast((event) => event.kind === "strayed")?.seen;
   }
 
@@ -91,8 +91,8 @@ export class PeerClient {
   }
 
   /** Asks the named members to probe the local agent. Serf agents do not respond. */
-  queryInboundReachability(names: readonly string[]): Promise<ReachResponses> {
-    return this.#queryReach({ node: this.#self }, names);
+  queryInboundReachability(names: readonly string[]): Promise<ReachabilityResponses> {
+    return this.#queryReachability({ node: this.#self }, names);
   }
 
   /**
@@ -100,7 +100,7 @@ export class PeerClient {
    * respond.
    */
   async queryPortState(node: string, port: number): Promise<PortState | undefined> {
-    const responses = await this.#queryReach({ port }, [node]);
+    const responses = await this.#queryReachability({ port }, [node]);
     return responses.get(node)?.response.port ?? undefined;
   }
 
@@ -111,7 +111,7 @@ export class PeerClient {
   async queryApplicationProblems(node: string): Promise<readonly ApplicationProblem[]> {
     const problems: ApplicationProblem[] = [];
     for (let page = 0; page < maxPages; page += 1) {
-      const responses = await this.#queryReach({ application: problems.length }, [node]);
+      const responses = await this.#queryReachability({ application: problems.length }, [node]);
       const report = responses.get(node)?.response.application ?? undefined;
       if (report === undefined) break;
       problems.push(...report.faults);
@@ -132,10 +132,10 @@ export class PeerClient {
     return response?.catch(ignoreOperatorError);
   }
 
-  async #queryReach(
+  async #queryReachability(
     request: ReachabilityRequest,
     names: readonly string[],
-  ): Promise<ReachResponses> {
+  ): Promise<ReachabilityResponses> {
     const responses = new Map<string, TimedResponse>();
     const query = {
       ...createQuery(names, reachabilityQueryName),
@@ -143,7 +143,8 @@ export class PeerClient {
     };
     const sentAt = Date.now();
     await queryMembers(this.#agent, query, (reply) => {
-      const response = reply.kind === "response" ? parseReachResponse(reply.payload) : undefined;
+      const response =
+        reply.kind === "response" ? parseReachabilityResponse(reply.payload) : undefined;
       if (response !== undefined)
         responses.set(reply.from, { response, sentAt, receivedAt: Date.now() });
     });
@@ -175,16 +176,16 @@ export class ApplicationProblemCache {
     const problems = await this.getProblems(node);
     if (this.#reported.has(node)) return [];
     this.#reported.add(node);
-    return problems.flatMap(({ about, cause, found, remedy }) =>
-      new FindingCollector("application", `${node}: ${about}`).fail(found, {
+    return problems.flatMap(({ about: subject, cause, found: summary, remedy }) =>
+      new FindingCollector("application", `${node}: ${subject}`).fail(summary, {
         cause: cause ?? undefined,
-        remedy: remedy.map((line) => onHost(node, line)),
+        remedy: remedy.map((line) => createHostRemedy(node, line)),
       }),
     );
   }
 }
 
-const reachDescriptions: Record<Reachability["tcp"], string> = {
+const pingOutcomeDescriptions: Record<Reachability["tcp"], string> = {
   answers: "reachable",
   refused: "connection refused",
   unreachable: "host unreachable",
@@ -192,29 +193,29 @@ const reachDescriptions: Record<Reachability["tcp"], string> = {
   mute: "connected, but no reply",
 };
 
-export function describeReachResult(result: Reachability["tcp"]): string {
-  return reachDescriptions[result];
+export function describePingOutcome(result: Reachability["tcp"]): string {
+  return pingOutcomeDescriptions[result];
 }
 
 function createQuery(nodes: readonly string[], name: string) {
   return { name, filterNodes: nodes, timeout: queryTimeout, awaited: nodes };
 }
 
-const reachResults = ["answers", "refused", "unreachable", "silent", "mute"] as const;
+const pingOutcomes = ["answers", "refused", "unreachable", "silent", "mute"] as const;
 const listenStates = ["yes", "loopback", "no", "unknown"] as const;
 
 /**
  * Parses a reachability response. Every field is validated, because any query handler on the member
  * could have sent it.
  */
-function parseReachResponse(payload: Uint8Array): ReachabilityResponse | undefined {
+function parseReachabilityResponse(payload: Uint8Array): ReachabilityResponse | undefined {
   const { alive, now, ...rest } = tryParseJsonObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   const application = parseApplicationReport(rest.application);
   return {
     now,
     alive,
-    reach: parseReach(rest.reach),
+    reach: parseReachability(rest.reach),
     port: parsePortState(rest.port),
     application,
   };
@@ -233,10 +234,10 @@ function parseApplicationReport(value: unknown): ApplicationReport | null {
   return { count: Number(value.count) || 0, faults: problems };
 }
 
-function parseReach(value: unknown): Reachability | null {
+function parseReachability(value: unknown): Reachability | null {
   if (!isObject(value) || typeof value.address !== "string") return null;
   const [tcp, udp] = [value.tcp, value.udp].map((raw) =>
-    reachResults.find((result) => result === raw),
+    pingOutcomes.find((result) => result === raw),
   );
   return tcp && udp ? { address: value.address, tcp, udp } : null;
 }

@@ -4,7 +4,7 @@ import { type FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath } from "./paths.js";
 
 /** The working directory and PATH with which a command runs. */
-export interface CommandEnv {
+export interface ExecutionEnvironment {
   readonly cwd: string;
   readonly path: string;
 }
@@ -13,7 +13,7 @@ export interface CommandEnv {
 export const systemSearchPath = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
 /** Like {@link findInPath}, but also searches the system directories. */
-export function findProgram(name: string, path: string): string | undefined {
+export function findProgramInSystemPath(name: string, path: string): string | undefined {
   return findInPath(name, `${path}:${systemSearchPath}`);
 }
 

@@ -17,26 +17,26 @@ import type { Environment } from "../system/process-group.js";
 import { sharesRootDirectory } from "../system/processes.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { AgentConnection } from "./agent-connection.js";
-import { checkBalancers, checkReportedStatus } from "./balancers.js";
+import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
 import type { Finding } from "./finding.js";
 import {
+  createHostRemedy,
   FindingCollector,
   type FindingDetails,
   formatNameList,
-  onHost,
   quoteOperand,
   quotePath,
 } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
 import type { CheckTask, DoctorOptions } from "./options.js";
-import { quoteBundledPath, readTextHead } from "./paths.js";
+import { getQuotedBundledPath, readTextHead } from "./paths.js";
 import { ApplicationProblemCache } from "./peer-client.js";
-import type { CommandEnv } from "./programs.js";
+import type { ExecutionEnvironment } from "./programs.js";
 import { checkProxy } from "./proxy.js";
-import type { ServerDeps } from "./servers.js";
+import type { ServerCheckDeps } from "./servers.js";
 
 /** Inputs of the proxy checks. The working directory and PATH are those of the agent. */
-interface ProxyTaskContext extends DoctorOptions, CommandEnv {
+interface ProxyTaskContext extends DoctorOptions, ExecutionEnvironment {
   readonly connection: AgentConnection | undefined;
   readonly handlers: readonly ConfiguredHandler[];
   /** The environment that handlers receive. */
@@ -53,7 +53,7 @@ export function* createProxyTasks(context: ProxyTaskContext): Generator<CheckTas
   const warnings = new FindingCollector("config", "load balancer configuration");
   const warn = (warning: string): void => void warnings.warn(warning.replace(/^Warning: /, ""));
   const lb =
-    context.plan.lb ??
+    context.agentConfig.lb ??
     (lbFile === null ? undefined : catchOperatorError(() => readLbConfig(lbFile, warn)));
   if (warnings.hasProblems) yield ["load balancer configuration", Promise.resolve(warnings.all)];
   if (lb !== undefined) yield ["load balancer", checkLbConfig(lb, context, deps)];
@@ -70,7 +70,7 @@ export function* createProxyTasks(context: ProxyTaskContext): Generator<CheckTas
 async function checkLbConfig(
   config: LbConfig | Error,
   context: ProxyTaskContext,
-  deps: ServerDeps,
+  deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
   const { connection, path } = context;
   const { members = [], peers, self = "", setup } = connection ?? {};
@@ -82,7 +82,7 @@ async function checkLbConfig(
     // The agent has loaded the file, so the error may only mean that the agent runs on another
     // machine.
     findings.skip(`loaded by the agent, but not readable from here: ${config.message}`);
-    return findings.addAll(agentStatuses.flatMap(checkReportedStatus));
+    return findings.addAll(agentStatuses.flatMap(checkReportedBalancerStatus));
   }
   const health = { isolated: false, awareness: 0 };
   const view = connection && { self, members: members.map(toLbMember), health, joined: true };
@@ -114,12 +114,18 @@ async function isAgentLocal({ pid, rpc }: AgentSetup): Promise<boolean> {
   return listensOnRpcPort === true && hasSameFiles === true;
 }
 
-function createServerDeps({ connection, plan }: ProxyTaskContext): ServerDeps {
+function createServerDeps({ connection, agentConfig }: ProxyTaskContext): ServerCheckDeps {
   const { members = [], peers, setup } = connection ?? {};
   const ports = [setup?.bound, setup?.rpc].map((address = "") =>
     Number(/:(\d+)$/.exec(address)?.[1]),
   );
-  const agentPorts = [7_946, 7_373, plan.gossip?.port ?? 0, plan.rpc?.port ?? 0, ...ports];
+  const agentPorts = [
+    7_946,
+    7_373,
+    agentConfig.gossip?.port ?? 0,
+    agentConfig.rpc?.port ?? 0,
+    ...ports,
+  ];
   const ownPorts = new Set([...agentPorts, ...members.map(({ address }) => address.port)]);
   return {
     members,
@@ -156,7 +162,7 @@ const configPathPattern = /\/[\w./-]*(?:haproxy|nginx)[\w./-]*\.(?:cfg|conf)\b/g
 async function checkExternalProxy(
   file: string,
   context: ProxyTaskContext,
-  deps: ServerDeps,
+  deps: ServerCheckDeps,
   hasLb: boolean,
 ): Promise<readonly Finding[]> {
   const { connection, handlerEnv, handlers, path } = context;
@@ -167,7 +173,7 @@ async function checkExternalProxy(
   if (connection !== undefined && !hasLb && handler === undefined) {
     const summary =
       "nothing updates this file: the agent has no membership event handler and no load balancer";
-    const remedy = `start the agent with -lb FILE (recommended) or with -event-handler '*=${quoteBundledPath(`handlers/${kind}.sh`)}'`;
+    const remedy = `start the agent with -lb FILE (recommended) or with -event-handler '*=${getQuotedBundledPath(`handlers/${kind}.sh`)}'`;
     findings.fail(summary, { remedy });
   }
   const emptyCause =
@@ -231,7 +237,10 @@ async function checkListedMembers(
     const roles = [...roleTags].join(", ");
     findings.fail(`no live member has the tag role=${role}`, {
       cause: roles === "" ? "the agent has no live peers" : `live members have ${roles}`,
-      remedy: onHost("each web server", `gossipd tags -set role=${shellQuoteIfNeeded(role)}`),
+      remedy: createHostRemedy(
+        "each web server",
+        `gossipd tags -set role=${shellQuoteIfNeeded(role)}`,
+      ),
     });
   }
   const stale = inFile.filter(({ status }) => status === "failed" || status === "left");
@@ -249,7 +258,7 @@ async function checkListedMembers(
 
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {
   if (handler === undefined) {
-    const remedy = `start the agent with: -event-handler '*=${quoteBundledPath("handlers/haproxy.sh")}'`;
+    const remedy = `start the agent with: -event-handler '*=${getQuotedBundledPath("handlers/haproxy.sh")}'`;
     return { cause: "the agent has no event handler to add them", remedy };
   }
   const { host, port } = context.target;

@@ -8,7 +8,7 @@ import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
 import { checkReadableFile } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
-import { checkServers, type ServerDeps } from "./servers.js";
+import { checkServers, type ServerCheckDeps } from "./servers.js";
 
 const proxyKinds = {
   haproxy: {
@@ -40,7 +40,7 @@ const proxyKinds = {
 /** Checks a proxy end to end: its executable, config file, process and servers. */
 export async function checkProxy(
   context: ProxyCheckContext,
-  deps: ServerDeps,
+  deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
   const { file, path, proxy } = context;
   const { inspect, sample, title } = proxyKinds[proxy.kind];
@@ -71,7 +71,7 @@ export async function checkProxy(
 async function checkServerGroups(
   { groups }: ProxyInspection,
   { emptyCause, file, proxy }: ProxyCheckContext,
-  deps: ServerDeps,
+  deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
   const { group, status, title } = proxyKinds[proxy.kind];
   const targets = groups.flatMap(({ name, servers }) =>

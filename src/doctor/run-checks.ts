@@ -1,7 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { asOperatorError, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
-import { type AgentConnection, checkAgent, connectToAgent } from "./agent-connection.js";
+import { type AgentConnection, checkAgent, openAgentConnection } from "./agent-connection.js";
 import { checkApplication } from "./application.js";
 import { checkCluster } from "./cluster.js";
 import { checkDnsResolution } from "./dns.js";
@@ -23,18 +23,21 @@ import { checkService } from "./service.js";
 import { checkKeepalived } from "./virtual-ip.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
-export async function runChecks(options: DoctorOptions): Promise<DoctorReport> {
+export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {
   const connectResult =
-    options.addressError ?? (await connectToAgent(options).catch(asOperatorError));
+    options.addressError ?? (await openAgentConnection(options).catch(asOperatorError));
   const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
     const tasks: CheckTask[] = [
-      ["agent configuration", checkAgentConfig(options.plan)],
+      ["agent configuration", checkAgentConfig(options.agentConfig)],
       ["agent", checkAgent(options, connectResult)],
       ...createCheckTasks(options, connection),
     ];
-    const { cutOff, findings } = await collectFindings(tasks, options.timeout);
-    return { findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)), cutOff };
+    const { cutOff: timedOutChecks, findings } = await collectFindings(tasks, options.timeout);
+    return {
+      findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)),
+      cutOff: timedOutChecks,
+    };
   } finally {
     connection?.agent.close();
   }
@@ -81,13 +84,13 @@ function* createCheckTasks(
   options: DoctorOptions,
   connection?: AgentConnection,
 ): Generator<CheckTask> {
-  const { env, cwd, keepalived, plan, services, startServices } = options;
+  const { env, cwd, keepalived, agentConfig, services, startServices } = options;
   const { application, members, handlerStates, self, setup } = connection ?? {};
   const ownPath = env.PATH ?? systemSearchPath;
   // Prefer the running agent's PATH and working directory, because it runs the handlers and config
   // validators.
   const commandEnv = { path: setup?.environment.PATH ?? ownPath, cwd: setup?.folder ?? cwd };
-  const handlers = resolveHandlers(plan, connection);
+  const handlers = resolveHandlers(agentConfig, connection);
   if (application !== undefined) {
     const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
     const path = setup?.environment.PATH ?? systemSearchPath;
@@ -102,12 +105,12 @@ function* createCheckTasks(
     "handler runs",
     handlerStates?.flatMap((state) => checkHandlerRuns(state, Date.now())) ?? [],
   ];
-  if (connection === undefined && plan.isConfigured) {
-    if (plan.gossip !== undefined)
-      yield ["gossip ports", checkPortsAvailable("gossip", plan.gossip)];
-    yield ["RPC port", checkPortsAvailable("RPC", plan.rpc ?? defaultRpcAddress)];
+  if (connection === undefined && agentConfig.isConfigured) {
+    if (agentConfig.gossip !== undefined)
+      yield ["gossip ports", checkPortsAvailable("gossip", agentConfig.gossip)];
+    yield ["RPC port", checkPortsAvailable("RPC", agentConfig.rpc ?? defaultRpcAddress)];
   }
-  if (plan.seeds.length > 0) yield ["seeds", checkSeeds(plan.seeds, plan)];
+  if (agentConfig.seeds.length > 0) yield ["seeds", checkSeeds(agentConfig.seeds, agentConfig)];
   if (connection !== undefined) yield* createClusterTasks(connection);
   const variables = { ...env, ...setup?.environment };
   yield* createProxyTasks({
@@ -122,13 +125,13 @@ function* createCheckTasks(
 
 /** Returns the handlers of the running agent, or else the configured handlers. */
 function resolveHandlers(
-  plan: AgentConfigSummary,
+  agentConfig: AgentConfigSummary,
   connection: AgentConnection | undefined,
 ): readonly ConfiguredHandler[] {
   if (connection?.setup)
-    return connection.handlerStates ?? plan.parseHandlers(connection.setup.handlers);
-  const planned = plan.parseHandlers(plan.handlerSpecs);
-  if (planned.length > 0) return planned;
+    return connection.handlerStates ?? agentConfig.parseHandlers(connection.setup.handlers);
+  const configured = agentConfig.parseHandlers(agentConfig.handlerSpecs);
+  if (configured.length > 0) return configured;
   const listed = connection?.stats.get("event_handlers") ?? [];
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
@@ -148,10 +151,10 @@ function checkAgentConfig({
   errors,
   isConfigured,
   warnings,
-  withFlags,
+  appendConfigFlags,
 }: AgentConfigSummary): readonly Finding[] {
   const findings = new FindingCollector("config", "agent configuration");
-  const show = withFlags("gossipd config show");
+  const show = appendConfigFlags("gossipd config show");
   for (const problem of errors) {
     findings.fail(problem.line, { remedy: suggestConfigRemedy(problem, show) });
   }

@@ -1,10 +1,10 @@
 import { type Address, formatAddress, formatIp } from "../base/address.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { Finding } from "./finding.js";
-import { downgradeToWarning, FindingCollector, onHost, quoteOperand } from "./finding.js";
-import { describeReachResult } from "./peer-client.js";
+import { createHostRemedy, downgradeToWarning, FindingCollector, quoteOperand } from "./finding.js";
+import { describePingOutcome } from "./peer-client.js";
 
-export interface SeedDeps {
+export interface SeedCheckDeps {
   /** Resolves a seed to its addresses, or to an error message. */
   resolveSeed(seed: string): Promise<readonly Address[] | string>;
   /**
@@ -19,7 +19,7 @@ export interface SeedDeps {
 /** Checks that the seeds are reachable and would accept this agent. */
 export async function checkSeeds(
   seeds: readonly string[],
-  deps: SeedDeps,
+  deps: SeedCheckDeps,
 ): Promise<readonly Finding[]> {
   const sample = [...new Set(seeds)].slice(0, 16);
   const findings = (await Promise.all(sample.map((seed) => checkSeed(seed, deps)))).flat();
@@ -29,7 +29,7 @@ export async function checkSeeds(
     : findings;
 }
 
-async function checkSeed(seed: string, deps: SeedDeps): Promise<readonly Finding[]> {
+async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Finding[]> {
   const findings = new FindingCollector("seeds", `seed ${seed}`);
   const addresses = await deps.resolveSeed(seed);
   if (typeof addresses === "string") {
@@ -47,19 +47,22 @@ async function checkSeed(seed: string, deps: SeedDeps): Promise<readonly Finding
 
 async function checkSeedAddress(
   target: Address,
-  deps: SeedDeps,
+  deps: SeedCheckDeps,
   findings: FindingCollector,
 ): Promise<readonly Finding[]> {
-  const reach = await deps.probe(target, false);
+  const reachability = await deps.probe(target, false);
   const [address, port] = [formatAddress(target), target.port];
   const subject = `seed at ${address}`;
-  switch (reach.tcp) {
+  switch (reachability.tcp) {
     case "answers":
-      if (reach.udp === "answers")
+      if (reachability.udp === "answers")
         return findings.ok(`an agent responds at ${address} over TCP and UDP`);
       return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
         cause: "a firewall is probably blocking UDP, which gossip and probes use",
-        remedy: onHost("both hosts", `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`),
+        remedy: createHostRemedy(
+          "both hosts",
+          `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+        ),
       });
     case "mute":
       return reportKeyMismatch(target, deps, findings.forSubject(subject, "keys"));
@@ -68,23 +71,26 @@ async function checkSeedAddress(
         cause: "no agent is running there, or it listens on a different address or port",
         remedy: [
           "start an agent on that host with this address in -bind or -advertise",
-          onHost("that host", `ss -ltnp 'sport = :${port}'`),
+          createHostRemedy("that host", `ss -ltnp 'sport = :${port}'`),
         ],
       });
     default:
-      return findings.fail(`${address} does not respond (${describeReachResult(reach.tcp)})`, {
-        cause: "the host is down, the address is wrong, or a firewall is dropping packets",
-        remedy: [
-          `nc -vz ${formatIp(target.ip)} ${port}`,
-          `allow TCP and UDP port ${port} in both directions`,
-        ],
-      });
+      return findings.fail(
+        `${address} does not respond (${describePingOutcome(reachability.tcp)})`,
+        {
+          cause: "the host is down, the address is wrong, or a firewall is dropping packets",
+          remedy: [
+            `nc -vz ${formatIp(target.ip)} ${port}`,
+            `allow TCP and UDP port ${port} in both directions`,
+          ],
+        },
+      );
   }
 }
 
 async function reportKeyMismatch(
   address: Address,
-  deps: SeedDeps,
+  deps: SeedCheckDeps,
   findings: FindingCollector,
 ): Promise<readonly Finding[]> {
   if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
@@ -101,7 +107,7 @@ async function reportKeyMismatch(
     cause: "the encryption settings differ, or the port belongs to another program",
     remedy: [
       "start this agent with the key from the seed's configuration: -encrypt KEY",
-      ...(deps.encrypted ? [onHost("a cluster member", "gossipd keys -list")] : []),
+      ...(deps.encrypted ? [createHostRemedy("a cluster member", "gossipd keys -list")] : []),
     ],
   });
 }

@@ -11,7 +11,7 @@ import {
 } from "../system/listening-sockets.js";
 import { raceTimeout } from "../system/timers.js";
 import type { Finding } from "./finding.js";
-import { FindingCollector, onHost, quoteOperand } from "./finding.js";
+import { createHostRemedy, FindingCollector, quoteOperand } from "./finding.js";
 import type { ApplicationProblemCache, PeerClient } from "./peer-client.js";
 import { listLocalIps } from "./ports.js";
 
@@ -27,7 +27,7 @@ export interface ConfiguredServer {
 
 type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
 
-export interface ServerDeps {
+export interface ServerCheckDeps {
   /** Members that may own a server. Empty if there is no agent. */
   readonly members: readonly ServerOwner[];
   readonly peers: Pick<PeerClient, "queryPortState"> | undefined;
@@ -62,7 +62,7 @@ const closeDetectionDelay = 60;
  */
 export async function checkServers(
   servers: readonly ConfiguredServer[],
-  deps: ServerDeps,
+  deps: ServerCheckDeps,
 ): Promise<readonly (readonly Finding[])[]> {
   const results: (readonly Finding[])[] = [];
   const listeners = await readListeningSockets();
@@ -76,7 +76,7 @@ export async function checkServers(
 }
 
 /** State shared by all server checks. */
-interface SharedServerContext extends ServerDeps {
+interface SharedServerContext extends ServerCheckDeps {
   readonly listeners: readonly ListeningSocket[] | undefined;
   /** Ports of all configured servers. */
   readonly configuredPorts: ReadonlySet<number>;
@@ -111,7 +111,7 @@ async function checkServer(
 }
 
 /** Returns the member at `ip`, preferring an alive one. */
-function findMemberAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
+function findMemberAt(ip: string, { members }: ServerCheckDeps): ServerOwner | undefined {
   const matches = members.filter(({ address }) => formatIp(address.ip) === ip);
   const [member = matches[0], second] = matches.filter(({ status }) => status === "alive");
   // If several alive members share the address, the owner is ambiguous.
@@ -165,7 +165,9 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
-    return findings.fail(summary, { remedy: onHost(node, `bind the service to 0.0.0.0 or ${ip}`) });
+    return findings.fail(summary, {
+      remedy: createHostRemedy(node, `bind the service to 0.0.0.0 or ${ip}`),
+    });
   }
   if (state?.listens === "yes") {
     const summary = `connection refused, although ${node} reports a listener on port ${port}`;
@@ -241,7 +243,7 @@ function reportClosedPort(
     const condition = `if the service uses port ${likelyPort}`;
     const change =
       owner?.tags.get("port") === String(port)
-        ? onHost(owner.name, `${condition}, run: gossipd tags -set port=${likelyPort}`)
+        ? createHostRemedy(owner.name, `${condition}, run: gossipd tags -set port=${likelyPort}`)
         : `${condition}, change port ${port} to ${likelyPort} in ${location}`;
     const shown = open.find((description) => description.startsWith(likelyPort)) ?? likelyPort;
     return findings.fail(formatNotListening(port), {

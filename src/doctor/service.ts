@@ -7,7 +7,7 @@ import { canAccess, getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";
-import { type CommandEnv, findProgram } from "./programs.js";
+import { type ExecutionEnvironment, findProgramInSystemPath } from "./programs.js";
 import { checkExecutable } from "./script.js";
 
 /** How long a service may run when started with `-try`. */
@@ -21,7 +21,11 @@ const interpreterPattern = /^(sh|bash|dash|ash|python[\d.]*|node|perl|ruby|php|j
  * named in its arguments and config files. If `shouldStart` is set, also runs the service briefly
  * and captures its output.
  */
-export async function checkService(command: string, commandEnv: CommandEnv, shouldStart: boolean) {
+export async function checkService(
+  command: string,
+  commandEnv: ExecutionEnvironment,
+  shouldStart: boolean,
+) {
   const findings = new FindingCollector("service", `service ${command}`);
   const { words: args } = parseFirstCommand(command);
   const [program = "", ...rest] = args;
@@ -39,13 +43,13 @@ export async function checkService(command: string, commandEnv: CommandEnv, shou
 /** Checks that the program exists, along with the paths named in its arguments and config files. */
 export async function checkCommandLine(
   [program = "", ...rest]: readonly string[],
-  { cwd, path }: CommandEnv,
+  { cwd, path }: ExecutionEnvironment,
   findings: FindingCollector,
 ): Promise<void> {
   const programFindings = findings.forSubject(`program ${program}`);
   if (program.includes("/")) {
     await checkExecutable({ file: resolvePathIn(cwd, program), path, findings: programFindings });
-  } else if (findProgram(program, path) === undefined) {
+  } else if (findProgramInSystemPath(program, path) === undefined) {
     const remedy = `install ${program}, or use its absolute path (PATH is ${path})`;
     programFindings.fail("not found in PATH", { remedy });
   }

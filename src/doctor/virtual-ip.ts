@@ -8,9 +8,9 @@ import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
-import { FindingCollector, formatNameList, onHost } from "./finding.js";
+import { createHostRemedy, FindingCollector, formatNameList } from "./finding.js";
 import { checkReadableFile } from "./paths.js";
-import { findProgram, formatInstallRemedy } from "./programs.js";
+import { findProgramInSystemPath, formatInstallRemedy } from "./programs.js";
 
 /** Checks the prerequisites, status and ownership of the virtual IP. */
 export function checkVirtualIp(
@@ -22,7 +22,7 @@ export function checkVirtualIp(
   if (config === undefined) return [];
   const ip = stripPrefixLength(config);
   const findings = new FindingCollector("virtual-ip", `virtual IP ${config.address}`);
-  if (findProgram("ip", path) === undefined) {
+  if (findProgramInSystemPath("ip", path) === undefined) {
     findings.fail("the ip command, which is needed to assign the address, was not found", {
       remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
     });
@@ -67,7 +67,7 @@ function checkVirtualIpClaims(
   const holders = claims.filter(({ state }) => state === "holds" || state === "yields");
   if (holders.length === 0) {
     findings.fail(`not held by any member${reason === undefined ? "" : `: ${reason}`}`, {
-      remedy: onHost("each load balancer", "gossipd lb status"),
+      remedy: createHostRemedy("each load balancer", "gossipd lb status"),
     });
   }
   if (holders.length > 1) {
@@ -107,7 +107,7 @@ async function validateKeepalivedConfig(
   path: string,
   findings: FindingCollector,
 ): Promise<void> {
-  const program = findProgram("keepalived", path);
+  const program = findProgramInSystemPath("keepalived", path);
   if (program === undefined) {
     const remedy = formatInstallRemedy("keepalived");
     findings.fail("keepalived is not installed", { remedy });
@@ -171,7 +171,7 @@ function checkVrrpScript(
   const [program = ""] = parseFirstCommand(command).words;
   const exists = program.includes("/")
     ? getPathKind(program) === "file"
-    : findProgram(program, path) !== undefined;
+    : findProgramInSystemPath(program, path) !== undefined;
   if (program !== "" && !exists) {
     findings.fail(`${title} runs ${program}, which was not found`, {
       cause: "a check script that cannot be executed always fails",

@@ -6,14 +6,14 @@ import {
   getDoctorExitCode,
 } from "../../src/cli/commands/doctor.js";
 import {
-  type CheckName,
+  type DoctorCheckName,
   type Finding,
   FindingCollector,
   quoteOperand,
   quotePath,
 } from "../../src/doctor/finding.js";
 
-function createFailure(check: CheckName, subject: string): readonly Finding[] {
+function createFailure(check: DoctorCheckName, subject: string): readonly Finding[] {
   const findings = new FindingCollector(check, subject);
   findings.fail(`${subject} is wrong`, { cause: "because", remedy: ["do this", "then that"] });
   return findings.all;

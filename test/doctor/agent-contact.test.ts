@@ -1,7 +1,7 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { asOperatorError } from "../../src/base/errors.js";
-import { checkAgent, connectToAgent } from "../../src/doctor/agent-connection.js";
+import { checkAgent, openAgentConnection } from "../../src/doctor/agent-connection.js";
 import type { DoctorOptions } from "../../src/doctor/options.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 
@@ -14,9 +14,9 @@ function refuseConnections(): void {
 }
 
 async function diagnose(target: DoctorOptions["target"]) {
-  const options = { target, plan: { isConfigured: false }, proxyConfigs: [], services: [] };
+  const options = { target, agentConfig: { isConfigured: false }, proxyConfigs: [], services: [] };
   const examination = options as unknown as DoctorOptions;
-  return checkAgent(examination, await connectToAgent(examination).catch(asOperatorError));
+  return checkAgent(examination, await openAgentConnection(examination).catch(asOperatorError));
 }
 
 test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {

@@ -6,7 +6,7 @@ import { freshIp } from "#harness/loopback.js";
 import { probeReach } from "../../src/agent/net/reach-probe.js";
 import { formatAddress } from "../../src/base/address.js";
 import { checkPortsAvailable } from "../../src/doctor/ports.js";
-import { checkSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
+import { checkSeeds, type SeedCheckDeps } from "../../src/doctor/seeds.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { parseTestIp, startMember } from "../agent/loopback-member.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
@@ -58,7 +58,7 @@ test("lists the local addresses when the bind address is not local", async () =>
 
 const createKeyring = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
 
-function createDeps(keyring?: Keyring): SeedDeps {
+function createDeps(keyring?: Keyring): SeedCheckDeps {
   return {
     encrypted: keyring !== undefined,
     resolveSeed: async (seed) => {

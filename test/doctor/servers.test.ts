@@ -3,7 +3,7 @@ import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
-import { checkServers, type ServerDeps } from "../../src/doctor/servers.js";
+import { checkServers, type ServerCheckDeps } from "../../src/doctor/servers.js";
 import { getPortListenStatus, parseListeningSockets } from "../../src/system/listening-sockets.js";
 import { parseTestIp } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";
@@ -19,20 +19,20 @@ async function listen(server: Server, host = ip, port = 0): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-const defaultDeps: ServerDeps = {
+const defaultDeps: ServerCheckDeps = {
   applications: new ApplicationProblemCache(undefined),
   reservedPorts: new Set([7_946]),
   members: [],
   peers: undefined,
 };
 
-async function runCheck(host: string, port: number, deps: Partial<ServerDeps> = {}) {
+async function runCheck(host: string, port: number, deps: Partial<ServerCheckDeps> = {}) {
   const server = { name: "web/one", location: "line 9 of x.cfg", host, port };
   const [findings] = await checkServers([server], { ...defaultDeps, ...deps });
   return findings ?? [];
 }
 
-const withWeb1 = (overrides: object = {}): Partial<ServerDeps> => ({
+const withWeb1 = (overrides: object = {}): Partial<ServerCheckDeps> => ({
   members: [
     {
       name: "web1",

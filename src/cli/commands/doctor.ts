@@ -18,14 +18,14 @@ import {
 import { pluralize } from "../../base/phrases.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
-import { causalOrder, type Finding } from "../../doctor/finding.js";
+import { checkNamesInCausalOrder, type Finding } from "../../doctor/finding.js";
 import type { ConfiguredHandler } from "../../doctor/handlers.js";
 import {
   type AgentConfigSummary,
   type DoctorReport,
   defaultRpcAddress,
 } from "../../doctor/options.js";
-import { runChecks } from "../../doctor/run-checks.js";
+import { runDoctorChecks } from "../../doctor/run-checks.js";
 import { getHandlerKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import {
   type Command,
@@ -82,8 +82,8 @@ export const doctorCommand: Command = {
     const authKey = args.string("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
     const rpc = plan.rpc ?? catchOperatorError(() => getClientRpcAddress(env));
     const isInvalidAddress = rpc instanceof OperatorError;
-    const report = await runChecks({
-      plan,
+    const report = await runDoctorChecks({
+      agentConfig: plan,
       target: { ...(isInvalidAddress ? defaultRpcAddress : rpc), authKey },
       addressError: isInvalidAddress ? rpc : undefined,
       env,
@@ -120,7 +120,7 @@ async function summarizeAgentConfig(
   const isConfigured = hasAgentConfig(inputs.flags, terminal.env);
   return {
     isConfigured,
-    withFlags: (command) => appendFlags(command, inputs.flags),
+    appendConfigFlags: (command) => appendFlags(command, inputs.flags),
     errors: isConfigured ? problems : [],
     warnings: isConfigured ? config.warnings : [],
     rpc: rpc && { host: toConnectHost(rpc.host), port: rpc.port },
@@ -200,7 +200,7 @@ function sortFindings(findings: readonly Finding[]): readonly Finding[] {
   return findings.toSorted(
     (a, b) =>
       results.indexOf(a.result) - results.indexOf(b.result) ||
-      causalOrder.indexOf(a.check) - causalOrder.indexOf(b.check),
+      checkNamesInCausalOrder.indexOf(a.check) - checkNamesInCausalOrder.indexOf(b.check),
   );
 }
 
