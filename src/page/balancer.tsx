@@ -3,14 +3,14 @@ import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
 import { formatMemberNames } from "./descriptions.js";
 import {
-  formatAgo,
   formatCoarseDuration,
+  formatTimeAgo,
   pluralize,
   sanitizeText,
   truncateMiddle,
 } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { PoolServers } from "./pool.js";
+import { PoolServerTable } from "./pool.js";
 import { findDriftedServers } from "./server-state.js";
 
 interface BalancerProps {
@@ -71,12 +71,12 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         <small>
           {sanitizeText(kind)}, {pluralize(servers, "server")}
           {dryRun && ", dry run (no changes are applied)"}
-          {appliedAt !== null && `, last synced ${formatAgo(now - Date.parse(appliedAt))}`}
+          {appliedAt !== null && `, last synced ${formatTimeAgo(now - Date.parse(appliedAt))}`}
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
       {poolsByDrift.map((pool) => (
-        <PoolServers
+        <PoolServerTable
           key={pool.name}
           pool={pool}
           isProxyReachable={isProxyReachable}

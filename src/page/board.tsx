@@ -6,18 +6,18 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
 import { formatElapsed, formatNumber, pluralize, sanitizeText, truncateMiddle } from "./format.js";
-import { memo, useActions, useSize } from "./hooks.js";
+import { memo, useElementSize, usePageActions } from "./hooks.js";
 import { StatusIcon } from "./inline.js";
 import {
   chooseCellLayout,
+  countLaneStatuses,
   type DetailLevel,
   groupIntoLanes,
   labelledStatuses,
-  maxNameChars,
+  maxDisplayedNameLength,
   sortLabelledFirst,
-  summariseLane,
 } from "./lanes.js";
-import { type DisplayStatus, getDisplayStatus, getRtt, getTag } from "./members.js";
+import { type DisplayStatus, getDisplayStatus, getMemberRtt, getMemberTag } from "./members.js";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];
@@ -30,10 +30,10 @@ interface BoardProps {
 const laneTitleWidth = 124;
 
 /** A grid of all members, with one lane per value of a tag. */
-export const Board = memo(function Board(props: BoardProps): JSX.Element {
+export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Element {
   const { members, self, selected, tag } = props;
-  const { select } = useActions();
-  const [containerRef, { width }] = useSize<HTMLDivElement>();
+  const { select } = usePageActions();
+  const [containerRef, { width }] = useElementSize<HTMLDivElement>();
   const lanes = useMemo(() => groupIntoLanes(members, tag), [members, tag]);
   const titleWidth = tag === undefined || width < 560 ? 0 : laneTitleWidth;
   const availableWidth = Math.max(160, width - 32 - titleWidth);
@@ -70,7 +70,7 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
                   {formatLaneName(tag, value)}
                 </b>
                 <small>{pluralize(laneMembers.length, "member")}</small>
-                {summariseLane(laneMembers).map(({ status, count }) => (
+                {countLaneStatuses(laneMembers).map(({ status, count }) => (
                   <small key={status} class={status}>
                     {formatNumber(count)} {status}
                   </small>
@@ -80,11 +80,11 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
             <div class="cells">
               {(cells.detail === "dot" ? sortLabelledFirst(laneMembers) : laneMembers).map(
                 (member) => (
-                  <Cell
+                  <MemberCell
                     key={member.name}
                     name={member.name}
                     address={member.address}
-                    roleTag={getTag(member, "role") ?? ""}
+                    roleTag={getMemberTag(member, "role") ?? ""}
                     status={getDisplayStatus(member)}
                     detail={cells.detail}
                     isSelf={member.name === self}
@@ -109,7 +109,7 @@ function formatCellNote(member: MemberInfo, isSelf: boolean): string {
   const status = getDisplayStatus(member);
   if (status !== "alive") return status;
   if (isSelf) return "this agent";
-  const rtt = getRtt(member);
+  const rtt = getMemberRtt(member);
   return rtt === undefined ? "alive" : formatElapsed(rtt);
 }
 
@@ -154,10 +154,10 @@ interface CellProps {
   readonly note: string;
 }
 
-const Cell = memo(function Cell(props: CellProps): JSX.Element {
+const MemberCell = memo(function MemberCell(props: CellProps): JSX.Element {
   const { name, address, roleTag, status, detail, isSelf, selected, note } = props;
-  const { select } = useActions();
-  const caption = [truncateMiddle(sanitizeText(roleTag), maxNameChars), note]
+  const { select } = usePageActions();
+  const caption = [truncateMiddle(sanitizeText(roleTag), maxDisplayedNameLength), note]
     .filter(Boolean)
     .join(" · ");
   const isDot = detail === "dot" && !labelledStatuses.includes(status);
@@ -174,7 +174,9 @@ const Cell = memo(function Cell(props: CellProps): JSX.Element {
       onClick={() => select(name)}
     >
       {!isDot && (detail !== "small" || status !== "alive") && <StatusIcon status={status} />}
-      {!isDot && <span class="clip">{truncateMiddle(sanitizeText(name), maxNameChars)}</span>}
+      {!isDot && (
+        <span class="clip">{truncateMiddle(sanitizeText(name), maxDisplayedNameLength)}</span>
+      )}
       {detail === "full" && <small class="clip">{caption}</small>}
       {detail === "full" && <small class="clip address">{address}</small>}
     </div>

@@ -18,14 +18,14 @@ export type TimelineTopic = (typeof timelineTopics)[number];
  * joins and recoveries, `info` for routine events, and `quiet` for intermediate steps that are
  * hidden by default.
  */
-export type Tone = "bad" | "warn" | "good" | "info" | "quiet";
+export type TimelineTone = "bad" | "warn" | "good" | "info" | "quiet";
 
 /** A sentence fragment: plain text or a clickable member name. */
 export type SentencePart = string | { readonly member: string };
 
 export interface EventDescription {
   readonly topic: TimelineTopic;
-  readonly tone: Tone;
+  readonly tone: TimelineTone;
   readonly summary: readonly SentencePart[];
   /** The cause or evidence. Empty if there is none to show. */
   readonly cause: readonly SentencePart[];
@@ -39,65 +39,71 @@ const describers: {
   ) => EventDescription;
 } = {
   probe: describeProbe,
-  suspected({ by, node, unheard }, self) {
+  suspected({ by, node, unheard: whileIsolated }, self) {
     let cause = "Received through gossip";
     if (by === self) cause = "Probe failed; it will be marked as failed unless it refutes in time";
-    if (unheard) cause = "Not broadcast, because this agent cannot reach any member";
-    return describe("Suspicions", "warn", [memberLink(by), " suspects ", memberLink(node)], cause);
+    if (whileIsolated) cause = "Not broadcast, because this agent cannot reach any member";
+    return describe(
+      "Suspicions",
+      "warn",
+      [toMemberLink(by), " suspects ", toMemberLink(node)],
+      cause,
+    );
   },
   confirmed({ by, confirmations, node }) {
     const cause = pluralize(confirmations, "confirmation");
     return describe(
       "Suspicions",
       "warn",
-      [memberLink(by), " also suspects ", memberLink(node)],
+      [toMemberLink(by), " also suspects ", toMemberLink(node)],
       cause,
     );
   },
-  cleared({ after, node, why }) {
-    const outcome = why === "refuted" ? "Refuted" : "This agent regained connectivity";
+  cleared({ after, node, why: reason }) {
+    const outcome = reason === "refuted" ? "Refuted" : "This agent regained connectivity";
     const cause = `${outcome} after ${formatElapsed(after)}`;
-    return describe("Suspicions", "good", [memberLink(node), " is no longer suspected"], cause);
+    return describe("Suspicions", "good", [toMemberLink(node), " is no longer suspected"], cause);
   },
   accused: ({ by, of }) =>
     describe(
       "Suspicions",
       "warn",
-      [memberLink(by), ` reported this agent as ${of}`],
+      [toMemberLink(by), ` reported this agent as ${of}`],
       "This agent refuted the report",
     ),
-  gone({ by, confirmations, node, state, why }, self) {
+  gone({ by, confirmations, node, state, why: reason }, self) {
     if (state === "left")
-      return describe("Members", "info", [memberLink(node), " left"], "Graceful leave");
+      return describe("Members", "info", [toMemberLink(node), " left"], "Graceful leave");
     const failed = (...cause: SentencePart[]) =>
-      describe("Members", "bad", [memberLink(node), " failed"], ...cause);
-    if (why === "refused") return failed("Connection refused; the agent is not running");
-    if (why === "told") return failed("Reported by ", by === self ? "this agent" : memberLink(by));
+      describe("Members", "bad", [toMemberLink(node), " failed"], ...cause);
+    if (reason === "refused") return failed("Connection refused; the agent is not running");
+    if (reason === "told")
+      return failed("Reported by ", by === self ? "this agent" : toMemberLink(by));
     const suffix = confirmations > 0 ? ` (${pluralize(confirmations, "confirmation")})` : "";
     return failed(`Suspicion timed out${suffix}`);
   },
   appeared({ address, before, from, node }) {
     const location = `Address ${address}${from === undefined ? "" : ` (was ${from})`}`;
     if (before === undefined)
-      return describe("Members", "good", [memberLink(node), " joined"], location);
+      return describe("Members", "good", [toMemberLink(node), " joined"], location);
     return describe(
       "Members",
       "good",
-      [memberLink(node), " rejoined"],
+      [toMemberLink(node), " rejoined"],
       `${location}; previous status: ${before}`,
     );
   },
   moved({ from, node, to }) {
     const cause = `From ${from} to ${to}`;
-    return describe("Members", "info", [memberLink(node), " changed address"], cause);
+    return describe("Members", "info", [toMemberLink(node), " changed address"], cause);
   },
-  strayed({ held, node, seen }) {
-    const cause = `It advertises ${held}, but its packets come from ${seen}`;
-    return describe("Members", "bad", [memberLink(node), " advertises the wrong address"], cause);
+  strayed({ held: advertisedAddress, node, seen: observedAddress }) {
+    const cause = `It advertises ${advertisedAddress}, but its packets come from ${observedAddress}`;
+    return describe("Members", "bad", [toMemberLink(node), " advertises the wrong address"], cause);
   },
-  contested({ claimed, held, node }) {
-    const cause = `Used by both ${held} and ${claimed}; give each agent a unique name with -node`;
-    return describe("Members", "bad", ["Duplicate node name ", memberLink(node)], cause);
+  contested({ claimed: conflictingAddress, held: knownAddress, node }) {
+    const cause = `Used by both ${knownAddress} and ${conflictingAddress}; give each agent a unique name with -node`;
+    return describe("Members", "bad", ["Duplicate node name ", toMemberLink(node)], cause);
   },
   told({ count, event, nodes }) {
     const summary = [...formatMemberList(nodes, count), ` ${memberEventLabels[event]}`];
@@ -117,14 +123,14 @@ const describers: {
       ...formatMemberList(nodes, count),
     );
   },
-  handler({ count, event, failure, nodes, script, took }) {
+  handler({ count, event, failure, nodes, script, took: duration }) {
     const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
-    const cause = [`Event ${event}`, ...subjects, `, took ${formatElapsed(took)}`];
+    const cause = [`Event ${event}`, ...subjects, `, took ${formatElapsed(duration)}`];
     if (failure === undefined)
       return describe("Handlers", "info", [`Handler ${script} succeeded`], ...cause);
     return describe("Handlers", "bad", [`Handler ${script} failed`], ...cause, `: ${failure}`);
   },
-  applied({ balancer, cause, count, failure, nodes, took, way }) {
+  applied({ balancer, cause, count, failure, nodes, took: duration, way: method }) {
     const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
     const trigger = [`Trigger: ${cause}`, ...subjects];
     if (failure !== undefined) {
@@ -136,17 +142,22 @@ const describers: {
         ...trigger,
       );
     }
-    const summary = [`Balancer ${balancer} ${applyMethodLabels[way]}`];
-    const tone = way === "none" ? "quiet" : "info";
-    return describe("Balancer", tone, summary, ...trigger, `, took ${formatElapsed(took)}`);
+    const summary = [`Balancer ${balancer} ${applyMethodLabels[method]}`];
+    const tone = method === "none" ? "quiet" : "info";
+    return describe("Balancer", tone, summary, ...trigger, `, took ${formatElapsed(duration)}`);
   },
   health({ score }) {
     if (score === 0) return describe("Agent", "good", ["Local health recovered"]);
     const cause = "Probe timeouts are extended to avoid false suspicions";
     return describe("Agent", "warn", [`Local health degraded (score ${score})`], cause);
   },
-  stalled: ({ how, took }) =>
-    describe("Agent", "warn", [`This agent stalled for ${formatElapsed(took)}`], stallLabels[how]),
+  stalled: ({ how: stallKind, took: duration }) =>
+    describe(
+      "Agent",
+      "warn",
+      [`This agent stalled for ${formatElapsed(duration)}`],
+      stallLabels[stallKind],
+    ),
   started: ({ address }) => describe("Agent", "info", ["This agent started"], `Address ${address}`),
   leaving: () => describe("Agent", "info", ["This agent is leaving the cluster"], "Graceful leave"),
 };
@@ -163,16 +174,25 @@ export function describeAgentEvent<Kind extends AgentEvent["kind"]>(
 }
 
 function describeProbe(event: AgentEventOfKind<"probe">): EventDescription {
-  const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = event;
-  const relayParts = formatMemberList(helpers);
+  const {
+    delay,
+    helpers: relays,
+    nacks,
+    node,
+    outcome,
+    took: duration,
+    tcp,
+    unheard: whileIsolated,
+  } = event;
+  const relayParts = formatMemberList(relays);
   const describePartialAck = (route: string, ...cause: SentencePart[]) =>
-    describe("Probes", "warn", [memberLink(node), ` is only reachable ${route}`], ...cause);
+    describe("Probes", "warn", [toMemberLink(node), ` is only reachable ${route}`], ...cause);
   if (outcome === "late") {
     return describe(
       "Probes",
       "quiet",
-      ["Late ack from ", memberLink(node)],
-      `Received after ${formatElapsed(took)}`,
+      ["Late ack from ", toMemberLink(node)],
+      `Received after ${formatElapsed(duration)}`,
     );
   }
   if (outcome === "helped") {
@@ -185,13 +205,13 @@ function describeProbe(event: AgentEventOfKind<"probe">): EventDescription {
   if (outcome === "tcp")
     return describePartialAck("over TCP", "UDP packets are being blocked or dropped");
   const cause: SentencePart[] = [
-    unheard ? "No packets received from any member" : "Direct ping timed out",
+    whileIsolated ? "No packets received from any member" : "Direct ping timed out",
   ];
-  if (helpers.length > 0) cause.push("; indirect ping sent via ", ...relayParts);
+  if (relays.length > 0) cause.push("; indirect ping sent via ", ...relayParts);
   if (nacks > 0) cause.push(` (${pluralize(nacks, "nack")})`);
   if (tcp !== "untried") cause.push(`; ${tcpOutcomeLabels[tcp]}`);
   if (delay !== undefined) cause.push(`; local timers fired ${formatElapsed(delay)} late`);
-  return describe("Probes", "warn", ["Probe of ", memberLink(node), " failed"], ...cause);
+  return describe("Probes", "warn", ["Probe of ", toMemberLink(node), " failed"], ...cause);
 }
 
 const tcpOutcomeLabels = {
@@ -242,14 +262,14 @@ const applyMethodLabels = {
 
 function describe(
   topic: TimelineTopic,
-  tone: Tone,
+  tone: TimelineTone,
   summary: readonly SentencePart[],
   ...cause: SentencePart[]
 ): EventDescription {
   return { topic, tone, summary, cause };
 }
 
-function memberLink(member: string): SentencePart {
+function toMemberLink(member: string): SentencePart {
   return { member };
 }
 
@@ -259,8 +279,8 @@ export function formatMemberList(names: readonly string[], count = names.length)
   const shown = names.slice(0, count > 3 ? 2 : 3);
   const rest = count - shown.length;
   const parts = shown.flatMap((name, index): SentencePart[] => {
-    if (index === 0) return [memberLink(name)];
-    return [rest === 0 && index === shown.length - 1 ? " and " : ", ", memberLink(name)];
+    if (index === 0) return [toMemberLink(name)];
+    return [rest === 0 && index === shown.length - 1 ? " and " : ", ", toMemberLink(name)];
   });
   return rest > 0 ? [...parts, ` and ${rest} more`] : parts;
 }

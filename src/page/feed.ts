@@ -3,8 +3,8 @@ import type { LbStatus } from "../lb/report/status.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson } from "../observe/topics.js";
 import {
-  applyHistory,
-  applyMembers,
+  applyHistoryEntries,
+  applyMemberUpdates,
   applyStreamEvent,
   initialPageState,
   type PageState,
@@ -180,7 +180,7 @@ export class PageFeed {
       this.#refresh(stream, self),
     ]);
     this.#historyEpoch = self.startedAt;
-    this.#update(applyHistory(this.#state, after, history.entries));
+    this.#update(applyHistoryEntries(this.#state, after, history.entries));
   }
 
   /**
@@ -198,7 +198,7 @@ export class PageFeed {
         : undefined,
     ]);
     this.#update({ self, lb: lb?.balancers.length === 0 ? undefined : lb });
-    this.#update(applyMembers(this.#state, "all", members));
+    this.#update(applyMemberUpdates(this.#state, "all", members));
   }
 
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
@@ -207,7 +207,7 @@ export class PageFeed {
     if (!response.ok) throw await toResponseError(response);
     // The Date header is truncated to whole seconds, so add half a second.
     const skew = Date.parse(response.headers.get("date") ?? "") + 500 - Date.now();
-    if (!Number.isNaN(skew)) this.#update({ clockAhead: Math.abs(skew) < 3_000 ? 0 : skew });
+    if (!Number.isNaN(skew)) this.#update({ clockSkew: Math.abs(skew) < 3_000 ? 0 : skew });
     return (await response.json()) as Body;
   }
 

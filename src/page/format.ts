@@ -32,7 +32,7 @@ function oneDecimal(value: number): string {
 }
 
 /** Formats an age as `just now`, `12 s ago` or `3 min ago`. */
-export function formatAgo(millis: number): string {
+export function formatTimeAgo(millis: number): string {
   if (millis < 2_000) return "just now";
   return `${formatCoarseDuration(millis)} ago`;
 }

@@ -2,13 +2,13 @@ import { Component, type ComponentChild, createContext, type FunctionComponent }
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 
 /** User actions that are available wherever the page shows a member or a tag. */
-export const ActionsContext = createContext({
+export const PageActionsContext = createContext({
   /** Selects a member, or clears the selection. */
   select: (_name: string | undefined) => {},
   searchFor: (_text: string) => {},
 });
 
-export const useActions = () => useContext(ActionsContext);
+export const usePageActions = () => useContext(PageActionsContext);
 
 /** How far the agent's clock is ahead of the browser's, in milliseconds. */
 export const ClockSkewContext = createContext(0);
@@ -43,7 +43,7 @@ export function useIsNarrowViewport(): boolean {
 }
 
 /** Returns a ref and the size of its element. The size is zero until the first measurement. */
-export function useSize<T extends HTMLElement>() {
+export function useElementSize<T extends HTMLElement>() {
   const ref = useRef<T | null>(null);
   const [size, setSize] = useState({ width: 0, height: 0 });
   useEffect(() => {

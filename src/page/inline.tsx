@@ -2,18 +2,22 @@ import type { ComponentProps, JSX } from "preact";
 import { sortEntriesByKey } from "../base/compare-strings.js";
 import type { SentencePart } from "./descriptions.js";
 import { sanitizeText, truncateMiddle } from "./format.js";
-import { useActions } from "./hooks.js";
+import { usePageActions } from "./hooks.js";
 import type { DisplayStatus } from "./members.js";
 
 /** Renders a sentence in which member names are clickable. */
-export function Sentence({ parts }: { parts: readonly SentencePart[] }): (JSX.Element | string)[] {
+export function LinkedSentence({
+  parts,
+}: {
+  parts: readonly SentencePart[];
+}): (JSX.Element | string)[] {
   return parts.map((part) =>
     typeof part === "string" ? sanitizeText(part) : <MemberName name={part.member} />,
   );
 }
 
 export function MemberName({ name, maxLength }: { name: string; maxLength?: number }): JSX.Element {
-  const { select } = useActions();
+  const { select } = usePageActions();
   return (
     <button type="button" class="name" onClick={() => select(name)}>
       {truncateMiddle(sanitizeText(name), maxLength ?? name.length)}
@@ -23,7 +27,7 @@ export function MemberName({ name, maxLength }: { name: string; maxLength?: numb
 
 /** Renders tags as buttons that search for members with the same tag. */
 export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
-  const { searchFor } = useActions();
+  const { searchFor } = usePageActions();
   return sortEntriesByKey(Object.entries(tags)).map(([key, value]) => {
     const search = (event: MouseEvent) => {
       event.stopPropagation();
@@ -39,7 +43,7 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
 }
 
 /** A toggle button that appears pressed while `isOn` is true. */
-export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boolean }) {
+export function ToggleButton({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boolean }) {
   return <button type="button" aria-pressed={isOn} {...rest} />;
 }
 

@@ -1,13 +1,13 @@
 import { groupBy } from "../base/collections.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import {
-  compareNames,
+  compareMemberNames,
   compareNaturally,
-  countByStatus,
+  countByDisplayStatus,
   type DisplayStatus,
   displayStatuses,
   getDisplayStatus,
-  getTag,
+  getMemberTag,
 } from "./members.js";
 
 /** The members that share one value of the grouping tag. */
@@ -48,8 +48,8 @@ export function groupIntoLanes(
   tag: string | undefined,
 ): readonly Lane[] {
   const getLaneValue = (member: MemberInfo) =>
-    (tag === undefined ? undefined : getTag(member, tag)) ?? "";
-  return [...groupBy(members.toSorted(compareNames), getLaneValue)]
+    (tag === undefined ? undefined : getMemberTag(member, tag)) ?? "";
+  return [...groupBy(members.toSorted(compareMemberNames), getLaneValue)]
     .map(([value, laneMembers]) => ({ value, members: laneMembers }))
     .sort(
       (a, b) =>
@@ -82,7 +82,7 @@ const cellSizes = [
 const captionCharWidth = 7.2;
 
 /** Maximum displayed length of a member name. Longer names are truncated in the middle. */
-export const maxNameChars = 30;
+export const maxDisplayedNameLength = 30;
 
 /**
  * Returns the most detailed cell layout that fits, so that the board works for three members as
@@ -90,7 +90,7 @@ export const maxNameChars = 30;
  */
 export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number): CellLayout {
   const nameLengths = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
-  const longest = Math.min(maxNameChars, Math.max(...nameLengths, 1));
+  const longest = Math.min(maxDisplayedNameLength, Math.max(...nameLengths, 1));
   const captionLengths = lanes.flatMap(({ members }) => members.map(getCaptionLength));
   const captionWidth = Math.max(...captionLengths, 1) * captionCharWidth;
   for (const { padding, detail, height, minWidth, charWidth, maxHeight } of cellSizes) {
@@ -105,7 +105,7 @@ export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number)
 
 /** Returns the length of the longest line below a member's name: its address, or its role and status. */
 function getCaptionLength(member: MemberInfo): number {
-  const roleLength = Math.min(maxNameChars, getTag(member, "role")?.length ?? 0);
+  const roleLength = Math.min(maxDisplayedNameLength, getMemberTag(member, "role")?.length ?? 0);
   return Math.max(member.address.length, roleLength + " · maintenance".length);
 }
 
@@ -131,10 +131,10 @@ export function sortLabelledFirst(members: readonly MemberInfo[]): readonly Memb
 }
 
 /** Counts a lane's members for every status other than alive, most urgent first. */
-export function summariseLane(
+export function countLaneStatuses(
   members: readonly MemberInfo[],
 ): readonly { status: DisplayStatus; count: number }[] {
-  const counts = countByStatus(members);
+  const counts = countByDisplayStatus(members);
   return displayStatuses
     .filter((status) => status !== "alive" && counts[status] > 0)
     .map((status) => ({ status, count: counts[status] }));

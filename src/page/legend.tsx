@@ -25,7 +25,7 @@ const shortcuts: readonly (readonly [string, string])[] = [
 ];
 
 /** A dialog that explains the status icons and keyboard shortcuts. */
-export function Legend({ onClose }: { onClose: () => void }): JSX.Element {
+export function LegendDialog({ onClose }: { onClose: () => void }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
   const close = () => dialog.current?.close();

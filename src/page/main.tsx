@@ -4,20 +4,20 @@ import { BalancerCard } from "./balancer.js";
 import { toPlainText } from "./descriptions.js";
 import { PageFeed } from "./feed.js";
 import { sanitizeText } from "./format.js";
-import { ActionsContext, ClockSkewContext, useIsNarrowViewport } from "./hooks.js";
-import { Legend } from "./legend.js";
+import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
+import { LegendDialog } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
-import { emptySearch, getDisplayStatus, type MemberSearch } from "./members.js";
+import { emptyMemberSearch, getDisplayStatus, type MemberSearch } from "./members.js";
 import { MembersCard } from "./members-card.js";
-import { buildHeadlines, Overview } from "./overview.js";
+import { buildHeadlines, ClusterOverview } from "./overview.js";
 import { markDrainedMembers } from "./server-state.js";
 import type { PageState } from "./state.js";
-import { Timeline } from "./timeline.js";
+import { EventTimeline } from "./timeline.js";
 import { TopBar } from "./top-bar.js";
 
 function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
   const [selected, select] = useState<string>();
-  const [search, setSearch] = useState<MemberSearch>(emptySearch);
+  const [search, setSearch] = useState<MemberSearch>(emptyMemberSearch);
   const [isLegendOpen, setLegendOpen] = useState(false);
   const searchInputRef = useRef<HTMLInputElement>(null);
   const isPhone = useIsNarrowViewport();
@@ -45,7 +45,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
     if (event.key === "Escape") {
       if (typing) searchInputRef.current?.blur();
       if (selected !== undefined && !typing) select(undefined);
-      else setSearch(emptySearch);
+      else setSearch(emptyMemberSearch);
     } else if (!typing && event.key === "/") {
       event.preventDefault();
       searchInputRef.current?.focus();
@@ -69,7 +69,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
     <BalancerCard key={balancer.name} balancer={balancer} selected={selected} />
   ));
   return (
-    <ActionsContext value={actions}>
+    <PageActionsContext value={actions}>
       <TopBar
         name={self?.name}
         connection={connection}
@@ -86,7 +86,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         </main>
       ) : (
         <main class={connection.kind === "lost" ? "stale" : ""}>
-          <Overview state={state} self={self} members={members} />
+          <ClusterOverview state={state} self={self} members={members} />
           <div class="now">
             {!isPhone && balancers}
             <MembersCard
@@ -103,7 +103,12 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
             {member !== undefined && status !== undefined && (
               <MemberDetails member={member} status={status} self={self} />
             )}
-            <Timeline history={history} members={watched} self={self.name} memberName={selected} />
+            <EventTimeline
+              history={history}
+              members={watched}
+              self={self.name}
+              memberName={selected}
+            />
           </div>
         </main>
       )}
@@ -113,8 +118,8 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
       <p class="hidden" role="status">
         {member !== undefined && `${sanitizeText(member.info.name)}, ${status}`}
       </p>
-      {isLegendOpen && <Legend onClose={() => setLegendOpen(false)} />}
-    </ActionsContext>
+      {isLegendOpen && <LegendDialog onClose={() => setLegendOpen(false)} />}
+    </PageActionsContext>
   );
 }
 
@@ -123,7 +128,7 @@ if (root !== null) {
   root.replaceChildren();
   const feed = new PageFeed((state) => {
     const app = <App state={state} onRetry={feed.retry} />;
-    render(<ClockSkewContext value={state.clockAhead}>{app}</ClockSkewContext>, root);
+    render(<ClockSkewContext value={state.clockSkew}>{app}</ClockSkewContext>, root);
   });
   void feed.run();
 }

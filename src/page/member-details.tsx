@@ -4,28 +4,28 @@ import type { LocalAgentInfo } from "../observe/member-info.js";
 import { CopyableCommand, suggestWhyCommand } from "./commands.js";
 import type { SentencePart } from "./descriptions.js";
 import {
-  formatAgo,
   formatCoarseDuration,
   formatElapsed,
+  formatTimeAgo,
   pluralize,
   sanitizeText,
 } from "./format.js";
-import { ClockSkewContext, useActions, useNow } from "./hooks.js";
-import { Sentence, StatusIcon, TagButtons } from "./inline.js";
+import { ClockSkewContext, useNow, usePageActions } from "./hooks.js";
+import { LinkedSentence, StatusIcon, TagButtons } from "./inline.js";
 import type { DisplayStatus } from "./members.js";
-import type { WatchedMember } from "./state.js";
+import type { TrackedMember } from "./state.js";
 
 const [width, height] = [120, 28];
 
 /** Shows everything that the agent knows about one member. */
 export function MemberDetails(props: {
-  member: WatchedMember;
+  member: TrackedMember;
   status: DisplayStatus;
   self: LocalAgentInfo;
 }): JSX.Element {
   const { self, status } = props;
   const { change, info: member, rttSamples } = props.member;
-  const { select } = useActions();
+  const { select } = usePageActions();
   const now = useNow();
   const agentNow = now + useContext(ClockSkewContext);
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
@@ -57,7 +57,7 @@ export function MemberDetails(props: {
           {suspectedBy.length > 0 && (
             <>
               {" by "}
-              <Sentence parts={toCommaList(suspectedBy)} />
+              <LinkedSentence parts={toCommaList(suspectedBy)} />
               {suspectedSince !== null &&
                 ` for ${formatCoarseDuration(agentNow - Date.parse(suspectedSince))}`}
             </>
@@ -80,7 +80,7 @@ export function MemberDetails(props: {
             <Term title="Last ack">
               {lastAckedAt === null
                 ? "none recently"
-                : formatAgo(agentNow - Date.parse(lastAckedAt))}
+                : formatTimeAgo(agentNow - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
                 <span class="warn"> ({pluralize(lostProbes, "failed probe")})</span>
               )}
@@ -92,7 +92,7 @@ export function MemberDetails(props: {
         </Term>
         {change !== undefined && (
           <Term title="Last change">
-            {sanitizeText(change.description)} <small>{formatAgo(now - change.at)}</small>
+            {sanitizeText(change.description)} <small>{formatTimeAgo(now - change.at)}</small>
           </Term>
         )}
       </dl>

@@ -6,12 +6,12 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { formatAgo, formatElapsed, sanitizeText } from "./format.js";
-import { memo, useActions, useAgentNow, useSize } from "./hooks.js";
+import { formatElapsed, formatTimeAgo, sanitizeText } from "./format.js";
+import { memo, useAgentNow, useElementSize, usePageActions } from "./hooks.js";
 import { StatusIcon, TagButtons } from "./inline.js";
 import {
   getDisplayStatus,
-  getRtt,
+  getMemberRtt,
   type SortColumn,
   type SortOrder,
   sortMembers,
@@ -46,9 +46,9 @@ const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 /** A virtualised table of members that renders only the visible rows. */
 export const MemberList = memo(function MemberList(props: ListProps): JSX.Element {
   const { members, self, selected, isPhone } = props;
-  const { select } = useActions();
+  const { select } = usePageActions();
   const rowHeight = isPhone ? rowHeights.phone : rowHeights.wide;
-  const [scrollRef, { height }] = useSize<HTMLDivElement>();
+  const [scrollRef, { height }] = useElementSize<HTMLDivElement>();
   const [top, setTop] = useState(0);
   const [sorting, setSorting] = useState<SortOrder>({ column: "status", descending: false });
   const sortedAs = sorting.descending ? "descending" : "ascending";
@@ -135,7 +135,7 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
 });
 
 function formatLastAck({ lastAckedAt }: MemberInfo, now: number): string {
-  return lastAckedAt === null ? "" : formatAgo(now - Date.parse(lastAckedAt));
+  return lastAckedAt === null ? "" : formatTimeAgo(now - Date.parse(lastAckedAt));
 }
 
 interface RowProps {
@@ -150,11 +150,11 @@ interface RowProps {
 
 const Row = memo(function Row(props: RowProps): JSX.Element {
   const { member, index, isSelf, selected, top, lastAck } = props;
-  const { select } = useActions();
+  const { select } = usePageActions();
   const { name, address, tags } = member;
   const { role = "", ...otherTags } = tags;
   const status = getDisplayStatus(member);
-  const rtt = status === "failed" || status === "left" ? undefined : getRtt(member);
+  const rtt = status === "failed" || status === "left" ? undefined : getMemberRtt(member);
   return (
     <div
       class={`row${selected ? " selected" : ""}`}

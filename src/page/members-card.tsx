@@ -1,19 +1,19 @@
 import type { JSX, RefObject } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
-import { Board } from "./board.js";
+import { MemberBoard } from "./board.js";
 import { CopyableCommand, suggestJoinCommand } from "./commands.js";
 import { formatNumber, pluralize, sanitizeText } from "./format.js";
 import { useIsNarrowViewport } from "./hooks.js";
-import { StatusIcon, Toggle } from "./inline.js";
+import { StatusIcon, ToggleButton } from "./inline.js";
 import { findGroupingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import {
-  countByStatus,
+  countByDisplayStatus,
   createSearchFilter,
   type DisplayStatus,
   displayStatuses,
-  emptySearch,
+  emptyMemberSearch,
   isSearchActive,
   type MemberSearch,
 } from "./members.js";
@@ -43,7 +43,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
     () => (isSearchActive(search) ? members.filter(createSearchFilter(search)) : members),
     [members, search],
   );
-  const counts = countByStatus(members);
+  const counts = countByDisplayStatus(members);
   const toggle = (status: DisplayStatus) => {
     const remaining = search.statuses.filter((option) => option !== status);
     const isOn = remaining.length < search.statuses.length;
@@ -57,7 +57,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
           {displayStatuses
             .filter((status) => status !== "alive" && counts[status] > 0)
             .map((status) => (
-              <Toggle
+              <ToggleButton
                 key={status}
                 class={status}
                 isOn={search.statuses.includes(status)}
@@ -66,7 +66,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
               >
                 <StatusIcon status={status} />
                 {formatNumber(counts[status])} {status}
-              </Toggle>
+              </ToggleButton>
             ))}
         </fieldset>
         <div class="tools">
@@ -95,9 +95,9 @@ export function MembersCard(props: MembersProps): JSX.Element {
           )}
           <fieldset class="choice" aria-label="View">
             {(["board", "list"] as const).map((option) => (
-              <Toggle key={option} isOn={view === option} onClick={() => setView(option)}>
+              <ToggleButton key={option} isOn={view === option} onClick={() => setView(option)}>
                 {views[option]}
-              </Toggle>
+              </ToggleButton>
             ))}
           </fieldset>
         </div>
@@ -105,13 +105,13 @@ export function MembersCard(props: MembersProps): JSX.Element {
       {matches !== members && (
         <p class="match-count">
           {formatNumber(matches.length)} of {pluralize(members.length, "member")}
-          <button type="button" class="quiet" onClick={() => onSearch(emptySearch)}>
+          <button type="button" class="quiet" onClick={() => onSearch(emptyMemberSearch)}>
             Show all
           </button>
         </p>
       )}
       {view === "board" ? (
-        <Board members={matches} self={self.name} selected={selected} tag={tag} />
+        <MemberBoard members={matches} self={self.name} selected={selected} tag={tag} />
       ) : (
         <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
       )}

@@ -25,7 +25,7 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
   if (status === "leaving") return status;
-  const tag = getTag(member, stateTag);
+  const tag = getMemberTag(member, stateTag);
   if (tag === undefined) return "alive";
   const state = getMemberState(new Map([[stateTag, tag]]));
   if (state === "ready") return "alive";
@@ -33,11 +33,11 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
 }
 
 /** Returns a tag's value, ignoring inherited properties such as `constructor`. */
-export function getTag({ tags }: MemberInfo, key: string): string | undefined {
+export function getMemberTag({ tags }: MemberInfo, key: string): string | undefined {
   return Object.hasOwn(tags, key) ? tags[key] : undefined;
 }
 
-export function countByStatus(members: Iterable<MemberInfo>): Record<DisplayStatus, number> {
+export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<DisplayStatus, number> {
   const counts = {
     alive: 0,
     suspected: 0,
@@ -62,7 +62,7 @@ export interface MemberSearch {
   readonly statuses: readonly DisplayStatus[];
 }
 
-export const emptySearch: MemberSearch = { text: "", statuses: [] };
+export const emptyMemberSearch: MemberSearch = { text: "", statuses: [] };
 
 export function isSearchActive({ text, statuses }: MemberSearch): boolean {
   return statuses.length > 0 || text.trim() !== "";
@@ -106,7 +106,7 @@ export interface SortOrder {
 /** Natural sort order, which puts `web-2` before `web-10`. */
 export const compareNaturally = new Intl.Collator("en", { numeric: true }).compare;
 
-export function compareNames(a: MemberInfo, b: MemberInfo): number {
+export function compareMemberNames(a: MemberInfo, b: MemberInfo): number {
   return compareNaturally(a.name, b.name);
 }
 
@@ -122,7 +122,7 @@ const sortKeys = {
   status: (member) => byUrgency.indexOf(getDisplayStatus(member)),
   role: ({ tags }) => tags.role || undefined,
   address: ({ address }) => address,
-  rtt: getRtt,
+  rtt: getMemberRtt,
   "last-ack": ({ lastAckedAt }) => (lastAckedAt === null ? undefined : -Date.parse(lastAckedAt)),
 } satisfies Record<string, (member: MemberInfo) => string | number | undefined>;
 
@@ -138,10 +138,12 @@ export function sortMembers(
     if (typeof a === "string" && typeof b === "string") return sign * compareNaturally(a, b);
     return Number(a === undefined) - Number(b === undefined);
   };
-  return members.toSorted((a, b) => compare(getSortKey(a), getSortKey(b)) || compareNames(a, b));
+  return members.toSorted(
+    (a, b) => compare(getSortKey(a), getSortKey(b)) || compareMemberNames(a, b),
+  );
 }
 
 /** Returns the measured RTT, falling back to the estimate from network coordinates. */
-export function getRtt({ lastRttMillis, rttMillis }: MemberInfo): number | undefined {
+export function getMemberRtt({ lastRttMillis, rttMillis }: MemberInfo): number | undefined {
   return lastRttMillis ?? rttMillis ?? undefined;
 }

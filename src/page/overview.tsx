@@ -9,15 +9,15 @@ import {
   type SentencePart,
 } from "./descriptions.js";
 import {
-  formatAgo,
   formatCoarseDuration,
   formatNumber,
+  formatTimeAgo,
   pluralize,
   sanitizeText,
   truncateMiddle,
 } from "./format.js";
 import { useAgentNow } from "./hooks.js";
-import { Sentence } from "./inline.js";
+import { LinkedSentence } from "./inline.js";
 import { type DisplayStatus, getDisplayStatus } from "./members.js";
 import { findDriftedServers } from "./server-state.js";
 import type { PageState } from "./state.js";
@@ -31,11 +31,11 @@ interface OverviewProps {
 const maxHeadlines = 4;
 
 /** Shows the current problems, or that there are none, and which agent is reporting them. */
-export function Overview({ state, self, members }: OverviewProps): JSX.Element {
+export function ClusterOverview({ state, self, members }: OverviewProps): JSX.Element {
   const now = useAgentNow();
   const headlines = buildHeadlines(state, members, now);
   const { address, dns = [], encrypted, health, name, startedAt, version } = self;
-  const facts = [
+  const details = [
     address,
     `up ${formatCoarseDuration(now - Date.parse(startedAt))}`,
     encrypted ? "encrypted" : "not encrypted",
@@ -49,7 +49,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
         const Line = index === 0 ? "h2" : "p";
         return (
           <Line class={`headline ${tone}`}>
-            <Sentence parts={parts} />
+            <LinkedSentence parts={parts} />
           </Line>
         );
       })}
@@ -57,8 +57,8 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
         <span>
           Reported by <b>{sanitizeText(name)}</b>
         </span>
-        {facts.map((fact) => (
-          <span key={fact}>{fact}</span>
+        {details.map((detail) => (
+          <span key={detail}>{detail}</span>
         ))}
       </p>
     </section>
@@ -92,7 +92,7 @@ export function buildHeadlines(
   now?: number,
 ): readonly Headline[] {
   const formatWhen = (at: number | undefined) =>
-    now === undefined || at === undefined ? "" : ` ${formatAgo(now - at)}`;
+    now === undefined || at === undefined ? "" : ` ${formatTimeAgo(now - at)}`;
   const withStatus = (status: DisplayStatus) =>
     members.filter((member) => getDisplayStatus(member) === status);
   const headlines: Headline[] = [];
@@ -112,8 +112,8 @@ export function buildHeadlines(
       isSingle || formatWhen(last.at) === "" ? " failed" : " failed, most recently";
     add("bad", ...formatMemberList(names), `${verbPhrase}${formatWhen(last.at)}${cause}`);
   }
-  const { address, trouble } = lb?.virtualIp ?? {};
-  if (trouble) add("bad", `Virtual IP ${address}: ${truncateMiddle(trouble, 160)}`);
+  const { address, trouble: virtualIpError } = lb?.virtualIp ?? {};
+  if (virtualIpError) add("bad", `Virtual IP ${address}: ${truncateMiddle(virtualIpError, 160)}`);
   for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
     const drifted = findDriftedServers(pools, process !== null);
     const [firstDrifted] = drifted;
@@ -176,11 +176,11 @@ function collectFailures(
   history: readonly EventHistoryEntry[],
 ): Failure[] {
   const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
-  for (const { at, deed } of history) {
-    const failure = "node" in deed ? failures.get(deed.node) : undefined;
+  for (const { at, deed: event } of history) {
+    const failure = "node" in event ? failures.get(event.node) : undefined;
     if (failure === undefined) continue;
-    failure.cause = getFailureCause(deed) ?? failure.cause;
-    if (deed.kind === "gone") failure.at = at;
+    failure.cause = getFailureCause(event) ?? failure.cause;
+    if (event.kind === "gone") failure.at = at;
   }
   return [...failures.values()].sort((a, b) => (b.at ?? 0) - (a.at ?? 0));
 }
@@ -199,10 +199,10 @@ function describeDrift({ desired, node, served }: ServerStatus): readonly Senten
 function findFailedHandlers(history: readonly EventHistoryEntry[], now: number | undefined) {
   const since = (now ?? history.at(-1)?.at ?? 0) - handlerFailureWindow;
   const last = new Map<string, { at: number; script: string; failure: string }>();
-  for (const { at, deed } of history) {
-    if (deed.kind !== "handler" || at < since) continue;
-    if (deed.failure === undefined) last.delete(deed.script);
-    else last.set(deed.script, { at, script: deed.script, failure: deed.failure });
+  for (const { at, deed: event } of history) {
+    if (event.kind !== "handler" || at < since) continue;
+    if (event.failure === undefined) last.delete(event.script);
+    else last.set(event.script, { at, script: event.script, failure: event.failure });
   }
   return [...last.values()];
 }

@@ -18,7 +18,7 @@ interface PoolProps {
 const initialRows = 8;
 
 /** A table of a pool's servers with their desired and live state. Drifted servers come first. */
-export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
+export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
   const [rowLimit, setRowLimit] = useState(initialRows);
   const { name, servers, free } = pool;
   const driftRank = (server: ServerStatus) =>

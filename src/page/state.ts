@@ -2,7 +2,7 @@ import type { LbStatus } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson, ServerSentEvents } from "../observe/topics.js";
-import { getTag } from "./members.js";
+import { getMemberTag } from "./members.js";
 
 export type ConnectionState =
   | { readonly kind: "connecting" }
@@ -23,17 +23,17 @@ export interface PageState {
   readonly connection: ConnectionState;
   /** Undefined until the agent's first response. */
   readonly self: LocalAgentInfo | undefined;
-  readonly members: ReadonlyMap<string, WatchedMember>;
+  readonly members: ReadonlyMap<string, TrackedMember>;
   /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
   readonly history: readonly EventHistoryEntry[];
   /** Undefined if it is not loaded yet or the agent runs no balancer. */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
-  readonly clockAhead: number;
+  readonly clockSkew: number;
 }
 
 /** A member plus the data collected for it since the page was opened. */
-export interface WatchedMember {
+export interface TrackedMember {
   readonly info: MemberInfo;
   /** Recent RTT samples, at most {@link maxRttSamples}. */
   readonly rttSamples: readonly number[];
@@ -49,7 +49,7 @@ export const initialPageState: PageState = {
   members: new Map(),
   history: [],
   lb: undefined,
-  clockAhead: 0,
+  clockSkew: 0,
 };
 
 /** Maximum number of history entries to keep, the same as in the agent's event history. */
@@ -68,7 +68,7 @@ type UpdateScope = "all" | "some" | "reaped";
  * Applies a member update. All member changes go through this function, whether they come from
  * polling, a member event or a history entry.
  */
-export function applyMembers(
+export function applyMemberUpdates(
   state: PageState,
   scope: UpdateScope,
   updates: readonly MemberInfo[],
@@ -76,7 +76,7 @@ export function applyMembers(
   const members = new Map(scope === "all" ? [] : state.members);
   for (const info of updates) {
     if (scope === "reaped") members.delete(info.name);
-    else members.set(info.name, updateWatchedMember(info, state.members.get(info.name)));
+    else members.set(info.name, updateTrackedMember(info, state.members.get(info.name)));
   }
   return { ...state, members };
 }
@@ -84,7 +84,7 @@ export function applyMembers(
 /**
  * Replaces the history after sequence number `after` with `entries`. Pass 0 to replace all of it.
  */
-export function applyHistory(
+export function applyHistoryEntries(
   state: PageState,
   after: number,
   entries: readonly HistoryEntryJson[],
@@ -102,7 +102,11 @@ export function applyStreamEvent(
 ): PageState {
   if ("deed" in event) return applyEntry(state, parseEntry(event));
   if (!("members" in event)) return state;
-  return applyMembers(state, event.event === "member-reap" ? "reaped" : "some", event.members);
+  return applyMemberUpdates(
+    state,
+    event.event === "member-reap" ? "reaped" : "some",
+    event.members,
+  );
 }
 
 function parseEntry(entry: HistoryEntryJson): EventHistoryEntry {
@@ -118,22 +122,25 @@ function applyEntry(state: PageState, entry: EventHistoryEntry): PageState {
   const member = "node" in entry.deed ? state.members.get(entry.deed.node)?.info : undefined;
   if (member === undefined) return next;
   const changed = applyEntryToMember(member, entry);
-  return changed === member ? next : applyMembers(next, "some", [changed]);
+  return changed === member ? next : applyMemberUpdates(next, "some", [changed]);
 }
 
-function applyEntryToMember(member: MemberInfo, { at, deed }: EventHistoryEntry): MemberInfo {
-  switch (deed.kind) {
+function applyEntryToMember(
+  member: MemberInfo,
+  { at, deed: event }: EventHistoryEntry,
+): MemberInfo {
+  switch (event.kind) {
     case "suspected":
     case "confirmed": {
-      if (member.suspectedBy.includes(deed.by)) return member;
+      if (member.suspectedBy.includes(event.by)) return member;
       const suspectedSince = member.suspectedSince ?? new Date(at).toISOString();
-      return { ...member, suspectedSince, suspectedBy: [...member.suspectedBy, deed.by] };
+      return { ...member, suspectedSince, suspectedBy: [...member.suspectedBy, event.by] };
     }
     case "cleared":
       return { ...member, suspectedBy: [], suspectedSince: null };
     case "gone": {
       // A member that dies while leaving counts as left, as the agent's member event will confirm.
-      const status = member.status === "leaving" ? "left" : deed.state;
+      const status = member.status === "leaving" ? "left" : event.state;
       return { ...member, status, suspectedBy: [], suspectedSince: null };
     }
     default:
@@ -141,7 +148,7 @@ function applyEntryToMember(member: MemberInfo, { at, deed }: EventHistoryEntry)
   }
 }
 
-function updateWatchedMember(info: MemberInfo, before: WatchedMember | undefined): WatchedMember {
+function updateTrackedMember(info: MemberInfo, before: TrackedMember | undefined): TrackedMember {
   // Keep the object identity so that memoised components do not re-render.
   if (before !== undefined && JSON.stringify(before.info) === JSON.stringify(info)) return before;
   const { change, rttSamples = [] } = before ?? {};
@@ -159,7 +166,7 @@ function describeChange(before: MemberInfo, after: MemberInfo): string {
   const changes: string[] = [];
   if (before.address !== after.address) changes.push(`${before.address} → ${after.address}`);
   for (const key of new Set([...Object.keys(before.tags), ...Object.keys(after.tags)])) {
-    const [old, now] = [getTag(before, key), getTag(after, key)];
+    const [old, now] = [getMemberTag(before, key), getMemberTag(after, key)];
     if (old === now) continue;
     if (old === undefined) changes.push(`${key}=${now} added`);
     else changes.push(now === undefined ? `${key}=${old} removed` : `${key}: ${old} → ${now}`);

@@ -5,21 +5,21 @@ import {
   describeAgentEvent,
   type EventDescription,
   type SentencePart,
+  type TimelineTone,
   type TimelineTopic,
-  type Tone,
   timelineTopics,
 } from "./descriptions.js";
 import {
-  formatAgo,
   formatClockTime,
   formatCoarseDuration,
   formatDay,
+  formatTimeAgo,
   pluralize,
   sanitizeText,
   truncateMiddle,
 } from "./format.js";
-import { ClockSkewContext, memo, useActions, useNow } from "./hooks.js";
-import { Sentence, Toggle } from "./inline.js";
+import { ClockSkewContext, memo, useNow, usePageActions } from "./hooks.js";
+import { LinkedSentence, ToggleButton } from "./inline.js";
 import type { PageState } from "./state.js";
 
 interface TimelineProps {
@@ -33,15 +33,15 @@ interface TimelineProps {
 const pageSize = 80;
 
 /** Lists events and their causes, newest first. */
-export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Element {
+export const EventTimeline = memo(function EventTimeline(props: TimelineProps): JSX.Element {
   const { history, members, self, memberName } = props;
-  const { select } = useActions();
-  const clockAhead = useContext(ClockSkewContext);
+  const { select } = usePageActions();
+  const clockSkew = useContext(ClockSkewContext);
   const [topic, setTopic] = useState<TimelineTopic>();
   const toggleTopic = (clicked: TimelineTopic) => setTopic(topic === clicked ? undefined : clicked);
   const [showAll, setShowAll] = useState(false);
   const [rowLimit, setRowLimit] = useState(pageSize);
-  const now = Math.floor((useNow(5_000) + clockAhead) / 5_000) * 5_000;
+  const now = Math.floor((useNow(5_000) + clockSkew) / 5_000) * 5_000;
   const related = useMemo(() => filterByMember(history, memberName), [history, memberName]);
   const rows = useMemo(() => {
     return related
@@ -77,9 +77,9 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       <fieldset class="topics">
         <legend class="hidden">Filter events by topic</legend>
         {timelineTopics.map((option) => (
-          <Toggle key={option} isOn={topic === option} onClick={() => toggleTopic(option)}>
+          <ToggleButton key={option} isOn={topic === option} onClick={() => toggleTopic(option)}>
             {option}
-          </Toggle>
+          </ToggleButton>
         ))}
       </fieldset>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard */}
@@ -89,7 +89,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             key={entry.seq}
             entry={entry}
             description={description}
-            note={describeMemberUpdate(entry, members, clockAhead)}
+            note={describeMemberUpdate(entry, members, clockSkew)}
             day={getDaySeparator(rows[index - 1]?.entry, entry)}
           />
         ))}
@@ -112,7 +112,7 @@ function filterByMember(
 ): readonly EventHistoryEntry[] {
   if (memberName === undefined) return history;
   // A newer agent may send event kinds that name no member.
-  const known = history.filter(({ deed }) => "node" in deed || "nodes" in deed);
+  const known = history.filter(({ deed: event }) => "node" in event || "nodes" in event);
   return filterHistoryByNode(known, memberName);
 }
 
@@ -121,13 +121,14 @@ function filterByMember(
  * details.
  */
 function describeMemberUpdate(
-  { at, deed }: EventHistoryEntry,
+  { at, deed: event }: EventHistoryEntry,
   members: PageState["members"],
-  clockAhead: number,
+  clockSkew: number,
 ): string {
-  if (deed.kind !== "told" || deed.event !== "member-update" || deed.nodes.length !== 1) return "";
-  const change = members.get(deed.nodes[0] ?? "")?.change;
-  if (change === undefined || Math.abs(change.at + clockAhead - at) > 15_000) return "";
+  if (event.kind !== "told" || event.event !== "member-update" || event.nodes.length !== 1)
+    return "";
+  const change = members.get(event.nodes[0] ?? "")?.change;
+  if (change === undefined || Math.abs(change.at + clockSkew - at) > 15_000) return "";
   return change.description;
 }
 
@@ -149,7 +150,7 @@ interface TimelineItemProps {
 
 const TimelineItem = memo(function TimelineItem(props: TimelineItemProps): JSX.Element {
   const { entry, description, note, day } = props;
-  const clockAhead = useContext(ClockSkewContext);
+  const clockSkew = useContext(ClockSkewContext);
   const { summary, cause, tone } = description;
   const causeParts: readonly SentencePart[] = note === "" ? cause : [note];
   return (
@@ -158,15 +159,15 @@ const TimelineItem = memo(function TimelineItem(props: TimelineItemProps): JSX.E
       <li class={tone} data-kind={entry.deed.kind}>
         <time
           dateTime={new Date(entry.at).toISOString()}
-          title={`${formatDay(entry.at)}, ${formatAgo(Date.now() + clockAhead - entry.at)}`}
+          title={`${formatDay(entry.at)}, ${formatTimeAgo(Date.now() + clockSkew - entry.at)}`}
         >
           {formatClockTime(entry.at)}
         </time>
         <p>
-          <Sentence parts={summary} />
+          <LinkedSentence parts={summary} />
           {causeParts.length > 0 && (
             <small>
-              <Sentence parts={causeParts} />
+              <LinkedSentence parts={causeParts} />
             </small>
           )}
         </p>
@@ -201,11 +202,11 @@ export function bucketByTime(
     counts: { bad: 0, warn: 0, good: 0, info: 0, quiet: 0 },
     total: 0,
   }));
-  for (const { at, deed } of history) {
+  for (const { at, deed: event } of history) {
     // Entries newer than `now` go in the last bucket.
     const slot = slots[Math.min(count - 1, Math.floor((at - (end - range)) / width))];
     if (slot === undefined) continue;
-    slot.counts[describeAgentEvent(deed, "").tone] += 1;
+    slot.counts[describeAgentEvent(event, "").tone] += 1;
     slot.total += 1;
   }
   return slots;
@@ -213,7 +214,7 @@ export function bucketByTime(
 
 const slotCount = 60;
 const height = 34;
-const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
+const tones: readonly TimelineTone[] = ["bad", "warn", "good", "info", "quiet"];
 
 /** A histogram of event activity, newest on the right. `now` is on the agent's clock. */
 const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now: number }) => {

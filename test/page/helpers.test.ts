@@ -4,7 +4,12 @@ import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
 import { EventStreamReader } from "../../src/page/feed.js";
-import { formatAgo, formatElapsed, sanitizeText, truncateMiddle } from "../../src/page/format.js";
+import {
+  formatElapsed,
+  formatTimeAgo,
+  sanitizeText,
+  truncateMiddle,
+} from "../../src/page/format.js";
 import {
   findDriftedServers,
   getLiveState,
@@ -125,8 +130,8 @@ test.for<[number, string]>([
 });
 
 test("formats ages and name lists, truncates long names and replaces control characters", () => {
-  expect(formatAgo(1_500)).toBe("just now");
-  expect(formatAgo(3 * 60_000)).toBe("3 min ago");
+  expect(formatTimeAgo(1_500)).toBe("just now");
+  expect(formatTimeAgo(3 * 60_000)).toBe("3 min ago");
   expect(formatMemberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
   expect(formatMemberNames(["a", "b"])).toBe("a and b");
   expect(truncateMiddle("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");

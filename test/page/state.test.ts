@@ -3,8 +3,8 @@ import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import type { HistoryEntryJson } from "../../src/observe/topics.js";
 import {
-  applyHistory,
-  applyMembers,
+  applyHistoryEntries,
+  applyMemberUpdates,
   applyStreamEvent,
   initialPageState,
   type PageState,
@@ -20,7 +20,7 @@ function reduceAll(...updates: readonly Update[]): PageState {
 }
 
 function setMembers(...members: readonly MemberInfo[]): Update {
-  return (state) => applyMembers(state, "all", members);
+  return (state) => applyMemberUpdates(state, "all", members);
 }
 
 function toEntry(seq: number, event: AgentEvent): HistoryEntryJson {
@@ -45,9 +45,9 @@ test("a full update replaces members, a partial one upserts and a reap removes",
     setMembers(memberInfo("b")),
   );
   expect([...state.members.keys()]).toEqual(["b"]);
-  const more = applyMembers(state, "some", [memberInfo("c")]);
+  const more = applyMemberUpdates(state, "some", [memberInfo("c")]);
   expect([...more.members.keys()]).toEqual(["b", "c"]);
-  expect([...applyMembers(more, "reaped", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
+  expect([...applyMemberUpdates(more, "reaped", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
 });
 
 test("keeps the object identity of an unchanged member", () => {
@@ -89,14 +89,15 @@ test("applies suspicion, refutation and failure events to the member immediately
 });
 
 test("deduplicates entries from the history and the stream, and resets after an agent restart", () => {
-  const loadHistory: Update = (state) => applyHistory(state, 0, [toEntry(7, suspected("a"))]);
+  const loadHistory: Update = (state) =>
+    applyHistoryEntries(state, 0, [toEntry(7, suspected("a"))]);
   const state = reduceAll(
     loadHistory,
     streamEvent(7, suspected("a")),
     streamEvent(8, suspected("b")),
   );
   expect(state.history.map(({ seq }) => seq)).toEqual([7, 8]);
-  const restarted = applyHistory(state, 0, []);
+  const restarted = applyHistoryEntries(state, 0, []);
   const started: AgentEvent = { kind: "started", node: "n", address: "127.0.0.1:7946" };
   expect(advance(restarted, streamEvent(1, started)).history.length).toBe(1);
 });
@@ -104,13 +105,13 @@ test("deduplicates entries from the history and the stream, and resets after an 
 test("appends missed entries after the known ones", () => {
   const missed = [9, 10].map((seq) => toEntry(seq, suspected("b")));
   const known = reduceAll(streamEvent(7, suspected("a")), streamEvent(8, suspected("b")));
-  const state = applyHistory(known, 8, missed);
+  const state = applyHistoryEntries(known, 8, missed);
   expect(state.history.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
 });
 
 test("caps the history and the RTT samples", () => {
   const loadHistory: Update = (state) =>
-    applyHistory(
+    applyHistoryEntries(
       state,
       0,
       Array.from({ length: 9_000 }, (_, seq) => toEntry(seq, suspected("a"))),
