@@ -7,7 +7,7 @@ import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
 import type { Component } from "./component.js";
 import { createComponents } from "./components.js";
-import type { Config } from "./config/config.js";
+import type { AgentConfig } from "./config/config.js";
 import { loadLbConfig } from "./config/lb-config.js";
 import {
   type AgentContext,
@@ -16,13 +16,13 @@ import {
   createAgentContext,
 } from "./context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
-import { openSinks } from "./metrics/metric-servers.js";
-import { Metrics } from "./metrics/metrics.js";
-import { now } from "./net/driver.js";
+import { openMetricSinks } from "./metrics/metric-servers.js";
+import { MetricsAggregator } from "./metrics/metrics.js";
+import { monotonicNow } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
 import { startSeedDiscovery } from "./net/seed-sources.js";
-import { closeSockets, openSockets } from "./net/sockets.js";
-import { Drain } from "./services/drain.js";
+import { closeGossipSockets, openGossipSockets } from "./net/sockets.js";
+import { DrainCoordinator } from "./services/drain.js";
 
 /**
  * Maximum time to wait for an in-flight join before leaving after the application exits. An
@@ -38,7 +38,7 @@ export class Agent {
   readonly context: AgentContext;
   /** The operations that the agent exposes to clients. */
   readonly api: RpcApi;
-  readonly #drain: Drain;
+  readonly #drain: DrainCoordinator;
   readonly #components: readonly Component[];
   /** Components whose `onLeave` hook has not been called yet, in reverse start order. */
   readonly #pendingLeaveHooks: Component[];
@@ -57,16 +57,20 @@ export class Agent {
   static async start(host: AgentHost): Promise<Agent> {
     const { logs, plan, title } = host;
     logs.forComponent("agent").info({}, `${title} agent starting`);
-    const sockets = await openSockets(plan.bind, plan.connections, logs.forComponent("memberlist"));
-    const metrics = new Metrics({
-      sinks: openSinks(plan.metricServers, logs.forComponent("agent")),
+    const sockets = await openGossipSockets(
+      plan.bind,
+      plan.connections,
+      logs.forComponent("memberlist"),
+    );
+    const metrics = new MetricsAggregator({
+      sinks: openMetricSinks(plan.metricServers, logs.forComponent("agent")),
       hostName: hostname(),
       clock: () => performance.timeOrigin + performance.now(),
       startedAt: performance.timeOrigin,
     });
     let cleanups: Component[] = [
       { stop: () => metrics.close() },
-      { stop: () => closeSockets(sockets) },
+      { stop: () => closeGossipSockets(sockets) },
     ];
     try {
       // Bind the sockets first. That fails if another agent with the same settings is already using
@@ -87,7 +91,7 @@ export class Agent {
   private constructor(host: AgentHost, resources: AgentResources) {
     this.context = createAgentContext(host, resources, () => this.#notifyMembersChanged());
     this.api = createRpcApi(this.context, () => this.leave());
-    this.#drain = new Drain(this.context, this.api);
+    this.#drain = new DrainCoordinator(this.context, this.api);
     this.#components = createComponents(this.context, this.api, () => this.isLeaving);
     this.#pendingLeaveHooks = this.#components.toReversed();
   }
@@ -150,7 +154,7 @@ export class Agent {
   }
 
   /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
-  reload(config: Config, warn: WarningCallback): string | undefined {
+  reload(config: AgentConfig, warn: WarningCallback): string | undefined {
     const { lbComponent, liveSettings, dns, log } = this.context;
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const levelError = liveSettings.reload(config);
@@ -183,10 +187,10 @@ export class Agent {
   }
 
   async #drainAndStopApp(): Promise<void> {
-    const startedAt = now();
+    const startedAt = monotonicNow();
     await this.#drain.start();
     this.#notifyLeave();
-    await this.context.app?.stop(now() - startedAt);
+    await this.context.app?.stop(monotonicNow() - startedAt);
   }
 
   #notifyLeave(): void {

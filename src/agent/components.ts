@@ -13,8 +13,8 @@ import { createPathCheck } from "./net/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerViewQueries } from "./queries/view-answers.js";
 import { handleWhyQuery } from "./queries/why-query.js";
-import { createHealthFile } from "./services/health-file.js";
-import { SelfStatus } from "./status/self-status.js";
+import { createHealthFileWriter } from "./services/health-file.js";
+import { AgentStatusReporter } from "./status/self-status.js";
 
 /** Creates the agent's components in start order. They are stopped in reverse order. */
 export function createComponents(
@@ -29,10 +29,10 @@ export function createComponents(
     limits: { connections: plan.connections.rpc },
     onLeft: () => context.exit("left", "left the cluster at the request of an RPC client"),
   });
-  const selfStatus = new SelfStatus(context);
+  const selfStatus = new AgentStatusReporter(context);
   const handlerStates = registerHandlerTopics(context.topics, context);
   registerTopics(context, selfStatus);
-  const health = createHealthFile(process.env, context.listeners, () => {
+  const health = createHealthFileWriter(process.env, context.listeners, () => {
     const { name, tags } = serf.local;
     return { name, state: tags.get(stateTag) ?? "", self: selfStatus.info() };
   });
@@ -68,7 +68,7 @@ export function createComponents(
 }
 
 /** Registers the topics and peer queries that gossipd offers in addition to Serf's API. */
-function registerTopics(context: AgentContext, selfStatus: SelfStatus): void {
+function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter): void {
   const { history, app, files, liveSettings, dns, peerQueries, serf, topics } = context;
   const { nodeName: self, queryResponseSizeLimit: responseLimit } = liveSettings.settings;
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));

@@ -17,18 +17,18 @@ import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import type { LogRouter } from "./log/logs.js";
 import { JoinState } from "./member/join-state.js";
-import { effectiveTags, LocalTags } from "./member/local-tags.js";
-import type { Metrics } from "./metrics/metrics.js";
+import { LocalTags, mergeTagLayers } from "./member/local-tags.js";
+import type { MetricsAggregator } from "./metrics/metrics.js";
 import { AddressMonitor } from "./net/address-monitor.js";
 import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
-import { Driver, now } from "./net/driver.js";
+import { monotonicNow, SerfDriver } from "./net/driver.js";
 import { generateNonce } from "./net/entropy.js";
-import { isPublic } from "./net/ip-ranges.js";
+import { isPublicIp } from "./net/ip-ranges.js";
 import { createJoiner, type JoinOutcome } from "./net/join-targets.js";
 import { MdnsComponent } from "./net/mdns-component.js";
-import { openSockets, type Sockets } from "./net/sockets.js";
+import { type GossipSockets, openGossipSockets } from "./net/sockets.js";
 import { type AgentPlan, buildSerfConfig } from "./preflight/plan.js";
-import { builtinQueryHandler } from "./queries/builtin-queries.js";
+import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import { createIntrospection, type Introspection } from "./queries/introspection.js";
 import { DnsComponent } from "./services/dns-component.js";
 import { IdleGc, processMemory } from "./services/idle-gc.js";
@@ -53,8 +53,8 @@ export interface AgentHost {
 
 /** Resources that are opened before the local node is created. */
 export interface AgentResources {
-  readonly sockets: Sockets;
-  readonly metrics: Metrics;
+  readonly sockets: GossipSockets;
+  readonly metrics: MetricsAggregator;
   readonly snapshot: RecoveredSnapshot | undefined;
 }
 
@@ -68,7 +68,7 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
    */
   readonly serf: Serf;
   /** Runs `serf` on the real sockets and clock. */
-  readonly driver: Driver;
+  readonly driver: SerfDriver;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
@@ -148,7 +148,7 @@ export function createAgentContext(
     },
     listen: async (to) =>
       await driver.replaceSockets(
-        await openSockets(to, plan.connections, logs.forComponent("memberlist")),
+        await openGossipSockets(to, plan.connections, logs.forComponent("memberlist")),
       ),
   });
   const recordContact = (): void => {
@@ -178,13 +178,13 @@ function createMember(
   const swimLog = logs.forComponent("memberlist");
   const bound = { ip: plan.bind.ip, port: sockets.tcp.bound.port };
   const advertised = resolveAdvertisedAddress(plan.advertise, bound);
-  if (isPublic(advertised.ip) && files.keyring === undefined) {
+  if (isPublicIp(advertised.ip) && files.keyring === undefined) {
     swimLog.warn({}, "Binding to public address without encryption!");
   }
   const introspection = createIntrospection();
   // A member with a supervised application advertises `starting` until the application is ready.
   const defaultTags = new Map<string, string>(app === undefined ? [] : [[stateTag, "starting"]]);
-  const tags = effectiveTags({
+  const tags = mergeTagLayers({
     defaults: defaultTags,
     persistent: files.tags,
     transient: new Map(),
@@ -192,7 +192,7 @@ function createMember(
   const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
   const idleGc =
     host.ownsProcess === true
-      ? new IdleGc({ ...processMemory, now, schedule: scheduleTimeout })
+      ? new IdleGc({ ...processMemory, now: monotonicNow, schedule: scheduleTimeout })
       : undefined;
   const serf = new Serf(buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state }), {
     random: { next: Math.random },
@@ -208,7 +208,7 @@ function createMember(
       if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
     },
   });
-  const joinState = new JoinState(serf, settings, snapshot?.state.alive.keys() ?? [], now);
+  const joinState = new JoinState(serf, settings, snapshot?.state.alive.keys() ?? [], monotonicNow);
   const coordinates = !settings.disableCoordinates;
   return { ...introspection, log, serf, joinState, bound, defaultTags, idleGc, coordinates };
 }
@@ -232,7 +232,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     driver.dispatch((at) => serf.respond(at, id, payload));
   const hub = new EventHub({
     log,
-    now,
+    now: monotonicNow,
     self: () => serf.local,
     members,
     record: (event) => history.record(event),
@@ -243,7 +243,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     environment,
   });
   hub.setHandlers(handlers);
-  const driver = new Driver(serf, {
+  const driver = new SerfDriver(serf, {
     ...member.sockets,
     onEvent: (event) => {
       if (event.kind !== "query" || !handleBuiltinQuery(event)) hub.dispatch(event);
@@ -269,7 +269,12 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     defaults: defaultTags,
     initial,
   });
-  const view = { now, schedule: scheduleTimeout, serf, isJoined: () => joinState.hasJoined };
+  const view = {
+    now: monotonicNow,
+    schedule: scheduleTimeout,
+    serf,
+    isJoined: () => joinState.hasJoined,
+  };
   const dns = new DnsComponent({ ...view, log: logs.forComponent("agent.dns"), plan: plan.dns });
   const lbComponent = new LbComponent({
     ...view,
@@ -277,7 +282,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     tags,
     onReconciled: (round) => history.record(round),
   });
-  const handleBuiltinQuery = builtinQueryHandler({
+  const handleBuiltinQuery = createBuiltinQueryHandler({
     log,
     self,
     tags,
@@ -293,7 +298,7 @@ function openJournal({ history, files, log, plan }: UnwiredMember): HandlerJourn
   const { encryptKey, handlerJournal, httpToken, rpcAuth } = plan.config.settings;
   return new HandlerJournal({
     log,
-    now,
+    now: monotonicNow,
     wallClock: () => Date.now(),
     path: handlerJournal === "" ? undefined : handlerJournal,
     // Evaluated on each use, because keys can be installed and removed at runtime.

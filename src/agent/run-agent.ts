@@ -10,7 +10,7 @@ import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
 import type { SupervisedApp } from "./component.js";
-import { type Config, type ConfigInputs, loadConfig } from "./config/config.js";
+import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
@@ -24,9 +24,9 @@ import {
 } from "./log/agent-output.js";
 import { parseLogFormat } from "./log/log-format.js";
 import type { LogRouter } from "./log/logs.js";
-import type { Syslog } from "./log/syslog.js";
+import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
-import { planAgent } from "./preflight/plan.js";
+import { createAgentPlan } from "./preflight/plan.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
@@ -121,7 +121,7 @@ class AgentRunner {
   #lastForwarded: { readonly signal: NodeJS.Signals; readonly at: number } | undefined;
   #agent: Agent | undefined;
   #app: SupervisedApp | undefined;
-  #syslog: Syslog | undefined;
+  #syslog: SyslogWriter | undefined;
 
   constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
@@ -136,7 +136,7 @@ class AgentRunner {
     const agent = this.#agent;
     await agent?.stop();
     this.#syslog?.close();
-    return exitCode(outcome, agent?.isLeaving === true, this.#app);
+    return getExitCode(outcome, agent?.isLeaving === true, this.#app);
   }
 
   async #start(createApp: SupervisedAppFactory | undefined): Promise<void> {
@@ -146,7 +146,7 @@ class AgentRunner {
     const logs = this.#output.createLogRouter(config.settings.logLevel);
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const app = createApp?.(config.settings);
-    const plan = await planAgent(config, this.#warn);
+    const plan = await createAgentPlan(config, this.#warn);
     if (this.#isExiting) return;
     for (const notice of plan.notices) {
       this.#output.status(notice.startsWith("Warning: ") ? "warn" : "info", notice);
@@ -195,7 +195,7 @@ class AgentRunner {
    * Loads the configuration at start-up. Warnings and the first error are held back until the log
    * format is known, so that they are printed in that format too.
    */
-  async #loadConfigAndSelectOutput(): Promise<Config> {
+  async #loadConfigAndSelectOutput(): Promise<AgentConfig> {
     const errors: OperatorError[] = [];
     const warnings: string[] = [];
     const config = loadConfig(
@@ -212,15 +212,15 @@ class AgentRunner {
     return config;
   }
 
-  #reloadConfig(): Config {
+  #reloadConfig(): AgentConfig {
     const config = loadConfig(this.#inputs, throwConfigError, this.#warn);
     for (const warning of config.warnings) this.#warn(warning);
     return config;
   }
 
   async #openSyslog({ syslogFacility }: Settings, logs: LogRouter): Promise<void> {
-    const { Syslog } = await import("./log/syslog.js");
-    const syslog = await Syslog.open(syslogFacility);
+    const { SyslogWriter } = await import("./log/syslog.js");
+    const syslog = await SyslogWriter.open(syslogFacility);
     logs.copyTo((level, text) => syslog.write(level, text));
     this.#syslog = syslog;
   }
@@ -348,7 +348,7 @@ export function getSignalAction(
  * Returns the process exit code. The application's exit status is used unless the agent failed
  * before a leave was requested.
  */
-function exitCode(
+function getExitCode(
   outcome: AgentOutcome,
   isLeaving: boolean,
   app: SupervisedApp | undefined,

@@ -1,16 +1,16 @@
 import { Agent } from "../agent/agent.js";
-import { configFromValues } from "../agent/config/config.js";
+import { createConfigFromSettings } from "../agent/config/config.js";
 import {
   findOptionByFlag,
-  options,
   type PartialSettings,
   type SettingOption,
   type Settings,
+  settingOptions,
 } from "../agent/config/settings.js";
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { logLevels } from "../agent/log/log-levels.js";
 import { LogRouter } from "../agent/log/logs.js";
-import { planAgent } from "../agent/preflight/plan.js";
+import { createAgentPlan } from "../agent/preflight/plan.js";
 import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
 import { findClosestMatch } from "../base/suggest.js";
@@ -37,7 +37,7 @@ const optionAliases: Partial<Record<keyof Settings, string>> = {
 
 /** Maps each library option name to its setting. */
 const optionsByName: ReadonlyMap<string, SettingOption> = new Map(
-  options
+  settingOptions
     .filter(({ field, runOnly }) => runOnly !== true && !standaloneOnlySettings.has(field))
     .map((option) => [optionAliases[option.field] ?? option.field, option]),
 );
@@ -70,7 +70,7 @@ export async function startEmbedded(
   lifecycle: Lifecycle,
   emit: (event: ClusterEvent) => void,
 ): Promise<Agent> {
-  const config = await loadingConfig(() => configFromValues(toConfigLayer(options)));
+  const config = await loadingConfig(() => createConfigFromSettings(toConfigLayer(options)));
   const { settings } = config;
   const { log, logger } = options;
   // Log lines arrive indented and newline-terminated.
@@ -84,7 +84,7 @@ export async function startEmbedded(
     else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
-  const plan = await loadingConfig(() => planAgent(config, warn));
+  const plan = await loadingConfig(() => createAgentPlan(config, warn));
   const files = await loadingConfig(() => readAgentFiles(settings, warn));
   for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);
   for (const notice of plan.notices) logs.forComponent("agent").info({}, notice);

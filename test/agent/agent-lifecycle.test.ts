@@ -4,14 +4,14 @@ import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../src/agent/component.js";
 import { LiveSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
-import { Metrics } from "../../src/agent/metrics/metrics.js";
+import { MetricsAggregator } from "../../src/agent/metrics/metrics.js";
 import { MetricsPoller } from "../../src/agent/metrics/metrics-poller.js";
 import { AddressMonitor } from "../../src/agent/net/address-monitor.js";
-import { Driver } from "../../src/agent/net/driver.js";
+import { SerfDriver } from "../../src/agent/net/driver.js";
 import { runAgent } from "../../src/agent/run-agent.js";
-import { Drain } from "../../src/agent/services/drain.js";
+import { DrainCoordinator } from "../../src/agent/services/drain.js";
 import { LbComponent } from "../../src/agent/services/lb-component.js";
-import { SelfStatus } from "../../src/agent/status/self-status.js";
+import { AgentStatusReporter } from "../../src/agent/status/self-status.js";
 import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
@@ -24,18 +24,18 @@ const components: Readonly<
   Record<string, { readonly of: object; readonly calls: readonly string[] }>
 > = {
   serf: { of: Serf.prototype, calls: ["start", "leave"] },
-  driver: { of: Driver.prototype, calls: ["stop"] },
-  metrics: { of: Metrics.prototype, calls: ["close"] },
+  driver: { of: SerfDriver.prototype, calls: ["stop"] },
+  metrics: { of: MetricsAggregator.prototype, calls: ["close"] },
   poll: { of: MetricsPoller.prototype, calls: ["stop"] },
   snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
-  standing: { of: SelfStatus.prototype, calls: ["start", "stop"] },
+  standing: { of: AgentStatusReporter.prototype, calls: ["start", "stop"] },
   hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
   journal: { of: HandlerJournal.prototype, calls: ["close"] },
   balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
   address: { of: AddressMonitor.prototype, calls: ["start", "stop"] },
   rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
   http: { of: HttpServer.prototype, calls: ["listen", "close"] },
-  drain: { of: Drain.prototype, calls: ["start", "stop"] },
+  drain: { of: DrainCoordinator.prototype, calls: ["start", "stop"] },
   settings: { of: LiveSettings.prototype, calls: ["reload"] },
 };
 

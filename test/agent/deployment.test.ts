@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import {
-  isUnknownVariable,
+  isUnknownEnvVariable,
   readEnvironmentLayer,
 } from "../../src/agent/config/environment-layer.js";
 import { parseArguments } from "../../src/cli/argv.js";
@@ -70,7 +70,7 @@ describe("Kubernetes manifest", () => {
 
   test("sets only known environment variables with valid values", () => {
     for (const [name] of environment)
-      expect([name, isUnknownVariable(name, "x")]).toEqual([name, false]);
+      expect([name, isUnknownEnvVariable(name, "x")]).toEqual([name, false]);
     const errors: string[] = [];
     readEnvironmentLayer(
       Object.fromEntries(environment),
@@ -112,7 +112,7 @@ describe("systemd unit", () => {
     await checkCommand(start.replace("/usr/local/bin/", "").split(" "));
     for (const variable of values("Environment")) {
       const [name = ""] = variable.split("=");
-      expect([name, isUnknownVariable(name, "x")]).toEqual([name, false]);
+      expect([name, isUnknownEnvVariable(name, "x")]).toEqual([name, false]);
     }
   });
 

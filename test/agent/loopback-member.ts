@@ -1,7 +1,7 @@
 import { onTestFinished } from "vitest";
-import { Driver } from "../../src/agent/net/driver.js";
+import { SerfDriver } from "../../src/agent/net/driver.js";
 import { generateNonce } from "../../src/agent/net/entropy.js";
-import { openSockets, type Sockets } from "../../src/agent/net/sockets.js";
+import { type GossipSockets, openGossipSockets } from "../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../src/agent/net/tcp.js";
 import { type Address, parseIp, toUnmappedIp } from "../../src/base/address.js";
 import type { Bytes } from "../../src/base/units.js";
@@ -15,8 +15,8 @@ import { RecordedLog } from "../support/recorded-log.js";
 /** A real Serf member on a loopback address and an ephemeral port. */
 export interface LoopbackMember {
   readonly serf: Serf;
-  readonly driver: Driver;
-  readonly sockets: Sockets;
+  readonly driver: SerfDriver;
+  readonly sockets: GossipSockets;
   readonly address: Address;
   readonly events: readonly SerfEvent[];
   readonly log: RecordedLog;
@@ -42,7 +42,7 @@ export async function startMember(
 ): Promise<LoopbackMember> {
   const log = new RecordedLog();
   const ip = parseTestIp(bindTo);
-  const sockets = await openSockets({ ip, port: 0 }, tcpLimits, log);
+  const sockets = await openGossipSockets({ ip, port: 0 }, tcpLimits, log);
   const { port } = sockets.tcp.bound;
   const address =
     overrides.advertise === undefined ? { ip, port } : { ip: overrides.advertise.ip, port };
@@ -66,7 +66,7 @@ export async function startMember(
     },
   );
   const events: SerfEvent[] = [];
-  const driver = new Driver(serf, {
+  const driver = new SerfDriver(serf, {
     ...sockets,
     onEvent: (event) => events.push(event),
     onStop: (reason) => {

@@ -33,7 +33,7 @@ export class ScrapedMember {
       },
       lbComponent: { status: undefined },
       http: undefined,
-      dns: { figures: undefined },
+      dns: { stats: undefined },
       ...overrides,
     });
     this.text = async () => (await metrics()).text;

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import { probeReach } from "../../src/agent/net/reach-probe.js";
+import { probeReachability } from "../../src/agent/net/reach-probe.js";
 import { formatAddress } from "../../src/base/address.js";
 import { checkPortsAvailable } from "../../src/doctor/ports.js";
 import { checkSeeds, type SeedCheckDeps } from "../../src/doctor/seeds.js";
@@ -67,7 +67,7 @@ function createDeps(keyring?: Keyring): SeedCheckDeps {
       return [{ ip: parseTestIp(ip), port: Number(port) }];
     },
     probe: (address, plaintext) =>
-      probeReach({ address, keyring: plaintext ? undefined : keyring, timeout: 1_000 }),
+      probeReachability({ address, keyring: plaintext ? undefined : keyring, timeout: 1_000 }),
   };
 }
 

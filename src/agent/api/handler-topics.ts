@@ -19,8 +19,8 @@ import type {
 } from "../../observe/handler-run.js";
 import type { IntrospectionTopics } from "../../observe/topics.js";
 import { raceTimeout } from "../../system/timers.js";
-import { now } from "../net/driver.js";
-import type { TopicRouter } from "../queries/introspection.js";
+import { monotonicNow } from "../net/driver.js";
+import type { IntrospectionRouter } from "../queries/introspection.js";
 
 type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
 type LogParams = Partial<IntrospectionTopics["handlers-log"]["ask"]>;
@@ -34,7 +34,7 @@ const maxRerunWait: Millis = 60_000;
  * reports the state of each handler in configuration order.
  */
 export function registerHandlerTopics(
-  topics: TopicRouter,
+  topics: IntrospectionRouter,
   deps: HandlerTopicDeps,
 ): () => HandlerState[] {
   const { journal } = deps.hub;
@@ -67,7 +67,10 @@ function getHandlerState(
     running: running === undefined ? null : toHandlerRun(running),
     waiting,
     resting: backoff
-      ? { attempt: backoff.attempt, until: formatIsoTime(Date.now() + backoff.until - now()) }
+      ? {
+          attempt: backoff.attempt,
+          until: formatIsoTime(Date.now() + backoff.until - monotonicNow()),
+        }
       : null,
     counts: { ...counts },
     times: structuredClone(times),
@@ -89,12 +92,12 @@ function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRec
   ensure(script === undefined || typeof script === "string", '"script" must be a string');
   ensure(results === undefined || Array.isArray(results), '"results" must be an array');
   const since = Date.now() - age;
-  const wanted = results === undefined ? undefined : new Set<HandlerRunResult>(results);
+  const requestedResults = results === undefined ? undefined : new Set<HandlerRunResult>(results);
   const matching = findRunsByScript(journal, script).filter(
     (run) =>
       (id === undefined || run.id === id) &&
       (node === undefined || run.names.includes(node)) &&
-      (wanted === undefined || wanted.has(run.end?.result ?? "running")) &&
+      (requestedResults === undefined || requestedResults.has(run.end?.result ?? "running")) &&
       run.startedAt >= since,
   );
   return matching.slice(Math.max(0, matching.length - limit));

@@ -6,11 +6,11 @@ import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import type { LogRouter } from "../log/logs.js";
 import type { ListenAddresses } from "../net/addresses.js";
-import { now } from "../net/driver.js";
+import { monotonicNow } from "../net/driver.js";
 import type { AgentPlan } from "../preflight/plan.js";
 import type { MetricSource } from "../prometheus/family.js";
 import type { LbComponent } from "../services/lb-component.js";
-import type { SelfStatus } from "../status/self-status.js";
+import type { AgentStatusReporter } from "../status/self-status.js";
 
 /**
  * The HTTP service's dependencies. They include most of `MetricSource`, which is passed on to the
@@ -24,7 +24,7 @@ interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
   readonly listeners: Pick<ListenAddresses, "http">;
   readonly lbComponent: Pick<LbComponent, "runCommand" | "status">;
   readonly api: HttpHost["api"];
-  readonly selfStatus: Pick<SelfStatus, "memberInfo" | "loop">;
+  readonly selfStatus: Pick<AgentStatusReporter, "memberInfo" | "loop">;
   readonly isLeaving: () => boolean;
 }
 
@@ -56,7 +56,7 @@ export function createHttpService(context: ServiceContext): Component {
         leaving: context.isLeaving(),
       }),
       lbStatus: () => lbComponent.status,
-      runLbCommand: (order) => lbComponent.runCommand(order),
+      runLbCommand: (command) => lbComponent.runCommand(command),
       metrics,
     };
     const httpServer = new HttpServer(host, plan.connections.http);
@@ -75,7 +75,12 @@ export function createHttpService(context: ServiceContext): Component {
       const { createPrometheusExporter } = await lazyImport(
         () => import("../prometheus/exporter.js"),
       );
-      scrape ??= createPrometheusExporter({ ...context, now, loop: selfStatus.loop, http: server });
+      scrape ??= createPrometheusExporter({
+        ...context,
+        now: monotonicNow,
+        loop: selfStatus.loop,
+        http: server,
+      });
     }
     return await scrape();
   }

@@ -11,26 +11,26 @@ import {
 } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import { decodeKey } from "../disk/keyring-file.js";
+import { decodeEncryptionKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/logs.js";
 import type { LocalTags } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
-import { type Driver, now } from "../net/driver.js";
+import { monotonicNow, type SerfDriver } from "../net/driver.js";
 import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
-import type { TopicRouter } from "../queries/introspection.js";
+import type { IntrospectionRouter } from "../queries/introspection.js";
 import type { LbComponent } from "../services/lb-component.js";
 
 interface ApiContext {
   readonly log: StructuredLogger;
   readonly logs: Pick<LogRouter, "monitor" | "forComponent">;
   readonly serf: Serf;
-  readonly driver: Pick<Driver, "runCommand" | "dispatch">;
+  readonly driver: Pick<SerfDriver, "runCommand" | "dispatch">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
   readonly tags: Pick<LocalTags, "update">;
   readonly hub: Pick<EventHub, "handlers" | "subscribe">;
-  readonly topics: Pick<TopicRouter, "dispatch">;
+  readonly topics: Pick<IntrospectionRouter, "dispatch">;
   readonly lbComponent: Pick<LbComponent, "statusFile">;
 }
 
@@ -87,7 +87,7 @@ export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>)
     async keys(operation, text) {
       log.info({}, keyOperationMessages[operation]);
       try {
-        const key = operation === "list" ? undefined : decodeKey(text);
+        const key = operation === "list" ? undefined : decodeEncryptionKey(text);
         return await new Promise((resolve) => {
           driver.dispatch((at) => serf.keys(at, operation, key, resolve));
         });
@@ -125,7 +125,7 @@ function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): RpcS
   if (coordinates) serfStats.push(["coordinate_resets", stats.coordinateResets]);
   const sections = new Map<string, ReadonlyMap<string, string>>([
     ["agent", new Map([["name", serf.local.name]])],
-    ["runtime", runtimeStats()],
+    ["runtime", collectRuntimeStats()],
     ["serf", new Map(serfStats.map(([key, value]) => [key, String(value)]))],
     ["tags", serf.local.tags],
     ["event_handlers", hub.handlers()],
@@ -138,7 +138,7 @@ function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): RpcS
 /** Go's names for the architectures that Node.js names differently. */
 const goArchitectures: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
-function runtimeStats(): ReadonlyMap<string, string> {
+function collectRuntimeStats(): ReadonlyMap<string, string> {
   const cpuCount = String(availableParallelism());
   return new Map([
     ["os", process.platform === "win32" ? "windows" : process.platform],
@@ -157,7 +157,7 @@ function toStreamRecord(event: SerfEvent): StreamRecord {
       return event;
     case "query": {
       const { id, ltime, name, payload, deadline } = event;
-      const expiresIn = Math.max(0, deadline - now());
+      const expiresIn = Math.max(0, deadline - monotonicNow());
       return { kind: "query", id, ltime, name, payload, expiresIn };
     }
     default:

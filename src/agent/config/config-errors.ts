@@ -16,7 +16,7 @@ export const throwConfigError: ConfigErrorHandler = (error) => {
  * Returns the result of `fn`. If it throws an `OperatorError`, passes the error to `onError` and
  * returns undefined.
  */
-export function tryOrReport<T>(
+export function tryOrReportError<T>(
   onError: ConfigErrorHandler,
   fn: () => T,
   from?: readonly ConfigSource[],

@@ -9,14 +9,14 @@ import { findClosestMatch } from "../../base/suggest.js";
 import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
-import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
+import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
   findOptionByFlag,
-  options,
   type PartialSettings,
   type SettingOption,
   type Settings,
+  settingOptions,
 } from "./settings.js";
 
 /**
@@ -28,9 +28,11 @@ export function readConfigPaths(
   onError: ConfigErrorHandler,
   warn?: WarningCallback,
 ): ConfigLayer[] {
-  const files = paths.flatMap((path) => tryOrReport(onError, () => listConfigFiles(path)) ?? []);
+  const files = paths.flatMap(
+    (path) => tryOrReportError(onError, () => listConfigFiles(path)) ?? [],
+  );
   return files.flatMap(
-    (path) => tryOrReport(onError, () => readConfigFile(path, onError, warn)) ?? [],
+    (path) => tryOrReportError(onError, () => readConfigFile(path, onError, warn)) ?? [],
   );
 }
 
@@ -57,8 +59,8 @@ function readConfigFile(
   const onDecodeError: ConfigErrorHandler = (error) => {
     onError(new OperatorError(`Error decoding '${path}': ${error.message}`, { cause: error }));
   };
-  const object = tryOrReport(onDecodeError, () => parseFirstJsonValue(text)) ?? null;
-  const { values, errors } = decodeValues(object);
+  const object = tryOrReportError(onDecodeError, () => parseFirstJsonValue(text)) ?? null;
+  const { values, errors } = decodeConfigObject(object);
   if (errors.length > 0) onDecodeError(new OperatorError(errors.join("; ")));
   return { values, getSource: () => ({ kind: "file", name: path }) };
 }
@@ -71,7 +73,7 @@ function wrapReadError<T>(path: string, read: () => T): T {
  * Decodes a configuration object into settings. Keys are case-insensitive, types are strict, `null`
  * counts as absent, and unknown keys are errors. Returns all errors, sorted.
  */
-export function decodeValues(value: unknown): {
+export function decodeConfigObject(value: unknown): {
   values: PartialSettings;
   errors: readonly string[];
 } {
@@ -89,7 +91,7 @@ export function decodeValues(value: unknown): {
       unused.delete(key);
       if (object[key] === null) continue;
       const fullKey = path === "" ? name : `${path}.${name}`;
-      const option = options.find((candidate) => candidate.key === fullKey);
+      const option = settingOptions.find((candidate) => candidate.key === fullKey);
       if (option === undefined) decodeObject(fullKey, object[key]);
       else {
         const errorCount = errors.length;
@@ -139,7 +141,7 @@ function suggestKey(path: string, key: string, known: ReadonlySet<string>): stri
 /** Returns the keys allowed in the object at `path`, including those of nested objects. */
 function getKnownKeys(path: string): Set<string> {
   const prefix = path === "" ? "" : `${path}.`;
-  const keys = options.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
+  const keys = settingOptions.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
   return new Set(keys.map((key) => key.slice(prefix.length).split(".")[0] as string));
 }
 
@@ -171,7 +173,7 @@ function decodeValue(
     case "duration":
     case "limit":
       if (typeof value !== "string") return expect("string", false);
-      return value === "" ? undefined : tryOrReport(onError, () => parseDuration(value));
+      return value === "" ? undefined : tryOrReportError(onError, () => parseDuration(value));
     case "list":
       if (!Array.isArray(value)) {
         errors.push(`'${key}': source data must be an array or slice, got ${goKind(value)}`);

@@ -7,25 +7,25 @@ import { type AnyHandlerSpec, parseAnyHandlerSpec } from "../../handlers/dispatc
 import type { Environment } from "../../system/process-group.js";
 import { getInterfaceAddresses } from "../net/interfaces.js";
 import { getMdnsServiceName } from "../net/mdns-records.js";
-import { type ConfigErrorHandler, throwConfigError, tryOrReport } from "./config-errors.js";
+import { type ConfigErrorHandler, throwConfigError, tryOrReportError } from "./config-errors.js";
 import { readConfigPaths } from "./config-file.js";
-import { readEnvironmentLayer, unknownVariableWarnings } from "./environment-layer.js";
+import { getUnknownVariableWarnings, readEnvironmentLayer } from "./environment-layer.js";
 import {
   type ConfigLayer,
   type ConfigSource,
+  defaultConfigSource,
   defaultSettings,
-  defaultSource,
-  describeSource,
-  listSources,
+  formatConfigSource,
+  listConfigSources,
   type MergedSettings,
-  mergeLayers,
+  mergeConfigLayers,
 } from "./merge.js";
 import {
   isCommandOption,
-  options,
   type PartialSettings,
   type SettingOption,
   type Settings,
+  settingOptions,
 } from "./settings.js";
 
 /** The flags and environment variables that the agent was started with. */
@@ -34,7 +34,7 @@ export interface ConfigInputs {
   readonly environment: Environment;
 }
 
-export interface Config extends MergedSettings {
+export interface AgentConfig extends MergedSettings {
   readonly handlers: readonly AnyHandlerSpec[];
   /** Warnings to print for the operator, in order. */
   readonly warnings: readonly string[];
@@ -63,13 +63,13 @@ export function loadConfig(
   inputs: ConfigInputs,
   onError: ConfigErrorHandler = throwConfigError,
   warn?: WarningCallback,
-): Config {
+): AgentConfig {
   const flags = readFlagLayer(inputs.flags, onError);
   const environment = readEnvironmentLayer(inputs.environment, onError);
   const paths = [environment, flags].flatMap(({ values }) => values.configPaths ?? []);
   const files = readConfigPaths(paths, onError, warn);
-  const config = validateConfig(mergeLayers([...files, environment, flags]), onError);
-  const warnings = [...unknownVariableWarnings(inputs.environment), ...config.warnings];
+  const config = validateConfig(mergeConfigLayers([...files, environment, flags]), onError);
+  const warnings = [...getUnknownVariableWarnings(inputs.environment), ...config.warnings];
   return { ...config, warnings };
 }
 
@@ -77,21 +77,21 @@ export function loadConfig(
  * Builds the configuration of an embedded agent from `values` and the defaults only. Throws {@link
  * OperatorError}.
  */
-export function configFromValues(values: PartialSettings): Config {
+export function createConfigFromSettings(values: PartialSettings): AgentConfig {
   return validateConfig(
-    mergeLayers([{ values, getSource: () => defaultSource }]),
+    mergeConfigLayers([{ values, getSource: () => defaultConfigSource }]),
     throwConfigError,
   );
 }
 
 /** Validates and normalizes the merged settings, in the same order as Serf. */
-function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Config {
+function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): AgentConfig {
   const warnings = findQuotedValues(merged);
   const [settings, origins] = [{ ...merged.settings }, { ...merged.origins }];
   settings.nodeName ||= hostname();
   const handlers = settings.eventHandlers.flatMap((text, index) => {
     const from = origins.eventHandlers.slice(index, index + 1);
-    return tryOrReport(onError, () => parseAnyHandlerSpec(text), from) ?? [];
+    return tryOrReportError(onError, () => parseAnyHandlerSpec(text), from) ?? [];
   });
   validateNetwork(merged, onError);
   if (settings.role !== "") {
@@ -106,11 +106,11 @@ function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Co
   };
   settings.retryInterval = clampInterval("RetryInterval", settings.retryInterval);
   settings.broadcastTimeout = clampInterval("BroadcastTimeout", settings.broadcastTimeout);
-  for (const option of options.filter(({ field }) => Number(settings[field]) < 0)) {
+  for (const option of settingOptions.filter(({ field }) => Number(settings[field]) < 0)) {
     const { field, kind } = option;
     if (kind === "limit" || option.runOnly === true) {
       const error = new OperatorError(`${formatOptionName(option)}: must not be negative`);
-      onError(error, listSources(origins[field]));
+      onError(error, listConfigSources(origins[field]));
       continue;
     }
     // Serf accepts negative values for these options, so use the default instead of failing. Users
@@ -136,12 +136,12 @@ function formatTooLowWarning(name: string, value: string): string {
  * their quotes may be intentional.
  */
 function findQuotedValues({ settings, origins }: MergedSettings): string[] {
-  return options.flatMap((option) => {
+  return settingOptions.flatMap((option) => {
     if (isCommandOption(option)) return [];
     const value = settings[option.field];
     const items = value instanceof Map ? [...value.values()] : [value].flat();
     if (!items.some((item) => typeof item === "string" && stripQuotes(item) !== item)) return [];
-    const sources = listSources(origins[option.field]).map(describeSource).join(", ");
+    const sources = listConfigSources(origins[option.field]).map(formatConfigSource).join(", ");
     return `Warning: the value of ${formatOptionName(option)} includes literal quotes; remove them if they are unintended (${sources})`;
   });
 }
@@ -150,7 +150,7 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
   const { discover, mdnsDisableIpv4, mdnsDisableIpv6, mdnsInterface } = settings;
   for (const field of ["interface", "mdnsInterface"] as const) {
     const name = settings[field];
-    if (name !== "") tryOrReport(onError, () => getInterfaceAddresses(name), [origins[field]]);
+    if (name !== "") tryOrReportError(onError, () => getInterfaceAddresses(name), [origins[field]]);
   }
   const fail = (from: ConfigSource, message: string): void =>
     onError(new OperatorError(message), [from]);
@@ -164,7 +164,8 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
       "-mdns-iface: mDNS is disabled for both IPv4 and IPv6; enable at least one",
     );
   }
-  if (discover !== "") tryOrReport(onError, () => getMdnsServiceName(discover), [origins.discover]);
+  if (discover !== "")
+    tryOrReportError(onError, () => getMdnsServiceName(discover), [origins.discover]);
 }
 
 /** Formats an option with its flag and its config key, for example `-snapshot (snapshot_path)`. */
@@ -183,8 +184,8 @@ export function readFlagLayer(
 ): ConfigLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const { flag, value } of flags) {
-    tryOrReport(onError, () => {
-      const option = options.find(
+    tryOrReportError(onError, () => {
+      const option = settingOptions.find(
         (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
       );
       if (option === undefined) throw new OperatorError(`flag provided but not defined: -${flag}`);

@@ -40,7 +40,7 @@ export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefi
     addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "HOST:PORT or PORT")),
     ttl: Math.ceil(dnsTtl / 1_000),
     allow: dnsAllow.map((text) => withErrorPrefix("dns_allow", () => parseIpRange(text))),
-    ...(await parseDnsNaming(settings)),
+    ...(await parseDnsNamingConfig(settings)),
   };
 }
 
@@ -48,7 +48,7 @@ export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefi
  * Parses the DNS domain and service names, even if the DNS server is disabled. Rejects with {@link
  * OperatorError}.
  */
-export async function parseDnsNaming({
+export async function parseDnsNamingConfig({
   dnsDomain,
   dnsServices = {},
 }: Settings): Promise<DnsNamingConfig> {

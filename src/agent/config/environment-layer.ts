@@ -5,15 +5,15 @@ import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json
 import { stripQuotes } from "../../base/shell-words.js";
 import { findClosestMatch } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
-import { type ConfigErrorHandler, tryOrReport } from "./config-errors.js";
+import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
   findOptionByFlag,
   isCommandOption,
-  options,
   type PartialSettings,
   type SettingOption,
   type Settings,
+  settingOptions,
 } from "./settings.js";
 
 const prefix = "GOSSIPD_";
@@ -22,10 +22,10 @@ const prefix = "GOSSIPD_";
  * Environment variable with the path of the health file, set by the Docker image. Health checks
  * without flags read this file instead of querying the agent.
  */
-export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
+export const healthFileEnvVariable = "GOSSIPD_HEALTH_FILE";
 
 /** All environment variables that the agent reads. */
-const knownVariables = options.map(({ variable }) => variable);
+const knownVariables = settingOptions.map(({ variable }) => variable);
 
 /**
  * Builds the configuration layer for environment variables, which are more convenient than flags in
@@ -40,11 +40,11 @@ export function readEnvironmentLayer(
   onError: ConfigErrorHandler,
 ): ConfigLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
-  for (const option of options) {
+  for (const option of settingOptions) {
     const raw = environment[option.variable] ?? "";
     const text = shouldKeepQuotes(option, raw) ? raw : stripQuotes(raw);
     if (text === "") continue;
-    const value = tryOrReport(onError, () => readVariable(option, text));
+    const value = tryOrReportError(onError, () => readVariable(option, text));
     if (value !== undefined) values[option.field] = value;
   }
   return {
@@ -54,11 +54,11 @@ export function readEnvironmentLayer(
 }
 
 /** Returns a warning for each unknown variable with the `GOSSIPD_` prefix. */
-export function unknownVariableWarnings(environment: Environment): string[] {
+export function getUnknownVariableWarnings(environment: Environment): string[] {
   // Strip the common prefix, which would distort the spelling suggestions.
   const known = knownVariables.map((name) => name.slice(prefix.length));
   const unknown = Object.entries(environment).flatMap(([name, value = ""]) =>
-    value !== "" && isUnknownVariable(name, value) ? name : [],
+    value !== "" && isUnknownEnvVariable(name, value) ? name : [],
   );
   return unknown.sort().map((name) => {
     const suffix = name.slice(prefix.length);
@@ -83,12 +83,12 @@ function shouldKeepQuotes(option: SettingOption, text: string): boolean {
  * Throws an error for an invalid variable. `invalidPart` is the offending text and defaults to the
  * whole value.
  */
-type Fail = (reason: string, found?: string) => never;
+type ThrowInvalidValue = (reason: string, invalidPart?: string) => never;
 
 function readVariable(option: SettingOption, text: string): unknown {
-  const fail: Fail = (reason, found = text) => {
+  const fail: ThrowInvalidValue = (reason, invalidPart = text) => {
     throw new OperatorError(
-      `Invalid value ${JSON.stringify(found)} for ${option.variable}: ${reason}`,
+      `Invalid value ${JSON.stringify(invalidPart)} for ${option.variable}: ${reason}`,
     );
   };
   switch (option.kind) {
@@ -117,7 +117,7 @@ function readVariable(option: SettingOption, text: string): unknown {
   }
 }
 
-function readList(option: SettingOption, text: string, fail: Fail): string[] {
+function readList(option: SettingOption, text: string, fail: ThrowInvalidValue): string[] {
   const isAddressList = option.value === "address";
   if (isAddressList ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = tryParseJson(text);
@@ -141,7 +141,7 @@ function splitAddresses(line: string): string[] {
     : [...line.slice(0, execIndex).split(","), line.slice(execIndex)];
 }
 
-function readTags(text: string, fail: Fail): Map<string, unknown> {
+function readTags(text: string, fail: ThrowInvalidValue): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
     const object = tryParseJsonObject(text);
     if (object && isStringArray(Object.values(object))) return new Map(Object.entries(object));
@@ -166,9 +166,9 @@ function nonBlank(items: readonly string[]): string[] {
  * that handlers/log.sh reads, the one that the image sets, and those that Kubernetes injects for
  * services named `gossipd` or `gossipd-*`.
  */
-export function isUnknownVariable(name: string, value: string): boolean {
+export function isUnknownEnvVariable(name: string, value: string): boolean {
   if (!name.startsWith(prefix) || knownVariables.includes(name)) return false;
-  if (name === "GOSSIPD_EVENT_LOG" || name === healthFileVariable) return false;
+  if (name === "GOSSIPD_EVENT_LOG" || name === healthFileEnvVariable) return false;
   if (/^GOSSIPD_(\w+_)?(SERVICE_(HOST|PORT)|PORT_\d)/.test(name)) return false;
   return !(/^GOSSIPD_(\w+_)?PORT$/.test(name) && /^(tcp|udp|sctp):\/\//.test(value));
 }

@@ -3,8 +3,8 @@ import { OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import type { Config } from "./config.js";
-import { describeSource } from "./merge.js";
+import type { AgentConfig } from "./config.js";
+import { formatConfigSource } from "./merge.js";
 
 /**
  * Loads the load balancer configuration from `-lb` or the `load_balancer` section. If neither is
@@ -12,13 +12,15 @@ import { describeSource } from "./merge.js";
  * OperatorError} that has one line per error.
  */
 export async function loadLbConfig(
-  { origins, settings }: Config,
+  { origins, settings }: AgentConfig,
   warn?: WarningCallback,
 ): Promise<LbConfig | undefined> {
   const { lbFile, loadBalancer } = settings;
   if (lbFile === "" && loadBalancer === undefined) return undefined;
   if (lbFile !== "" && loadBalancer !== undefined) {
-    const [fileSource, sectionSource] = [origins.lbFile, origins.loadBalancer].map(describeSource);
+    const [fileSource, sectionSource] = [origins.lbFile, origins.loadBalancer].map(
+      formatConfigSource,
+    );
     throw new OperatorError(
       `-lb (lb_file) and load_balancer are mutually exclusive; remove one of them (${fileSource}, ${sectionSource})`,
     );
@@ -30,7 +32,7 @@ export async function loadLbConfig(
   const { loadBalancer: source } = origins;
   // An embedding program passes the object directly, so it has no source to report.
   if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");
-  if (source.kind !== "file") return decodeLbConfig(loadBalancer, describeSource(source));
+  if (source.kind !== "file") return decodeLbConfig(loadBalancer, formatConfigSource(source));
   const directory = dirname(resolve(source.name));
   return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory);
 }

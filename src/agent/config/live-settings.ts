@@ -2,10 +2,10 @@ import { asOperatorError, catchOperatorError, OperatorError } from "../../base/e
 import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { tagsEqual } from "../../serf/tags.js";
-import { moreVerboseLevel, parseLevel } from "../log/log-levels.js";
+import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.js";
 import type { LogRouter } from "../log/logs.js";
-import type { Config } from "./config.js";
-import { options, type Settings, toDisplayValue } from "./settings.js";
+import type { AgentConfig } from "./config.js";
+import { type Settings, settingOptions, toDisplayValue } from "./settings.js";
 import { checkTagsFileConflict } from "./tag-sources.js";
 
 /** The components that a configuration reload updates. */
@@ -36,7 +36,7 @@ export class LiveSettings {
    * require a restart.
    */
   differsFrom(settings: Settings): boolean {
-    return options.some(({ field }) => hasChanged(field, this.#settings, settings));
+    return settingOptions.some(({ field }) => hasChanged(field, this.#settings, settings));
   }
 
   /**
@@ -46,19 +46,19 @@ export class LiveSettings {
    * If the new log level is invalid, keeps the old level, applies the rest and returns the error
    * message. Throws {@link OperatorError} only before changing anything.
    */
-  reload({ settings: requested, handlers }: Config): string | undefined {
+  reload({ settings: requested, handlers }: AgentConfig): string | undefined {
     const before = this.#settings;
     const { hub, log, logs } = this.#deps;
     checkTagsFileConflict({ ...requested, tagsFile: before.tagsFile });
-    const level = catchOperatorError(() => parseLevel(requested.logLevel));
+    const level = catchOperatorError(() => parseLogLevel(requested.logLevel));
     const levelError = level instanceof OperatorError ? level.message : undefined;
     const settings =
       levelError === undefined ? requested : { ...requested, logLevel: before.logLevel };
     hub.setHandlers(handlers);
-    this.#settings = mergeReloadable(before, settings);
+    this.#settings = mergeReloadableSettings(before, settings);
     // Log the changes at the more verbose of the old and new levels, so that they appear even if
     // the reload raises the level.
-    logs.setLevel(moreVerboseLevel(before.logLevel, settings.logLevel));
+    logs.setLevel(pickMoreVerboseLevel(before.logLevel, settings.logLevel));
     logSettingChanges(log, before, settings);
     logs.setLevel(settings.logLevel);
     void this.#reloadTags(before, settings);
@@ -82,8 +82,8 @@ export class LiveSettings {
 }
 
 /** Returns `before` with the reloadable settings replaced by those in `after`. */
-export function mergeReloadable(before: Settings, after: Settings): Settings {
-  const reloadable = options.filter(({ reloadable: isReloadable }) => isReloadable === true);
+export function mergeReloadableSettings(before: Settings, after: Settings): Settings {
+  const reloadable = settingOptions.filter(({ reloadable: isReloadable }) => isReloadable === true);
   const updates = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
   return { ...before, ...updates };
 }
@@ -94,7 +94,7 @@ export function mergeReloadable(before: Settings, after: Settings): Settings {
  */
 export function logSettingChanges(log: StructuredLogger, before: Settings, after: Settings): void {
   // A role change is logged as a change of the `role` tag.
-  const changed = options.filter(
+  const changed = settingOptions.filter(
     ({ field }) => field !== "role" && hasChanged(field, before, after),
   );
   for (const option of changed) {

@@ -1,11 +1,16 @@
-import { options, type PartialSettings, type SettingOption, type Settings } from "./settings.js";
+import {
+  type PartialSettings,
+  type SettingOption,
+  type Settings,
+  settingOptions,
+} from "./settings.js";
 
 /** The source of a configuration value. */
 export type ConfigSource =
   | { readonly kind: "default" }
   | { readonly kind: "file" | "environment" | "flag"; readonly name: string };
 
-export const defaultSource: ConfigSource = { kind: "default" };
+export const defaultConfigSource: ConfigSource = { kind: "default" };
 
 type OriginOf<T> = T extends readonly string[]
   ? readonly ConfigSource[]
@@ -14,18 +19,18 @@ type OriginOf<T> = T extends readonly string[]
     : ConfigSource;
 
 /** The source of each setting. Lists have one source per item, and tags have one per key. */
-export type Origins = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
+export type SettingOrigins = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
 
 /** Formats a source as `default`, `file PATH`, `environment VARIABLE` or `flag -NAME`. */
-export function describeSource(source: ConfigSource): string {
+export function formatConfigSource(source: ConfigSource): string {
   return source.kind === "default" ? source.kind : `${source.kind} ${source.name}`;
 }
 
 /** Returns the distinct sources of one option in the order in which they were read. */
-export function listSources(origin: Origins[keyof Settings]): ConfigSource[] {
+export function listConfigSources(origin: SettingOrigins[keyof Settings]): ConfigSource[] {
   if ("kind" in origin) return [origin];
   const all = [...origin.values()];
-  const byDescription = new Map(all.map((source) => [describeSource(source), source]));
+  const byDescription = new Map(all.map((source) => [formatConfigSource(source), source]));
   return [...byDescription.values()];
 }
 
@@ -38,21 +43,21 @@ export interface ConfigLayer {
 /** The merged settings and the source of each value. */
 export interface MergedSettings {
   readonly settings: Settings;
-  readonly origins: Origins;
+  readonly origins: SettingOrigins;
 }
 
 export const defaultSettings: Settings = Object.fromEntries(
-  options.map((option) => [option.field, option.default]),
+  settingOptions.map((option) => [option.field, option.default]),
 ) as unknown as Settings;
 
 /**
  * Merges `layers` over the defaults in order. The option's kind determines how its values are
  * combined.
  */
-export function mergeLayers(layers: readonly ConfigLayer[]): MergedSettings {
+export function mergeConfigLayers(layers: readonly ConfigLayer[]): MergedSettings {
   const settings: Record<string, unknown> = {};
   const origins: Record<string, unknown> = {};
-  for (const option of options) {
+  for (const option of settingOptions) {
     [settings[option.field], origins[option.field]] = mergeOption(option, layers);
   }
   return { settings, origins } as MergedSettings;
@@ -77,7 +82,7 @@ function mergeOption(
   const candidates = layers.filter(({ values }) => isSet(option, values[option.field]));
   // A switch cannot be turned off again, so its source is the first layer that enabled it.
   const layer = candidates.at(option.kind === "switch" ? 0 : -1);
-  if (layer === undefined) return [option.default, defaultSource];
+  if (layer === undefined) return [option.default, defaultConfigSource];
   return [layer.values[option.field], layer.getSource(option)];
 }
 

@@ -1,5 +1,5 @@
 import { parseIp } from "../../base/address.js";
-import { isLoopback } from "../net/ip-ranges.js";
+import { isLoopbackIp } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */
@@ -8,5 +8,5 @@ export function isRpcExposed({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "r
   const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
   if (host === undefined) return false;
   const ip = parseIp(host);
-  return ip === undefined ? host !== "localhost" : !isLoopback(ip);
+  return ip === undefined ? host !== "localhost" : !isLoopbackIp(ip);
 }

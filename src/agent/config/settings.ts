@@ -340,7 +340,7 @@ const configDirAlias = {
 };
 
 /** All settings, in the order in which the help lists them. */
-export const options = Object.entries(settingSpecs).map(([field, spec]) => {
+export const settingOptions = Object.entries(settingSpecs).map(([field, spec]) => {
   const { flag: usage, key: explicitKey, variable: explicitVariable }: AnySettingSpec = spec;
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
   const key = explicitVariable === undefined ? (explicitKey ?? toSnakeCase(field)) : undefined;
@@ -357,7 +357,7 @@ export const options = Object.entries(settingSpecs).map(([field, spec]) => {
  */
 export function findOptionByFlag(name: string): SettingOption | undefined {
   const normalise = (text: string): string => text.toLowerCase().replace(/[-_]/g, "");
-  return options.find(({ alias, flag }) =>
+  return settingOptions.find(({ alias, flag }) =>
     [flag, alias?.flag].some(
       (known) => known !== undefined && normalise(known) === normalise(name),
     ),

@@ -21,13 +21,13 @@ export function loadKeyring(
   warn?: WarningCallback,
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
-  if (keyringFile === "") return keyringFromKey(encryptKey);
+  if (keyringFile === "") return createKeyringFromKey(encryptKey);
   if (encryptKey !== "")
     throw new OperatorError("Encryption key not allowed while using a keyring");
   const keys = readKeyringFile(keyringFile, warn);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>
-    withErrorPrefix("Failed to decode key from keyring", () => decodeKey(key)),
+    withErrorPrefix("Failed to decode key from keyring", () => decodeEncryptionKey(key)),
   );
   return withErrorPrefix("Failed to restore keyring", () => new Keyring(decoded));
 }
@@ -45,9 +45,9 @@ export function saveKeyring(path: string, keys: readonly Bytes[]): void {
  * Creates a keyring from the `-encrypt` value, or returns undefined if it is empty. Throws {@link
  * OperatorError} if the key is invalid.
  */
-export function keyringFromKey(text: string): Keyring | undefined {
+export function createKeyringFromKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
-  return withErrorPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
+  return withErrorPrefix("Invalid encryption key", () => new Keyring([decodeEncryptionKey(text)]));
 }
 
 function readKeyringFile(path: string, warn?: WarningCallback): readonly string[] {
@@ -64,7 +64,7 @@ function readKeyringFile(path: string, warn?: WarningCallback): readonly string[
  * Decodes a key in padded standard base64, ignoring line breaks. Throws {@link OperatorError} with
  * the same message and byte offset as Go's decoder.
  */
-export function decodeKey(text: string): Bytes {
+export function decodeEncryptionKey(text: string): Bytes {
   const offset = findIllegalByte(Buffer.from(text).toString("latin1"));
   if (offset !== undefined) throw new OperatorError(`illegal base64 data at input byte ${offset}`);
   return new Uint8Array(Buffer.from(text, "base64"));

@@ -28,9 +28,9 @@ export type FileDescriptor = number;
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an
  * implementation that injects failures.
  */
-export type SnapshotDisk = typeof systemDisk;
+export type SnapshotDisk = typeof systemSnapshotDisk;
 
-export const systemDisk = {
+export const systemSnapshotDisk = {
   /** Returns the type of the file at `path`, following symlinks. */
   kindOf(path: string): "nothing" | "file" | "directory" | "other" {
     const stats = statSync(path, { throwIfNoEntry: false });
@@ -92,7 +92,7 @@ export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
 }
 
 /** Writes all of `bytes`, continuing after short writes, and returns their length. */
-export function writeAll(disk: SnapshotDisk, file: FileDescriptor, bytes: Bytes): number {
+export function writeAllBytes(disk: SnapshotDisk, file: FileDescriptor, bytes: Bytes): number {
   let written = 0;
   while (written < bytes.length) written += disk.write(file, bytes.subarray(written));
   return bytes.length;

@@ -14,7 +14,7 @@ import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import { type FileDescriptor, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
+import { type FileDescriptor, type SnapshotDisk, writeAllBytes } from "./snapshot-disk.js";
 
 /** Maximum time for which lines are buffered, so that writes are batched. */
 const flushInterval: Millis = 500;
@@ -29,7 +29,7 @@ const retryInterval: Millis = seconds(5);
 const maxPendingBytes = 1_048_576;
 
 /** Returns the temporary path used during compaction. Serf uses the same name. */
-export function getCompactPath(path: string): string {
+export function getCompactionPath(path: string): string {
   return `${path}.compact`;
 }
 
@@ -52,9 +52,9 @@ export interface OpenSnapshot {
   /** Length of the file up to the end of the last complete line. */
   length: number;
   /** Whether a partial line follows `length` and still has to be truncated. */
-  torn: boolean;
+  hasPartialLine: boolean;
   /** The state that results from replaying all records. */
-  readonly tally: SnapshotAccumulator;
+  readonly accumulator: SnapshotAccumulator;
 }
 
 /** A compacted file that has not yet replaced the snapshot. */
@@ -122,7 +122,7 @@ export class SnapshotFile {
   append(record: SnapshotRecord): void {
     const line = formatSnapshotRecord(record);
     if (line === undefined || this.#isClosed) return;
-    this.#open.tally.add(record);
+    this.#open.accumulator.add(record);
     const bytes = encodeText(line);
     this.#pending.push(bytes);
     this.#pendingBytes += bytes.length;
@@ -196,9 +196,9 @@ export class SnapshotFile {
     const bytes = Buffer.concat(this.#pending);
     this.#truncateTornLine();
     try {
-      writeAll(disk, this.#open.file, bytes);
+      writeAllBytes(disk, this.#open.file, bytes);
     } catch (error) {
-      this.#open.torn = true;
+      this.#open.hasPartialLine = true;
       // The truncate may also fail on a failing disk. It is then retried before the next write.
       trySyscall(() => this.#truncateTornLine());
       throw error;
@@ -209,9 +209,9 @@ export class SnapshotFile {
 
   /** Removes a partially written line, so that the next line is not appended to it. */
   #truncateTornLine(): void {
-    if (!this.#open.torn) return;
+    if (!this.#open.hasPartialLine) return;
     this.#deps.disk.truncate(this.#open.file, this.#open.length);
-    this.#open.torn = false;
+    this.#open.hasPartialLine = false;
   }
 
   #clearPending(): void {
@@ -222,7 +222,7 @@ export class SnapshotFile {
   #isCompactionDue(): boolean {
     if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
     const limit = Math.max(
-      getCompactionThresholdBytes(this.#open.tally.alive.size),
+      getCompactionThresholdBytes(this.#open.accumulator.alive.size),
       this.#compactionRetryBytes,
     );
     return this.#needsRewrite || this.#open.length > limit;
@@ -291,10 +291,10 @@ export class SnapshotFile {
   #writeCompactedFile(): Compaction {
     const { disk, now } = this.#deps;
     const startedAt = now();
-    const file = disk.create(getCompactPath(this.#open.path), this.#open.mode);
+    const file = disk.create(getCompactionPath(this.#open.path), this.#open.mode);
     const compaction = { file, startedAt, length: 0, backlog: [] };
     compaction.length = this.#discardOnError(compaction, () =>
-      writeAll(disk, file, this.#encodeCompacted()),
+      writeAllBytes(disk, file, this.#encodeCompacted()),
     );
     return compaction;
   }
@@ -302,8 +302,8 @@ export class SnapshotFile {
   #commitCompaction(compaction: Compaction): void {
     const { disk, meter, now } = this.#deps;
     this.#discardOnError(compaction, () => {
-      compaction.length += writeAll(disk, compaction.file, Buffer.concat(compaction.backlog));
-      disk.rename(getCompactPath(this.#open.path), this.#open.path);
+      compaction.length += writeAllBytes(disk, compaction.file, Buffer.concat(compaction.backlog));
+      disk.rename(getCompactionPath(this.#open.path), this.#open.path);
     });
     const old = this.#open.file;
     this.#open.file = compaction.file;
@@ -313,7 +313,7 @@ export class SnapshotFile {
   }
 
   #encodeCompacted(): Bytes {
-    return encodeText(compactSnapshot(this.#open.tally) + (this.#hasLeft ? "leave\n" : ""));
+    return encodeText(compactSnapshot(this.#open.accumulator) + (this.#hasLeft ? "leave\n" : ""));
   }
 
   /**
@@ -321,7 +321,7 @@ export class SnapshotFile {
    */
   #resetAfterCompaction(length: number): void {
     this.#open.length = length;
-    this.#open.torn = false;
+    this.#open.hasPartialLine = false;
     this.#needsRewrite = false;
     this.#compactionRetryBytes = 0;
     this.#clearPending();
@@ -340,6 +340,6 @@ export class SnapshotFile {
   #discard({ file }: Compaction): void {
     const { disk } = this.#deps;
     disk.close(file);
-    disk.remove(getCompactPath(this.#open.path));
+    disk.remove(getCompactionPath(this.#open.path));
   }
 }

@@ -17,9 +17,14 @@ import { stripBom } from "../../system/text-encoding.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
-import { now } from "../net/driver.js";
-import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
-import { getCompactPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
+import { monotonicNow } from "../net/driver.js";
+import {
+  hasSnapshot,
+  type SnapshotDisk,
+  systemSnapshotDisk,
+  writeAllBytes,
+} from "./snapshot-disk.js";
+import { getCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
 
 /** File mode of a new snapshot. As in Serf, the file is world-readable. */
 const defaultMode = 0o644;
@@ -62,7 +67,13 @@ export function recoverSnapshot(
 ): RecoveredSnapshot | undefined {
   const { rejoinAfterLeave, snapshotPath } = settings;
   if (snapshotPath === "") return undefined;
-  const deps = { disk: systemDisk, log, meter, now, schedule: scheduleTimeout };
+  const deps = {
+    disk: systemSnapshotDisk,
+    log,
+    meter,
+    now: monotonicNow,
+    schedule: scheduleTimeout,
+  };
   return openSnapshot(snapshotPath, rejoinAfterLeave, deps);
 }
 
@@ -101,10 +112,17 @@ export function openSnapshot(
     const file = disk.open(path, defaultMode);
     const realPath = disk.realPath(path);
     // Remove the leftover of an interrupted compaction.
-    disk.remove(getCompactPath(realPath));
+    disk.remove(getCompactionPath(realPath));
     const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
-    const open = { path: realPath, mode: disk.getMode(realPath), file, length, torn, tally };
+    const open = {
+      path: realPath,
+      mode: disk.getMode(realPath),
+      file,
+      length,
+      hasPartialLine: torn,
+      accumulator: tally,
+    };
     return { state, file: new SnapshotFile(open, deps) };
   } catch (error) {
     if (isNew) throw createSetupError(path, error);
@@ -125,8 +143,8 @@ function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
   try {
     if (hasSnapshot(disk, path)) return false;
     // Serf may have crashed between removing the old file and renaming the compacted one.
-    if (disk.kindOf(getCompactPath(path)) !== "file") return true;
-    disk.rename(getCompactPath(path), path);
+    if (disk.kindOf(getCompactionPath(path)) !== "file") return true;
+    disk.rename(getCompactionPath(path), path);
     log.warn({ path }, "snapshot is missing; recovered it from an interrupted compaction");
     return false;
   } catch (error) {
@@ -176,11 +194,11 @@ function replaceDamaged(
   const mode = disk.getMode(path);
   disk.duplicate(path, backupPath);
   const bytes = encodeText(compactSnapshot(replay));
-  writeAndSync(disk, getCompactPath(path), mode, bytes);
+  writeAndSync(disk, getCompactionPath(path), mode, bytes);
   try {
-    disk.rename(getCompactPath(path), path);
+    disk.rename(getCompactionPath(path), path);
   } catch (error) {
-    disk.remove(getCompactPath(path));
+    disk.remove(getCompactionPath(path));
     if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
@@ -194,7 +212,7 @@ function replaceDamaged(
 function writeAndSync(disk: SnapshotDisk, path: string, mode: number, bytes: Bytes): void {
   const file = disk.create(path, mode);
   try {
-    writeAll(disk, file, bytes);
+    writeAllBytes(disk, file, bytes);
     disk.syncNow(file);
   } finally {
     disk.close(file);

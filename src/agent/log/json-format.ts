@@ -1,5 +1,5 @@
 import { pino } from "pino";
-import { escapeForLog, type RecordFormatter, writeRecord } from "./logs.js";
+import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./logs.js";
 
 /**
  * Creates the formatter for `-log-format json`. Import this module lazily: pino's Node.js build
@@ -8,7 +8,7 @@ import { escapeForLog, type RecordFormatter, writeRecord } from "./logs.js";
  * pino serialises each record, but the agent writes the line itself, because pino's own
  * destinations either block on a stalled reader or buffer without a bound.
  */
-export function createJsonFormatter(): RecordFormatter {
+export function createJsonFormatter(): LogRecordFormatter {
   let time = 0;
   let line = "";
   const logger = pino(
@@ -27,7 +27,7 @@ export function createJsonFormatter(): RecordFormatter {
   );
   return (record) => {
     time = record.time;
-    writeRecord(logger, record);
+    writeLogRecord(logger, record);
     // `JSON.stringify` does not escape line separators or bidirectional overrides, which a peer
     // could put in its name.
     return `${escapeForLog(line.trimEnd())}\n`;

@@ -7,25 +7,25 @@ export type LogLevel = keyof StructuredLogger;
 export const logLevels: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error"];
 
 /** Returns the level's label in log lines. */
-export function formatLevel(level: LogLevel): string {
+export function formatLogLevel(level: LogLevel): string {
   return level === "error" ? "ERR" : level.toUpperCase();
 }
 
 /** Returns the level's rank. Higher is more severe. */
-export function getSeverity(level: LogLevel): number {
+export function getLogSeverity(level: LogLevel): number {
   return logLevels.indexOf(level);
 }
 
 /** Looks up a level by its case-insensitive name. Returns undefined if it is unknown. */
-export function findLevel(text: string): LogLevel | undefined {
-  return logLevels.find((level) => formatLevel(level) === text.toUpperCase());
+export function findLogLevel(text: string): LogLevel | undefined {
+  return logLevels.find((level) => formatLogLevel(level) === text.toUpperCase());
 }
 
 /** Parses a `-log-level` value. Throws {@link OperatorError} if it is unknown. */
-export function parseLevel(text: string): LogLevel {
-  const level = findLevel(text);
+export function parseLogLevel(text: string): LogLevel {
+  const level = findLogLevel(text);
   if (level !== undefined) return level;
-  const valid = logLevels.map(formatLevel).join(" ");
+  const valid = logLevels.map(formatLogLevel).join(" ");
   throw new OperatorError(
     `Invalid log level: ${text.toUpperCase()}. Valid log levels are: [${valid}]`,
     { code: "GOSSIPD_ERR_INVALID_CONFIG" },
@@ -35,8 +35,8 @@ export function parseLevel(text: string): LogLevel {
 /**
  * Returns the more verbose of two level names. Throws {@link OperatorError} if either is unknown.
  */
-export function moreVerboseLevel(a: string, b: string): string {
-  return getSeverity(parseLevel(a)) <= getSeverity(parseLevel(b)) ? a : b;
+export function pickMoreVerboseLevel(a: string, b: string): string {
+  return getLogSeverity(parseLogLevel(a)) <= getLogSeverity(parseLogLevel(b)) ? a : b;
 }
 
 /** The RFC 3164 facilities that Serf's `syslog_facility` accepts, indexed by code. */
@@ -64,7 +64,7 @@ export function parseSyslogFacility(name: string): number {
  * info, and info to notice.
  */
 export function toSyslogPriority(facility: number, level: LogLevel): number {
-  return 8 * facility + severityNames.indexOf("debug") - getSeverity(level);
+  return 8 * facility + severityNames.indexOf("debug") - getLogSeverity(level);
 }
 
 /** Formats a priority for the `logger` command line, for example `local0.notice`. */

@@ -7,12 +7,12 @@ import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import {
-  findLevel,
-  formatLevel,
-  getSeverity,
+  findLogLevel,
+  formatLogLevel,
+  getLogSeverity,
   type LogLevel,
   logLevels,
-  parseLevel,
+  parseLogLevel,
 } from "./log-levels.js";
 
 /** Number of recent records, of any level, that are replayed to a new `monitor` client. */
@@ -28,7 +28,7 @@ type LineSink = (line: string) => void;
 type TextSink = (level: LogLevel, text: string) => void;
 
 /** Formats a record for stdout, including the trailing newline. */
-export type RecordFormatter = (record: LogRecord) => string;
+export type LogRecordFormatter = (record: LogRecord) => string;
 
 /** The keys that a JSON log line has in addition to the record's fields. */
 const reservedKeys: ReadonlySet<string> = new Set(["level", "time", "component", "msg"]);
@@ -52,7 +52,7 @@ interface LogRecord {
  */
 export class LogRouter {
   readonly #write: (text: string) => void;
-  readonly #format: RecordFormatter;
+  readonly #format: LogRecordFormatter;
   #severity: number;
   /**
    * Lines buffered during startup, at most {@link maxBufferedLines}. Undefined after {@link open}.
@@ -71,11 +71,11 @@ export class LogRouter {
   constructor(
     level: string,
     write: (text: string) => void,
-    format: RecordFormatter = formatIndentedLine,
+    format: LogRecordFormatter = formatIndentedLine,
   ) {
     this.#write = write;
     this.#format = format;
-    this.#severity = getSeverity(parseLevel(level));
+    this.#severity = getLogSeverity(parseLogLevel(level));
   }
 
   /** Creates the logger for a component. */
@@ -96,7 +96,7 @@ export class LogRouter {
    * unknown.
    */
   setLevel(level: string): void {
-    this.#severity = getSeverity(parseLevel(level));
+    this.#severity = getLogSeverity(parseLogLevel(level));
   }
 
   /** Flushes the buffered lines and stops buffering. */
@@ -121,13 +121,13 @@ export class LogRouter {
    * unsubscribe function.
    */
   monitor(level: string, sink: LineSink): () => void {
-    const minLevel = findLevel(level);
+    const minLevel = findLogLevel(level);
     if (minLevel === undefined)
       throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
-    const monitor = { severity: getSeverity(minLevel), sink };
+    const monitor = { severity: getLogSeverity(minLevel), sink };
     // Iterate over a copy, because the sink may itself log.
     for (const record of [...this.#history]) {
-      if (getSeverity(record.level) >= monitor.severity) sink(formatLine(record));
+      if (getLogSeverity(record.level) >= monitor.severity) sink(formatLogLine(record));
     }
     this.#monitors.add(monitor);
     return () => this.#monitors.delete(monitor);
@@ -135,8 +135,8 @@ export class LogRouter {
 
   #dispatch(record: LogRecord): void {
     if (this.#history.push(record) > historySize) this.#history.shift();
-    const severity = getSeverity(record.level);
-    if (this.#logger !== undefined) writeRecord(this.#logger, record);
+    const severity = getLogSeverity(record.level);
+    if (this.#logger !== undefined) writeLogRecord(this.#logger, record);
     if (severity >= this.#severity) {
       this.#copySink?.(record.level, formatText(record));
       const text = this.#format(record);
@@ -146,7 +146,7 @@ export class LogRouter {
     let line: string | undefined;
     for (const monitor of this.#monitors) {
       if (severity < monitor.severity) continue;
-      line ??= formatLine(record);
+      line ??= formatLogLine(record);
       monitor.sink(line);
     }
   }
@@ -156,7 +156,7 @@ export class LogRouter {
  * Writes a record to a pino-compatible logger. A field whose name is reserved gets a leading
  * underscore, so that the JSON object has no duplicate keys.
  */
-export function writeRecord(
+export function writeLogRecord(
   logger: StructuredLogger,
   { component, fields, level, message }: LogRecord,
 ): void {
@@ -168,7 +168,7 @@ export function writeRecord(
 }
 
 function formatIndentedLine(record: LogRecord): string {
-  return `    ${formatLine(record)}\n`;
+  return `    ${formatLogLine(record)}\n`;
 }
 
 /**
@@ -177,8 +177,8 @@ function formatIndentedLine(record: LogRecord): string {
  *
  * Control characters are escaped, so that a name chosen by a peer cannot inject log lines.
  */
-export function formatLine(record: LogRecord): string {
-  return `${formatTime(record.time)} [${formatLevel(record.level)}] ${formatText(record)}`;
+export function formatLogLine(record: LogRecord): string {
+  return `${formatTime(record.time)} [${formatLogLevel(record.level)}] ${formatText(record)}`;
 }
 
 /** Formats a record without the timestamp and level, which syslog adds itself. */

@@ -39,14 +39,14 @@ interface Transport {
  * Writes log lines to the local syslog daemon. Writing never blocks or throws. Lines are dropped if
  * the buffer is full.
  */
-export class Syslog {
+export class SyslogWriter {
   readonly #transport: Transport;
   readonly #facility: number;
   readonly #retryDelay: Millis;
   /** Streams by priority. A shared transport uses the single key 0. */
   readonly #streams = new Map<number, { socket?: Socket | undefined; retryAt: number }>();
   readonly #writer = new NonBlockingWriter(
-    (lost) => `${this.#lastHeader}agent: dropped syslog messages count=${lost}\n`,
+    (droppedCount) => `${this.#lastHeader}agent: dropped syslog messages count=${droppedCount}\n`,
   );
   /** The header of the most recent line, reused for the notice about dropped lines. */
   #lastHeader = "";
@@ -55,9 +55,12 @@ export class Syslog {
    * Connects to the syslog daemon. Throws {@link OperatorError} if the facility is unknown or the
    * daemon is unreachable.
    */
-  static async open(facility: string, paths: readonly string[] = socketPaths): Promise<Syslog> {
+  static async open(
+    facility: string,
+    paths: readonly string[] = socketPaths,
+  ): Promise<SyslogWriter> {
     try {
-      return new Syslog(parseSyslogFacility(facility), await findTransport(paths));
+      return new SyslogWriter(parseSyslogFacility(facility), await findTransport(paths));
     } catch (error) {
       throw wrapOperatorError("Syslog setup failed", error);
     }

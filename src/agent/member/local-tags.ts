@@ -2,7 +2,7 @@ import { isOutOfService, stateTag } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeLocalTags, tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
-import type { Driver } from "../net/driver.js";
+import type { SerfDriver } from "../net/driver.js";
 
 type Tags = ReadonlyMap<string, string>;
 
@@ -18,7 +18,7 @@ export interface TagLayers {
 
 export interface LocalTagsDeps {
   readonly serf: Serf;
-  readonly driver: Driver;
+  readonly driver: SerfDriver;
   /** The Serf protocol version, which determines how tags are encoded. */
   readonly protocol: number;
   /** Path of the tags file, or an empty string if there is none. */
@@ -70,7 +70,7 @@ export class LocalTags {
   async setDefaults(set: Tags): Promise<void> {
     const defaults = new Map([...this.#layers.defaults, ...set]);
     this.#layers = { ...this.#layers, defaults };
-    if (tagsEqual(effectiveTags(this.#layers), this.#deps.serf.local.tags)) return;
+    if (tagsEqual(mergeTagLayers(this.#layers), this.#deps.serf.local.tags)) return;
     await this.#apply({
       ...this.#layers,
       persistent: omitManagedState(this.#layers.persistent, defaults),
@@ -111,7 +111,7 @@ export class LocalTags {
 
   async #apply(layers: TagLayers, file = ""): Promise<void> {
     const { driver, protocol, serf } = this.#deps;
-    const tags = effectiveTags(layers);
+    const tags = mergeTagLayers(layers);
     encodeLocalTags(tags, protocol);
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.persistent);
@@ -121,7 +121,7 @@ export class LocalTags {
 }
 
 /** Merges the layers into the tags that are gossiped to other members. */
-export function effectiveTags({ defaults, persistent, transient }: TagLayers): Tags {
+export function mergeTagLayers({ defaults, persistent, transient }: TagLayers): Tags {
   return new Map([...defaults, ...omitManagedState(persistent, defaults), ...transient]);
 }
 

@@ -3,7 +3,7 @@ import type { ProcessStalled } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { EventLoopDelays } from "../../observe/member-info.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { now } from "../net/driver.js";
+import { monotonicNow } from "../net/driver.js";
 
 /** Interval of the timer that samples event loop delay. */
 const sampleInterval: Millis = 200;
@@ -39,7 +39,7 @@ type StallSink = (stall: Pick<ProcessStalled, "how" | "took">) => void;
 const processClocks = {
   read(): ClockReading {
     const { system, user } = process.cpuUsage();
-    return { at: now(), wall: Date.now(), cpuTime: (system + user) / 1_000 };
+    return { at: monotonicNow(), wall: Date.now(), cpuTime: (system + user) / 1_000 };
   },
   schedule: scheduleTimeout,
 };
@@ -96,10 +96,10 @@ export class EventLoopMonitor {
     this.start(reading);
   }
 
-  #reportStall(at: Instant, how: "busy" | "paused", delay: Millis): void {
+  #reportStall(at: Instant, cause: "busy" | "paused", delay: Millis): void {
     const last = this.#lastReported;
     if (last !== undefined && at - last.at < suppressionWindow && delay <= last.took) return;
     this.#lastReported = { at, took: delay };
-    this.#onStall({ how, took: Math.round(delay) });
+    this.#onStall({ how: cause, took: Math.round(delay) });
   }
 }

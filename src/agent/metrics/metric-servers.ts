@@ -6,10 +6,14 @@ import type { StructuredLogger } from "../../base/log.js";
 import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import { type ConfigErrorHandler, throwConfigError, tryOrReport } from "../config/config-errors.js";
+import {
+  type ConfigErrorHandler,
+  throwConfigError,
+  tryOrReportError,
+} from "../config/config-errors.js";
 import type { Settings } from "../config/settings.js";
 import { splitRpcAddress } from "../net/addresses.js";
-import { lookupPreferIpv4, socketLookup } from "../net/lookup.js";
+import { lookupForSocket, lookupPreferIpv4 } from "../net/lookup.js";
 import type { MetricSink } from "./metrics.js";
 
 /** The configured metric servers. A server is undefined if its address is unset or invalid. */
@@ -27,13 +31,16 @@ export function parseMetricServers(
   onError: ConfigErrorHandler = throwConfigError,
 ): MetricServers {
   return {
-    statsd: tryOrReport(onError, () => parseServer("statsd_addr", settings.statsdAddr)),
-    statsite: tryOrReport(onError, () => parseServer("statsite_addr", settings.statsiteAddr)),
+    statsd: tryOrReportError(onError, () => parseServer("statsd_addr", settings.statsdAddr)),
+    statsite: tryOrReportError(onError, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
-export function openSinks({ statsd, statsite }: MetricServers, log: StructuredLogger) {
-  const sinks = [statsite && openStatsite(statsite, log), statsd && openStatsd(statsd, log)];
+export function openMetricSinks({ statsd, statsite }: MetricServers, log: StructuredLogger) {
+  const sinks = [
+    statsite && openStatsiteSink(statsite, log),
+    statsd && openStatsdSink(statsd, log),
+  ];
   return sinks.filter((sink) => sink !== undefined);
 }
 
@@ -82,12 +89,12 @@ class BatchingSink implements MetricSink {
     this.#maxBytes = maxBytes;
   }
 
-  get waitForConnection(): boolean {
+  get isConnected(): boolean {
     return this.#connection !== undefined;
   }
 
   write(line: string): void {
-    if (!this.waitForConnection) return;
+    if (!this.isConnected) return;
     const bytes = Buffer.byteLength(line);
     if (this.#batchBytes + bytes > this.#maxBytes) this.#flush();
     this.#batch += line;
@@ -137,7 +144,10 @@ const statsdRetryDelay = seconds(10);
 const outageResetTime = minutes(1);
 
 /** Opens a statsd sink, which sends lines over UDP. Metrics are lost while the server is down. */
-export function openStatsd({ host, ip, port }: MetricServer, log: StructuredLogger): BatchingSink {
+export function openStatsdSink(
+  { host, ip, port }: MetricServer,
+  log: StructuredLogger,
+): BatchingSink {
   const sink = new BatchingSink(maxPacketBytes);
   let lastErrorAt = Number.NEGATIVE_INFINITY;
   const logError = (error: Error | null): void => {
@@ -184,7 +194,7 @@ const initialBackoff: Millis = seconds(1);
 const maxBackoff: Millis = seconds(30);
 
 /** Opens a statsite sink, which sends lines over TCP and reconnects with exponential backoff. */
-export function openStatsite(
+export function openStatsiteSink(
   address: MetricServer,
   log: StructuredLogger,
   baseDelay = initialBackoff,
@@ -198,7 +208,7 @@ export function openStatsite(
   }, maxBufferedBytes);
   let failures = 0;
   const dial = (): void => {
-    const socket = connect({ host: ip ?? host, port, noDelay: true, lookup: socketLookup });
+    const socket = connect({ host: ip ?? host, port, noDelay: true, lookup: lookupForSocket });
     socket.on("connect", () => {
       sink.attach({
         send: (text) => writer.write(socket, text),

@@ -4,7 +4,7 @@ import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
 import { trySyscall } from "../../system/paths.js";
 import type { Component } from "../component.js";
-import type { Metrics } from "./metrics.js";
+import type { MetricsAggregator } from "./metrics.js";
 
 /** Poll interval when a metrics sink is configured, the same as in go-metrics. */
 const pollInterval = seconds(1);
@@ -22,7 +22,7 @@ const slowPollInterval = seconds(10);
 const leadTime = 50;
 
 interface MetricsPollerDeps {
-  readonly metrics: Metrics;
+  readonly metrics: MetricsAggregator;
   readonly serf: Pick<
     Serf,
     "coordinateCounters" | "counters" | "countByState" | "stats" | "swimCounters"

@@ -46,7 +46,7 @@ export interface MetricsOptions {
 }
 
 /** Aggregates metrics in memory as go-metrics does, and forwards them to the sinks. */
-export class Metrics implements Meter {
+export class MetricsAggregator implements Meter {
   readonly #options: MetricsOptions;
   readonly #sinks: readonly MetricSink[];
   readonly #gaugePrefix: string;
@@ -95,7 +95,7 @@ export class Metrics implements Meter {
   /** Formats the metrics of all completed intervals. */
   dump(): string {
     const { clock, startedAt } = this.#options;
-    const currentStart = intervalStart(clock());
+    const currentStart = getIntervalStart(clock());
     const completed = this.#intervals.filter(({ start }) => start < currentStart);
     return completed.map((entry) => formatInterval(entry, startedAt)).join("");
   }
@@ -106,7 +106,7 @@ export class Metrics implements Meter {
   }
 
   #currentInterval(time: number): MetricInterval {
-    const start = intervalStart(time);
+    const start = getIntervalStart(time);
     const last = this.#intervals.at(-1);
     if (last?.start === start) return last;
     const fresh = { start, gauges: new Map(), counters: new Map(), samples: new Map() };
@@ -122,7 +122,7 @@ export class Metrics implements Meter {
 }
 
 /** Aligns a time to the start of its interval. */
-function intervalStart(time: number): number {
+function getIntervalStart(time: number): number {
   return time - (time % interval);
 }
 

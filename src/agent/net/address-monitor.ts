@@ -7,7 +7,7 @@ import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
-import { findSourceAddress, type RouteFinder, systemRoutes } from "./route.js";
+import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./route.js";
 
 /**
  * Interval for polling the host's addresses. It is short enough to notice a change before peers
@@ -27,9 +27,9 @@ const lookupTimeout: Millis = seconds(1);
 /** Determines whether the agent follows a change of the host's address. */
 interface AddressPolicy {
   /** The interface whose address the agent binds to, or undefined if the bind address is fixed. */
-  readonly boundTo: string | undefined;
+  readonly boundInterface: string | undefined;
   /** True if the agent selected its advertise address, false if the operator configured it. */
-  readonly choosesAddress: boolean;
+  readonly autoSelectsAddress: boolean;
 }
 
 export interface AddressMonitorDeps {
@@ -64,7 +64,7 @@ export class AddressMonitor {
   #cancelPoll: (() => void) | undefined;
 
   constructor(deps: AddressMonitorDeps) {
-    this.#deps = { routes: systemRoutes, schedule: scheduleTimeout, ...deps };
+    this.#deps = { routes: systemRouteFinder, schedule: scheduleTimeout, ...deps };
     this.#bound = deps.bound;
   }
 
@@ -105,8 +105,8 @@ export class AddressMonitor {
     const { log, plan } = this.#deps;
     this.#pollCount += 1;
     try {
-      if (plan.boundTo !== undefined) await this.#followInterface(plan.boundTo);
-      else if (plan.choosesAddress) await this.#followHost();
+      if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
+      else if (plan.autoSelectsAddress) await this.#followHost();
       else await this.#reportLostAddress();
     } catch (error) {
       // This is expected between losing the old address and getting a new one.
@@ -125,7 +125,7 @@ export class AddressMonitor {
     await listen(bound);
     this.#bound = bound;
     log.info({}, `Using interface '${name}' address '${formatIp(bound.ip)}'`);
-    if (plan.choosesAddress) this.#advertise(bound.ip);
+    if (plan.autoSelectsAddress) this.#advertise(bound.ip);
   }
 
   async #followHost(): Promise<void> {
@@ -150,12 +150,20 @@ export class AddressMonitor {
     this.#hadAddress = hasAddress;
     if (replacement === undefined) return;
     this.#successor = { ip: replacement, port };
-    const [held, seen] = [formatAddress(this.advertised), formatAddress(this.#successor)];
+    const [advertisedText, successorText] = [
+      formatAddress(this.advertised),
+      formatAddress(this.#successor),
+    ];
     log.warn(
-      { advertised: held, address: seen },
+      { advertised: advertisedText, address: successorText },
       "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart it with the new address, or omit the option to follow address changes automatically",
     );
-    history.record({ kind: "strayed", node: serf.local.name, held, seen });
+    history.record({
+      kind: "strayed",
+      node: serf.local.name,
+      held: advertisedText,
+      seen: successorText,
+    });
   }
 
   /**

@@ -12,7 +12,7 @@ import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";
 import { parsePortOrService } from "../../system/port-number.js";
 import { chooseAdvertiseIp, findBindAddress, getInterfaceAddresses } from "./interfaces.js";
-import { isUnspecified } from "./ip-ranges.js";
+import { isUnspecifiedIp } from "./ip-ranges.js";
 import { keepAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 
 /** Serf's default gossip port. */
@@ -65,14 +65,17 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
  * Resolves `-bind` and `-iface` to the listen address. If the address was taken from an interface,
  * also returns the interface name and a notice for the operator. Throws {@link OperatorError}.
  */
-export async function resolveBind(settings: { readonly bind: string; readonly interface: string }) {
+export async function resolveBindAddress(settings: {
+  readonly bind: string;
+  readonly interface: string;
+}) {
   const { ip, port = defaultGossipPort } = await resolveHostPort("bind", settings.bind);
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };
-  if (isUnspecified(ip)) {
+  if (isUnspecifiedIp(ip)) {
     const chosen = findBindAddress(name);
     const notice = `Using interface '${name}' address '${formatIp(chosen)}'`;
-    return { address: { ip: chosen, port }, notice, chosenOf: name };
+    return { address: { ip: chosen, port }, notice, interfaceName: name };
   }
   if (!getInterfaceAddresses(name).some((candidate) => isSameIp(candidate, ip))) {
     throw new OperatorError(`Interface '${name}' has no '${formatIp(ip)}' address`);
@@ -95,10 +98,10 @@ export interface AdvertiseSpec {
  * A wildcard address and port 0 count as unset. Serf advertises them verbatim, which makes the
  * member unreachable.
  */
-export async function resolveAdvertise(text: string): Promise<AdvertiseSpec> {
+export async function resolveAdvertiseSpec(text: string): Promise<AdvertiseSpec> {
   if (text === "") return { ip: undefined, port: undefined };
   const { ip, port } = await resolveHostPort("advertise", text);
-  return { ip: isUnspecified(ip) ? undefined : ip, port: port === 0 ? undefined : port };
+  return { ip: isUnspecifiedIp(ip) ? undefined : ip, port: port === 0 ? undefined : port };
 }
 
 /**
@@ -109,7 +112,7 @@ export async function resolveAdvertise(text: string): Promise<AdvertiseSpec> {
 export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): Address {
   const port = spec.port ?? bound.port;
   if (spec.ip !== undefined) return { ip: spec.ip, port };
-  if (!isUnspecified(bound.ip)) return { ip: bound.ip, port };
+  if (!isUnspecifiedIp(bound.ip)) return { ip: bound.ip, port };
   const ip = chooseAdvertiseIp();
   if (ip === undefined) {
     const boundText = formatAddress(bound);
@@ -142,7 +145,7 @@ export interface ListenAddresses {
  */
 export function toLocalClientAddress(host: string, port: number): string {
   const ip = parseIp(host);
-  const unspecified = ip !== undefined && isUnspecified(ip);
+  const unspecified = ip !== undefined && isUnspecifiedIp(ip);
   if (host === "" || (unspecified && ip.length === 4)) return `127.0.0.1:${port}`;
   if (unspecified) return `[::1]:${port}`;
   return formatHostPort(host, port);

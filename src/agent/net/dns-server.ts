@@ -15,7 +15,7 @@ import {
 } from "../../dns/responder.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
-import { isLoopback } from "./ip-ranges.js";
+import { isLoopbackIp } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 import { bindUdp } from "./sockets.js";
 
@@ -149,12 +149,12 @@ export class DnsServer {
     reply: Reply,
   ): void {
     const { allows, schedule, zone } = this.#host;
-    const isLocal = isLoopback(address);
+    const isLocal = isLoopbackIp(address);
     if (!isLocal && !allows(address)) {
       this.stats.dropped.stranger += 1;
       return;
     }
-    if (this.#isRateLimited()) return;
+    if (this.#applyRateLimit()) return;
     const client: DnsClient = { ip, protocol, isLocal };
     const resolve = (): DnsResponse | undefined => handleDnsQuery(packet, client, zone());
     const response = resolve();
@@ -186,7 +186,7 @@ export class DnsServer {
    * Counts a query against the per-second rate limit and returns true if it must be dropped. Logs
    * one warning per flood. A flood ends after one second within the limit.
    */
-  #isRateLimited(): boolean {
+  #applyRateLimit(): boolean {
     const second = Math.floor(this.#host.now() / 1_000);
     if (second !== this.#windowSecond) {
       if (this.#windowCount <= maxQueriesPerSecond) this.#isFlooded = false;

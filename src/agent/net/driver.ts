@@ -5,14 +5,14 @@ import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import type { SnapshotRecord } from "../../serf/snapshot.js";
-import { closeSockets, type Sockets } from "./sockets.js";
+import { closeGossipSockets, type GossipSockets } from "./sockets.js";
 
 /** Returns the current time on the agent's monotonic clock. */
-export function now(): Instant {
+export function monotonicNow(): Instant {
   return performance.now();
 }
 
-export interface DriverDeps extends Sockets {
+export interface DriverDeps extends GossipSockets {
   /** Called for each Serf event. It must not block, and may call back into the driver. */
   readonly onEvent: (event: SerfEvent) => void;
   /** Called for each snapshot record, if a snapshot is configured. */
@@ -37,10 +37,10 @@ const maxReadTurns = 64;
  * Runs the sans-IO {@link Serf} state machine on real sockets and the real clock. After each input
  * it executes the resulting outputs and re-arms a single timer.
  */
-export class Driver {
+export class SerfDriver {
   readonly #serf: Serf;
   readonly #deps: DriverDeps;
-  #sockets: Sockets;
+  #sockets: GossipSockets;
   #timer: NodeJS.Timeout | undefined;
   /** The deadline of the armed timer, or infinity if none is armed. */
   #armedFor: Instant = Number.POSITIVE_INFINITY;
@@ -64,13 +64,13 @@ export class Driver {
    * Switches to new sockets and closes the old ones. Streams that were in flight on the old sockets
    * fail by timeout.
    */
-  async replaceSockets(sockets: Sockets): Promise<void> {
+  async replaceSockets(sockets: GossipSockets): Promise<void> {
     const old = this.#stopped === undefined ? this.#sockets : sockets;
     if (old !== sockets) {
       this.#sockets = sockets;
       this.#listen();
     }
-    await closeSockets(old);
+    await closeGossipSockets(old);
   }
 
   /** The number of datagrams that could not be sent. */
@@ -101,7 +101,7 @@ export class Driver {
    */
   dispatch<Result>(input: (now: Instant) => Result): Result {
     try {
-      return input(now());
+      return input(monotonicNow());
     } finally {
       this.#flushOutputs();
     }
@@ -122,7 +122,7 @@ export class Driver {
   /** Closes the sockets without notifying other members. */
   async stop(): Promise<void> {
     clearTimeout(this.#timer);
-    this.#stopped ??= closeSockets(this.#sockets);
+    this.#stopped ??= closeGossipSockets(this.#sockets);
     await this.#stopped;
   }
 
@@ -191,7 +191,7 @@ export class Driver {
     if (deadline === undefined || deadline >= this.#armedFor) return;
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
-    const delay = Math.min(Math.max(Math.ceil(deadline - now()), 0), maxTimerDelay);
+    const delay = Math.min(Math.max(Math.ceil(deadline - monotonicNow()), 0), maxTimerDelay);
     this.#timer = setTimeout(() => this.#onTimer(maxReadTurns), delay);
   }
 

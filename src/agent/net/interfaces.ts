@@ -2,7 +2,7 @@ import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
 import { parseIp } from "../../base/address.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { isLinkLocal, isPrivate, isRoutable } from "./ip-ranges.js";
+import { isLinkLocalIp, isPrivateIp, isRoutableIp } from "./ip-ranges.js";
 
 /**
  * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
@@ -22,7 +22,7 @@ export function getInterfaceAddresses(name: string): readonly Bytes[] {
  * there is none.
  */
 export function findBindAddress(name: string): Bytes {
-  const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocal(candidate));
+  const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocalIp(candidate));
   if (ip !== undefined) return ip;
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);
 }
@@ -57,7 +57,7 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
  * Serf fails if there is no private address, and may prefer IPv6.
  */
 export function chooseAdvertiseIp(candidates = getHostAddresses()): Bytes | undefined {
-  const usable = candidates.filter(isRoutable);
-  const best = usable.some(isPrivate) ? usable.filter(isPrivate) : usable;
+  const usable = candidates.filter(isRoutableIp);
+  const best = usable.some(isPrivateIp) ? usable.filter(isPrivateIp) : usable;
   return best.find((ip) => ip.length === 4) ?? best[0];
 }

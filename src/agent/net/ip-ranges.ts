@@ -7,10 +7,10 @@ export interface IpRange {
   readonly bits: number;
 }
 
-export const isLoopback = createRangeMatcher("127.0.0.0/8 ::1/128");
-export const isLinkLocal = createRangeMatcher("169.254.0.0/16 fe80::/10");
+export const isLoopbackIp = createRangeMatcher("127.0.0.0/8 ::1/128");
+export const isLinkLocalIp = createRangeMatcher("169.254.0.0/16 fe80::/10");
 /** Matches the private ranges of RFC 1918, RFC 6598 and RFC 4193. */
-export const isPrivate = createRangeMatcher(
+export const isPrivateIp = createRangeMatcher(
   "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7",
 );
 /**
@@ -21,22 +21,22 @@ const isReserved = createRangeMatcher(
   "192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32",
 );
 /** Whether the address is neither loopback nor link-local. */
-export const isRoutable = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
+export const isRoutableIp = (ip: Bytes): boolean => !isLoopbackIp(ip) && !isLinkLocalIp(ip);
 
 /** Whether the address is routable on the Internet. */
-export function isPublic(ip: Bytes): boolean {
-  return isRoutable(ip) && !isPrivate(ip) && !isReserved(ip);
+export function isPublicIp(ip: Bytes): boolean {
+  return isRoutableIp(ip) && !isPrivateIp(ip) && !isReserved(ip);
 }
 
 /** Whether the address is the wildcard `0.0.0.0` or `::`. */
-export function isUnspecified(ip: Bytes): boolean {
+export function isUnspecifiedIp(ip: Bytes): boolean {
   return toUnmappedIp(ip).every((byte) => byte === 0);
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
 function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
   const ranges = networks.split(" ").map(parseIpRange);
-  return (ip) => isInRanges(ranges, ip);
+  return (ip) => isIpInRanges(ranges, ip);
 }
 
 /** Parses a CIDR range such as `10.0.0.0/8`, or a single address. Throws {@link OperatorError}. */
@@ -50,7 +50,7 @@ export function parseIpRange(text: string): IpRange {
   );
 }
 
-export function isInRanges(ranges: readonly IpRange[], address: Bytes): boolean {
+export function isIpInRanges(ranges: readonly IpRange[], address: Bytes): boolean {
   const ip = toUnmappedIp(address);
   return ranges.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
 }

@@ -11,7 +11,7 @@ import { asOperatorError, OperatorError, withErrorPrefixAsync } from "../../base
 import type { StructuredLogger } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
 import { defaultGossipPort, splitHostPort } from "./addresses.js";
-import { isLoopback } from "./ip-ranges.js";
+import { isLoopbackIp } from "./ip-ranges.js";
 import { lookupHost, lookupSrv } from "./lookup.js";
 
 /** The result of a join. The join failed if `contacted` is 0. */
@@ -25,7 +25,7 @@ export interface JoinOutcome {
 /**
  * Discovers the current member addresses. Rejects with {@link OperatorError} if discovery fails.
  */
-export type FindMembers = () => Promise<readonly Address[]>;
+export type MemberFinder = () => Promise<readonly Address[]>;
 
 export interface JoinerDeps {
   /** Logger for the `agent` component. */
@@ -48,7 +48,7 @@ export function createJoiner({ bindPort, contact, log }: JoinerDeps) {
     log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
     const tried = new Set<string>();
     const joins = addresses.map(async (text) => {
-      const resolved = await resolveTargets([text], bindPort);
+      const resolved = await resolveJoinTargets([text], bindPort);
       const targets = resolved.targets.filter((address) => !tried.has(formatAddress(address)));
       for (const address of targets) tried.add(formatAddress(address));
       return { unresolved: resolved.failures, ...(await contact(targets, replay)) };
@@ -79,10 +79,10 @@ export function formatErrorList(failures: readonly string[]): string {
  * port defaults to `defaultPort`, the agent's bind port. Returns the distinct targets in order and
  * one message per address that failed to resolve.
  */
-export async function resolveTargets(addresses: readonly string[], defaultPort: number) {
+export async function resolveJoinTargets(addresses: readonly string[], defaultPort: number) {
   const failures: string[] = [];
   const lookups = addresses.map((text) =>
-    resolveTarget(text, defaultPort).catch((error: unknown) => {
+    resolveJoinTarget(text, defaultPort).catch((error: unknown) => {
       failures.push(asOperatorError(error).message);
       return [];
     }),
@@ -96,11 +96,11 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
  * Resolves one address to its targets. A name that starts with `_` or `dnssrv+` is resolved through
  * SRV records. Throws {@link OperatorError} if resolution fails.
  */
-export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
+export function resolveJoinTarget(text: string, defaultPort: number): Promise<Address[]> {
   return withErrorPrefixAsync(`Failed to resolve ${text}`, async () => {
     const service = parseSrvName(text);
     if (service !== undefined) return await resolveService(service);
-    const { host, port } = parseTarget(text, defaultPort);
+    const { host, port } = parseJoinTarget(text, defaultPort);
     const ip = parseIp(host);
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((resolvedIp) => ({ ip: resolvedIp, port }));
@@ -135,7 +135,7 @@ async function resolveService(service: string): Promise<Address[]> {
  * Parses `[name/]host[:port]` and discards the name. Unlike in `-bind`, an IPv6 address does not
  * need brackets.
  */
-export function parseTarget(text: string, defaultPort: number) {
+export function parseJoinTarget(text: string, defaultPort: number) {
   if (parseSeedCommand(text) !== undefined) {
     throw new OperatorError("exec= addresses are only supported by the agent's -retry-join option");
   }
@@ -159,7 +159,7 @@ export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Add
     const host = text.slice(text.indexOf("/") + 1);
     // Parsing also fails for a seed with an explicit port, which needs no warning.
     const seedIp = parseIp(host === "localhost" ? "127.0.0.1" : host);
-    if (seedIp === undefined || !(isLoopback(seedIp) || isSameIp(seedIp, ip))) return [];
+    if (seedIp === undefined || !(isLoopbackIp(seedIp) || isSameIp(seedIp, ip))) return [];
     const suggestion = formatHostPort(host, defaultGossipPort);
     return [
       `Warning: seed ${text} is this agent's own address, because a seed without a port uses this agent's port (${port}). Did you mean ${suggestion}?`,

@@ -96,7 +96,7 @@ function describeLookupError(code: string): string {
 }
 
 /** Adapts {@link lookupHost} to the `lookup` option of `net.connect`. */
-export const socketLookup: LookupFunction = (host, { all }, done) => {
+export const lookupForSocket: LookupFunction = (host, { all }, done) => {
   lookupHost(host).then(
     (ips) => {
       const results = ips.map((ip) => ({ address: formatIp(ip), family: ip.length === 4 ? 4 : 6 }));

@@ -3,8 +3,8 @@ import type { Address } from "../../base/address.js";
 import { getErrorMessage } from "../../base/errors.js";
 import type { Component } from "../component.js";
 import type { LogRouter } from "../log/logs.js";
-import type { FindMembers } from "./join-targets.js";
-import type { Discovery } from "./mdns.js";
+import type { MemberFinder } from "./join-targets.js";
+import type { MdnsDiscovery } from "./mdns.js";
 
 /** The settings that configure mDNS discovery. */
 interface DiscoverySettings {
@@ -28,7 +28,7 @@ export interface MdnsComponentDeps {
  */
 export class MdnsComponent implements Component {
   readonly #deps: MdnsComponentDeps;
-  #discovery: Discovery | undefined;
+  #discovery: MdnsDiscovery | undefined;
   #hasLeft = false;
 
   constructor(deps: MdnsComponentDeps) {
@@ -39,7 +39,7 @@ export class MdnsComponent implements Component {
    * A function that queries the agent's current network for members, or undefined if discovery is
    * not running.
    */
-  get find(): FindMembers | undefined {
+  get find(): MemberFinder | undefined {
     return this.#discovery && (async () => (await this.#discovery?.find()) ?? []);
   }
 

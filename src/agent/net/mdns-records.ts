@@ -35,7 +35,7 @@ export function getMdnsServiceName(cluster: string): string {
   );
 }
 
-export interface Announcement {
+export interface MdnsAnnouncement {
   readonly cluster: string;
   readonly nodeName: string;
   readonly hostName: string;
@@ -46,7 +46,7 @@ export interface Announcement {
  * Creates a function that returns this member's records for an mDNS question, or none if the
  * question is unrelated. The records are the same as Serf's.
  */
-export function createMdnsResponder({ advertised, cluster, hostName, nodeName }: Announcement) {
+export function createMdnsResponder({ advertised, cluster, hostName, nodeName }: MdnsAnnouncement) {
   const service = getMdnsServiceName(cluster);
   const name = `${toInstanceName(nodeName)}.${service}`;
   const data = toUnmappedIp(advertised.ip);
@@ -60,16 +60,16 @@ export function createMdnsResponder({ advertised, cluster, hostName, nodeName }:
     name: queriedName,
     type,
   }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] => {
-    const isWanted = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
+    const matchesType = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
     switch (normalizeName(queriedName)) {
       case normalizeName(service):
-        return isWanted(pointer) ? [pointer, server, address, text] : [];
+        return matchesType(pointer) ? [pointer, server, address, text] : [];
       case normalizeName(serviceEnumerationName):
-        return [enumeration].filter(isWanted);
+        return [enumeration].filter(matchesType);
       case normalizeName(name):
-        return type === "SRV" ? [server, address] : [server, address, text].filter(isWanted);
+        return type === "SRV" ? [server, address] : [server, address, text].filter(matchesType);
       case normalizeName(hostName):
-        return [address].filter(isWanted);
+        return [address].filter(matchesType);
       default:
         return [];
     }
@@ -77,7 +77,7 @@ export function createMdnsResponder({ advertised, cluster, hostName, nodeName }:
 }
 
 /** Extracts the peer addresses for a service from the records of one packet. */
-export function extractPeers(records: readonly DnsRecord[], service: string): Address[] {
+export function extractMdnsPeers(records: readonly DnsRecord[], service: string): Address[] {
   const suffix = `.${normalizeName(service)}`;
   const hosts = new Map<string, Bytes>();
   for (const { data, name, type } of records) {

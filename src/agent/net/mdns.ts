@@ -16,12 +16,12 @@ import {
   writeDnsMessage,
 } from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import type { FindMembers } from "./join-targets.js";
+import type { MemberFinder } from "./join-targets.js";
 import {
-  type Announcement,
   createMdnsResponder,
-  extractPeers,
+  extractMdnsPeers,
   getMdnsServiceName,
+  type MdnsAnnouncement,
 } from "./mdns-records.js";
 
 /** How long to wait for responses. Later responses are included in the next poll. */
@@ -49,7 +49,7 @@ interface MulticastLink {
   readonly interface: string | undefined;
 }
 
-interface DiscoveryOptions extends Announcement {
+interface DiscoveryOptions extends MdnsAnnouncement {
   /** Logger for the `agent.mdns` component. */
   readonly log: StructuredLogger;
   /** The interface name, or an empty string for all interfaces. */
@@ -72,7 +72,7 @@ type RecordsListener = (records: readonly DnsRecord[]) => void;
  */
 type SendQuery = (service: string, onRecords: RecordsListener) => Promise<void>;
 
-export type Discovery = Awaited<ReturnType<typeof startDiscovery>>;
+export type MdnsDiscovery = Awaited<ReturnType<typeof startDiscovery>>;
 
 /**
  * Starts answering mDNS queries. Returns `find`, which discovers the cluster's members, and
@@ -116,16 +116,16 @@ export async function startDiscovery(options: DiscoveryOptions) {
  * whereas gossipd treats it like any other seed.
  */
 export function createPeerFinder(
-  { advertised, cluster }: Announcement,
+  { advertised, cluster }: MdnsAnnouncement,
   sendQuery: SendQuery,
-): FindMembers {
+): MemberFinder {
   const service = getMdnsServiceName(cluster);
-  const found = new Map<string, Address>();
+  const discovered = new Map<string, Address>();
   const onRecords: RecordsListener = (records) => {
-    for (const address of extractPeers(records, service)) {
+    for (const address of extractMdnsPeers(records, service)) {
       // Ignore the agent's own response.
-      if (isSameAddress(address, advertised) || found.size >= maxPeers) continue;
-      found.set(formatAddress(address), address);
+      if (isSameAddress(address, advertised) || discovered.size >= maxPeers) continue;
+      discovered.set(formatAddress(address), address);
     }
   };
   return async () => {
@@ -133,8 +133,8 @@ export function createPeerFinder(
       throw new OperatorError(`Failed to poll for new hosts: ${describeSystemError(error)}`);
     });
     await sleep(responseTimeout);
-    const targets = [...found.values()];
-    found.clear();
+    const targets = [...discovered.values()];
+    discovered.clear();
     return targets;
   };
 }

@@ -8,7 +8,7 @@ import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Component } from "../component.js";
 import { getHostAddresses } from "./interfaces.js";
-import type { ProbedPath } from "./reach-probe.js";
+import type { PathProbeResult } from "./reach-probe.js";
 
 /**
  * Number of consecutive probes that must succeed only over TCP before the network path is
@@ -57,16 +57,16 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
   const stop = history.subscribe(onEntry);
   return { stop };
 
-  function onEntry({ at, deed }: EventHistoryEntry): void {
-    if (deed.kind !== "probe" || deed.outcome !== "tcp" || isDiagnosing) return;
-    const streak = getOrCreateStreak(deed.node, at);
+  function onEntry({ at, deed: event }: EventHistoryEntry): void {
+    if (event.kind !== "probe" || event.outcome !== "tcp" || isDiagnosing) return;
+    const streak = getOrCreateStreak(event.node, at);
     streak.count += 1;
-    if (deed.heard === true) streak.receivedUdp = true;
+    if (event.heard === true) streak.receivedUdp = true;
     if (streak.count < tcpOnlyThreshold) return;
-    streaks.delete(deed.node);
+    streaks.delete(event.node);
     diagnosisCount += 1;
     if (diagnosisCount >= maxDiagnoses) stop();
-    void diagnose(deed.node, streak.receivedUdp);
+    void diagnose(event.node, streak.receivedUdp);
   }
 
   function getOrCreateStreak(node: string, at: WallTime): TcpOnlyStreak {
@@ -86,7 +86,7 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
     try {
       const path = await probe(address, files.keyring);
       const advertised = serf.local.address;
-      const problem = diagnosePath({
+      const problem = diagnoseNetworkPath({
         ...path,
         member,
         advertised,
@@ -110,12 +110,14 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
 
 /** Probes the network path to `address`, loading the probe module on first use. */
 export async function probePathLazily(address: Address, keyring: Keyring | undefined) {
-  const { probePath, probeTimeout } = await lazyImport(() => import("./reach-probe.js"));
-  return await probePath({ address, keyring, timeout: probeTimeout });
+  const { probePath, reachabilityProbeTimeout } = await lazyImport(
+    () => import("./reach-probe.js"),
+  );
+  return await probePath({ address, keyring, timeout: reachabilityProbeTimeout });
 }
 
 /** The results of probing the path to a member that only acks over TCP. */
-export interface PathFindings extends ProbedPath {
+export interface PathProbeFindings extends PathProbeResult {
   readonly member: string;
   /** The local node's advertised address. */
   readonly advertised: Address;
@@ -129,16 +131,16 @@ export interface PathFindings extends ProbedPath {
  * Returns a log record with the likely cause and its fix, or undefined if the findings show no
  * problem.
  */
-export function diagnosePath(
-  findings: PathFindings,
+export function diagnoseNetworkPath(
+  findings: PathProbeFindings,
 ): { message: string; fields: LogFields } | undefined {
   const { receivedUdp, member, reach } = findings;
   const advertised = formatAddress(findings.advertised);
   if (reach.tcp !== "answers") return undefined;
-  const seen = findings.seenAs;
-  if (seen !== undefined && !isSameIp(seen, findings.advertised.ip)) {
-    const fields = { member, advertised, seenAs: formatIp(seen) };
-    const isLocal = findings.localIps.some((ip) => isSameIp(ip, seen));
+  const observedIp = findings.seenAs;
+  if (observedIp !== undefined && !isSameIp(observedIp, findings.advertised.ip)) {
+    const fields = { member, advertised, seenAs: formatIp(observedIp) };
+    const isLocal = findings.localIps.some((ip) => isSameIp(ip, observedIp));
     return { fields, message: isLocal ? wrongAddressMessage : natMessage };
   }
   if (reach.udp === "answers") {

@@ -15,7 +15,7 @@ import { StreamReader, sealStream } from "../../wire/stream.js";
 import type { PingMessage } from "../../wire/swim-messages.js";
 import { generateNonce } from "./entropy.js";
 
-export interface ReachProbe {
+export interface ReachabilityProbeOptions {
   readonly address: Address;
   /** The keyring, or undefined if encryption is disabled. */
   readonly keyring: Keyring | undefined;
@@ -24,7 +24,7 @@ export interface ReachProbe {
 }
 
 /** Ping timeout, kept short because an operator is waiting for the result. */
-export const probeTimeout: Millis = 900;
+export const reachabilityProbeTimeout: Millis = 900;
 
 /** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
 const udpAttempts = 3;
@@ -32,7 +32,7 @@ const udpAttempts = 3;
 const label = "";
 
 /** The result of probing the path to a member. */
-export interface ProbedPath {
+export interface PathProbeResult {
   readonly reach: Reachability;
   /**
    * This host's IP address as seen by the member. Undefined if the member did not report it, which
@@ -45,21 +45,25 @@ export interface ProbedPath {
  * Pings a gossip address over TCP and UDP from fresh sockets, to test whether it is reachable from
  * this host. Serf agents also respond to these pings.
  */
-export async function probeReach(probe: ReachProbe): Promise<Reachability> {
+export async function probeReachability(probe: ReachabilityProbeOptions): Promise<Reachability> {
   return (await probePath(probe)).reach;
 }
 
 /**
  * Like {@link probeReachability}, but also returns this host's IP address as seen by the member.
  */
-export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
+export async function probePath(probe: ReachabilityProbeOptions): Promise<PathProbeResult> {
   const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
 }
 
-type TcpPingResult = Pick<Reachability, "tcp"> & Pick<ProbedPath, "seenAs">;
+type TcpPingResult = Pick<Reachability, "tcp"> & Pick<PathProbeResult, "seenAs">;
 
-function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpPingResult> {
+function pingOverTcp({
+  address,
+  keyring,
+  timeout,
+}: ReachabilityProbeOptions): Promise<TcpPingResult> {
   return new Promise((resolve) => {
     const streamOptions = { keyring, label, isInitiator: true };
     const reader = new StreamReader(streamOptions);
@@ -99,7 +103,11 @@ function parseAckAddress(payload: Bytes | undefined): Bytes | undefined {
 }
 
 /** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
-function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<PingOutcome> {
+function pingOverUdp({
+  address,
+  keyring,
+  timeout,
+}: ReachabilityProbeOptions): Promise<PingOutcome> {
   return new Promise((resolve) => {
     const ip = toUnmappedIp(address.ip);
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");

@@ -5,8 +5,8 @@ import { tryConnect } from "../../system/listening-sockets.js";
 import { raceTimeout } from "../../system/timers.js";
 import { defaultGossipPort } from "./addresses.js";
 import { getHostAddresses } from "./interfaces.js";
-import { isRoutable } from "./ip-ranges.js";
-import { resolveTargets } from "./join-targets.js";
+import { isRoutableIp } from "./ip-ranges.js";
+import { resolveJoinTargets } from "./join-targets.js";
 
 /**
  * How long to retry seed names that do not resolve yet, such as those of containers that start
@@ -24,7 +24,7 @@ const connectTimeout: Millis = seconds(1);
 const maxTargets = 16;
 
 /** The network operations needed to choose a source address. Tests inject a fake. */
-export type RouteFinder = typeof systemRoutes;
+export type RouteFinder = typeof systemRouteFinder;
 
 /**
  * On a multi-homed host, returns the source address of the route to the seeds, which is where peers
@@ -34,11 +34,11 @@ export type RouteFinder = typeof systemRoutes;
  * This only consults the routing table. Seeds are contacted only if their routes have different
  * source addresses.
  */
-export async function findAddressForSeeds(
+export async function findSourceAddressForSeeds(
   seeds: readonly string[],
-  finder: RouteFinder = systemRoutes,
+  finder: RouteFinder = systemRouteFinder,
 ): Promise<Bytes | undefined> {
-  const usable = finder.hostAddresses().filter(isRoutable);
+  const usable = finder.hostAddresses().filter(isRoutableIp);
   if (seeds.length === 0 || usable.length < 2) return undefined;
   return await findSourceAddress(
     await resolveSeedsWithRetry(seeds, finder, isMultiHomed(usable)),
@@ -60,7 +60,7 @@ export async function findSourceAddress(
       .map(async (to) => ({ to, source: await finder.getSourceAddress(to) })),
   );
   const usable = routes.flatMap(({ source, to }) =>
-    source && isRoutable(source) ? { source, to } : [],
+    source && isRoutableIp(source) ? { source, to } : [],
   );
   const [first] = usable;
   if (first === undefined) return undefined;
@@ -97,22 +97,25 @@ async function resolveSeedsWithRetry(
 ): Promise<readonly Address[]> {
   const deadline = now() + seedLookupTimeout;
   for (;;) {
-    const found = await resolveSeeds(seeds, deadline - now());
-    if (found.length > 0 || !shouldRetry || now() + lookupRetryDelay >= deadline) {
-      return [...found.filter(({ ip }) => isIpv4(ip)), ...found.filter(({ ip }) => !isIpv4(ip))];
+    const resolved = await resolveSeeds(seeds, deadline - now());
+    if (resolved.length > 0 || !shouldRetry || now() + lookupRetryDelay >= deadline) {
+      return [
+        ...resolved.filter(({ ip }) => isIpv4(ip)),
+        ...resolved.filter(({ ip }) => !isIpv4(ip)),
+      ];
     }
     await wait(lookupRetryDelay);
   }
 }
 
-export const systemRoutes = {
+export const systemRouteFinder = {
   now: (): Instant => performance.now(),
   wait: (time: Millis): Promise<void> => new Promise((resolve) => setTimeout(resolve, time)),
   hostAddresses: getHostAddresses,
   /** Resolves the seeds once. Returns an empty list on timeout. */
   resolveSeeds: async (seeds: readonly string[], timeout: Millis): Promise<readonly Address[]> => {
-    const found = await raceTimeout(timeout, resolveTargets(seeds, defaultGossipPort));
-    return found?.targets ?? [];
+    const resolved = await raceTimeout(timeout, resolveJoinTargets(seeds, defaultGossipPort));
+    return resolved?.targets ?? [];
   },
   /** Returns the local source address of the route to `to`, or undefined if there is no route. */
   getSourceAddress: (to: Address): Promise<Bytes | undefined> =>

@@ -10,12 +10,12 @@ import { Subprocess } from "../../system/child.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { AddressMonitor } from "./address-monitor.js";
-import type { Driver } from "./driver.js";
+import type { SerfDriver } from "./driver.js";
 import {
-  type FindMembers,
+  type MemberFinder,
   parseSeedCommand,
-  resolveTarget,
-  resolveTargets,
+  resolveJoinTarget,
+  resolveJoinTargets,
 } from "./join-targets.js";
 import type { MdnsComponent } from "./mdns-component.js";
 
@@ -29,10 +29,10 @@ interface SeedSettings {
   readonly replayOnJoin: boolean;
 }
 
-export interface SeedDeps {
+export interface SeedDiscoveryDeps {
   readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "joinSeeds">;
-  readonly driver: Pick<Driver, "dispatch">;
+  readonly driver: Pick<SerfDriver, "dispatch">;
   readonly liveSettings: { readonly settings: SeedSettings };
   /** Provides the bound port, which is the default for seeds that do not specify one. */
   readonly addressMonitor: Pick<AddressMonitor, "bound">;
@@ -56,28 +56,28 @@ const maxStderrBytes = 1_024;
  * Starts joining, and later rejoining, the seeds from `retry_join`, `start_join` and `discover`.
  * All sources are polled with the same backoff (see {@link SeedSource}).
  */
-export function startSeedDiscovery(context: SeedDeps): void {
+export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
   const { addressMonitor, driver, exit, liveSettings, log, mdns, recordContact, serf } = context;
   const { discover, retryJoin, startJoin } = liveSettings.settings;
   const { port } = addressMonitor.bound;
-  const createSource = (text: string, find: FindMembers): SeedSource => ({
+  const createSource = (text: string, find: MemberFinder): SeedSource => ({
     text,
     resolve: async (_now, done) => {
-      const found = await find().catch((error: unknown) => asOperatorError(error).message);
-      driver.dispatch((now) => done(now, found));
+      const result = await find().catch((error: unknown) => asOperatorError(error).message);
+      driver.dispatch((now) => done(now, result));
     },
   });
-  const awaited = retryJoin.map((text) =>
+  const required = retryJoin.map((text) =>
     createSource(text, () => resolveRetryJoinEntry(text, port)),
   );
-  const others = startJoin.map((text) => createSource(text, () => resolveTarget(text, port)));
-  if (mdns.find !== undefined) others.push(createSource(`mDNS cluster ${discover}`, mdns.find));
-  if (awaited.length + others.length === 0) return;
+  const optional = startJoin.map((text) => createSource(text, () => resolveJoinTarget(text, port)));
+  if (mdns.find !== undefined) optional.push(createSource(`mDNS cluster ${discover}`, mdns.find));
+  if (required.length + optional.length === 0) return;
   const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = liveSettings.settings;
   const onGiveUp = (): void => exit("failed", "could not reach any -retry-join address");
   const plan = {
-    required: awaited,
-    optional: others,
+    required,
+    optional,
     replay,
     interval,
     maxRetries: retryMaxAttempts,
@@ -92,8 +92,11 @@ export function startSeedDiscovery(context: SeedDeps): void {
  */
 export async function resolveRetryJoinEntry(text: string, defaultPort: number): Promise<Address[]> {
   const command = parseSeedCommand(text);
-  if (command === undefined) return await resolveTarget(text, defaultPort);
-  const { failures, targets } = await resolveTargets(await runSeedCommand(command), defaultPort);
+  if (command === undefined) return await resolveJoinTarget(text, defaultPort);
+  const { failures, targets } = await resolveJoinTargets(
+    await runSeedCommand(command),
+    defaultPort,
+  );
   if (targets.length === 0 && failures.length > 0) throw new OperatorError(failures.join("; "));
   return targets;
 }

@@ -11,7 +11,7 @@ import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from
 /** Number of ephemeral TCP ports to try until one is also free for UDP. */
 const maxBindAttempts = 10;
 
-export interface Sockets {
+export interface GossipSockets {
   readonly tcp: TcpStreams;
   readonly udp: UdpSocket;
 }
@@ -20,11 +20,11 @@ export interface Sockets {
  * Opens the TCP and UDP gossip sockets on the same port. Port 0 picks a port that is free for both.
  * Throws {@link OperatorError}.
  */
-export async function openSockets(
+export async function openGossipSockets(
   bind: Address,
   limits: TcpLimits,
   log: StructuredLogger,
-): Promise<Sockets> {
+): Promise<GossipSockets> {
   for (let attempt = 1; ; attempt += 1) {
     const tcp = await TcpStreams.listen(bind, limits, log);
     try {
@@ -39,7 +39,7 @@ export async function openSockets(
   }
 }
 
-export async function closeSockets({ tcp, udp }: Sockets): Promise<void> {
+export async function closeGossipSockets({ tcp, udp }: GossipSockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
 }
 

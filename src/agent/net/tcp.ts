@@ -9,7 +9,7 @@ import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
-import { isUnspecified } from "./ip-ranges.js";
+import { isUnspecifiedIp } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 
 /** Maximum time for a closed stream to flush its pending writes. */
@@ -95,7 +95,7 @@ export class TcpStreams {
     limits: TcpLimits,
     log: StructuredLogger,
   ): Promise<TcpStreams> {
-    const isWildcard = isUnspecified(address.ip);
+    const isWildcard = isUnspecifiedIp(address.ip);
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     const hosts =
       isWildcard && address.ip.length === 4 ? ["::", "0.0.0.0"] : [formatIp(address.ip)];

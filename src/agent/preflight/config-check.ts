@@ -7,29 +7,29 @@ import { validateUserEventSizeLimit } from "../../serf/user-events.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { wrapSystemError } from "../../system/system-errors.js";
-import { type Config, type ConfigInputs, loadConfig } from "../config/config.js";
-import { tryOrReport } from "../config/config-errors.js";
+import { type AgentConfig, type ConfigInputs, loadConfig } from "../config/config.js";
+import { tryOrReportError } from "../config/config-errors.js";
 import { parseDnsPlan } from "../config/dns-plan.js";
 import { loadLbConfig } from "../config/lb-config.js";
-import { type ConfigSource, describeSource, listSources } from "../config/merge.js";
+import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
 import { isRpcExposed } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tag-sources.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
-import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
+import { hasSnapshot, systemSnapshotDisk } from "../disk/snapshot-disk.js";
 import { parseLogFormat } from "../log/log-format.js";
-import { parseLevel, parseSyslogFacility } from "../log/log-levels.js";
+import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
 import { parseMetricServers } from "../metrics/metric-servers.js";
 import {
   parseHttpAddress,
-  resolveAdvertise,
   resolveAdvertisedAddress,
-  resolveBind,
+  resolveAdvertiseSpec,
+  resolveBindAddress,
   splitRpcAddress,
 } from "../net/addresses.js";
-import { parseSeedCommand, parseTarget } from "../net/join-targets.js";
-import { checkNodeName, checkProtocol, getProfileTiming } from "./plan.js";
+import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
+import { checkNodeName, checkProtocolVersion, getProfileTiming } from "./plan.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
@@ -39,7 +39,7 @@ interface SettingCheck {
   readonly run: (settings: Settings, warn: WarningCallback) => unknown;
 }
 
-function fieldCheck<Field extends keyof Settings>(
+function createFieldCheck<Field extends keyof Settings>(
   field: Field,
   run: (value: Settings[Field]) => unknown,
 ): SettingCheck {
@@ -47,31 +47,33 @@ function fieldCheck<Field extends keyof Settings>(
 }
 
 const checks: readonly SettingCheck[] = [
-  fieldCheck("logFormat", parseLogFormat),
-  fieldCheck("logLevel", parseLevel),
-  { fields: ["bind", "interface"], run: resolveBind },
-  fieldCheck("advertise", resolveAdvertise),
+  createFieldCheck("logFormat", parseLogFormat),
+  createFieldCheck("logLevel", parseLogLevel),
+  { fields: ["bind", "interface"], run: resolveBindAddress },
+  createFieldCheck("advertise", resolveAdvertiseSpec),
   { fields: ["bind", "interface", "advertise"], run: checkAdvertiseAddress },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
   { fields: ["profile"], run: getProfileTiming },
-  { fields: ["protocol"], run: checkProtocol },
+  { fields: ["protocol"], run: checkProtocolVersion },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: checkTagsFileConflict },
   { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
   { fields: ["tags", "tagsFile"], run: checkTagsSize },
-  fieldCheck("rpcAddr", splitRpcAddress),
-  fieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
+  createFieldCheck("rpcAddr", splitRpcAddress),
+  createFieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
   { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsPlan },
-  fieldCheck("statsdAddr", (statsdAddr) => parseMetricServers({ statsdAddr, statsiteAddr: "" })),
-  fieldCheck("statsiteAddr", (statsiteAddr) =>
+  createFieldCheck("statsdAddr", (statsdAddr) =>
+    parseMetricServers({ statsdAddr, statsiteAddr: "" }),
+  ),
+  createFieldCheck("statsiteAddr", (statsiteAddr) =>
     parseMetricServers({ statsdAddr: "", statsiteAddr }),
   ),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseReadinessChecks },
-  fieldCheck("restart", parseRestartPolicy),
-  fieldCheck("stopSignal", parseStopSignal),
-  fieldCheck("snapshotPath", checkSnapshotPath),
-  fieldCheck("userEventSizeLimit", validateUserEventSizeLimit),
+  createFieldCheck("restart", parseRestartPolicy),
+  createFieldCheck("stopSignal", parseStopSignal),
+  createFieldCheck("snapshotPath", checkSnapshotPath),
+  createFieldCheck("userEventSizeLimit", validateUserEventSizeLimit),
 ];
 
 /**
@@ -90,11 +92,11 @@ export async function checkConfig(inputs: ConfigInputs) {
     isKeyError = false,
   ): void => {
     if (errors.has(message)) return;
-    const sources = from.filter(({ kind }) => kind !== "default").map(describeSource);
+    const sources = from.filter(({ kind }) => kind !== "default").map(formatConfigSource);
     const line = sources.length === 0 ? message : `${message} (${sources.join(", ")})`;
     errors.set(message, {
       line,
-      file: sourceFile(from.find(({ kind }) => kind !== "default")),
+      file: getSourceFile(from.find(({ kind }) => kind !== "default")),
       isKeyError,
     });
   };
@@ -105,7 +107,7 @@ export async function checkConfig(inputs: ConfigInputs) {
     try {
       await run(config.settings, warn);
     } catch (error) {
-      const from = fields.flatMap((field) => listSources(config.origins[field]));
+      const from = fields.flatMap((field) => listConfigSources(config.origins[field]));
       onError(asOperatorError(error), from, run === loadKeyring);
     }
   }
@@ -114,12 +116,12 @@ export async function checkConfig(inputs: ConfigInputs) {
   } catch (error) {
     // These messages already name their source.
     for (const line of asOperatorError(error).message.split("\n")) {
-      errors.set(line, { line, file: lbConfigFile(config), isKeyError: false });
+      errors.set(line, { line, file: getLbConfigFile(config), isKeyError: false });
     }
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
-      tryOrReport(
+      tryOrReportError(
         onError,
         () => checkSeed(field, text),
         config.origins[field].slice(index, index + 1),
@@ -135,25 +137,25 @@ export async function checkConfig(inputs: ConfigInputs) {
   ];
   return {
     config: { ...config, warnings },
-    faults: [...errors.values()].map(({ line }) => line),
+    errorLines: [...errors.values()].map(({ line }) => line),
     problems: [...errors.values()],
     hasTrailingData: trailingData.size > 0,
   };
 }
 
-function sourceFile(source: ConfigSource | undefined): string | undefined {
+function getSourceFile(source: ConfigSource | undefined): string | undefined {
   return source?.kind === "file" ? source.name : undefined;
 }
 
 /** Returns the file that holds the load balancer's configuration, if there is one. */
-function lbConfigFile({ origins, settings }: Config): string | undefined {
-  if (settings.loadBalancer !== undefined) return sourceFile(origins.loadBalancer);
+function getLbConfigFile({ origins, settings }: AgentConfig): string | undefined {
+  if (settings.loadBalancer !== undefined) return getSourceFile(origins.loadBalancer);
   return existsSync(settings.lbFile) ? settings.lbFile : undefined;
 }
 
 async function checkAdvertiseAddress(settings: Settings): Promise<void> {
-  const { address } = await resolveBind(settings);
-  resolveAdvertisedAddress(await resolveAdvertise(settings.advertise), address);
+  const { address } = await resolveBindAddress(settings);
+  resolveAdvertisedAddress(await resolveAdvertiseSpec(settings.advertise), address);
 }
 
 function checkTagsSize({ protocol, tags, tagsFile }: Settings): void {
@@ -171,7 +173,7 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   wrapSystemError(`failed to open snapshot: open ${path}`, () => {
-    const exists = hasSnapshot(systemDisk, path);
+    const exists = hasSnapshot(systemSnapshotDisk, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
     if (exists) accessSync(path, constants.R_OK | constants.W_OK);
   });
@@ -179,5 +181,5 @@ function checkSnapshotPath(path: string): void {
 
 function checkSeed(field: "startJoin" | "retryJoin", text: string): void {
   if (field === "retryJoin" && parseSeedCommand(text)) return;
-  withErrorPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
+  withErrorPrefix(`Failed to resolve ${text}`, () => parseJoinTarget(text, 0));
 }

@@ -7,26 +7,26 @@ import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { type TimingProfile, timingProfiles } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
-import type { Config } from "../config/config.js";
+import type { AgentConfig } from "../config/config.js";
 import { type DnsPlan, parseDnsPlan } from "../config/dns-plan.js";
 import { loadLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
-import { keyringFromKey } from "../disk/keyring-file.js";
+import { createKeyringFromKey } from "../disk/keyring-file.js";
 import { type MetricServers, parseMetricServers } from "../metrics/metric-servers.js";
 import {
   type AdvertiseSpec,
   parseHttpAddress,
-  resolveAdvertise,
-  resolveBind,
+  resolveAdvertiseSpec,
+  resolveBindAddress,
 } from "../net/addresses.js";
 import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
-import { isUnspecified } from "../net/ip-ranges.js";
+import { isUnspecifiedIp } from "../net/ip-ranges.js";
 import { findSelfSeedWarnings } from "../net/join-targets.js";
-import { findAddressForSeeds } from "../net/route.js";
+import { findSourceAddressForSeeds } from "../net/route.js";
 
 /** The resolved configuration that the agent needs before it opens any socket or file. */
 export interface AgentPlan {
-  readonly config: Config;
+  readonly config: AgentConfig;
   /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
   readonly bind: Address;
   readonly advertise: AdvertiseSpec;
@@ -34,12 +34,12 @@ export interface AgentPlan {
    * Name of the interface whose current address the agent binds to. Undefined unless the bind
    * address was taken from `-iface`.
    */
-  readonly boundTo: string | undefined;
+  readonly boundInterface: string | undefined;
   /**
    * Whether the agent selects its advertise address automatically, because the operator set neither
    * an advertise nor a bind address.
    */
-  readonly choosesAddress: boolean;
+  readonly autoSelectsAddress: boolean;
   /** The protocol timing of the configured profile. */
   readonly timing: TimingProfile;
   readonly metricServers: MetricServers;
@@ -56,19 +56,22 @@ export interface AgentPlan {
 }
 
 /** Resolves addresses and runs Serf's startup validations. Throws {@link OperatorError}. */
-export async function planAgent(config: Config, warn?: WarningCallback): Promise<AgentPlan> {
+export async function createAgentPlan(
+  config: AgentConfig,
+  warn?: WarningCallback,
+): Promise<AgentPlan> {
   const { settings } = config;
-  const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
-  const advertise = await resolveAdvertise(settings.advertise);
+  const { address: bind, interfaceName: boundTo, notice } = await resolveBindAddress(settings);
+  const advertise = await resolveAdvertiseSpec(settings.advertise);
   const seeds = [...settings.startJoin, ...settings.retryJoin];
   // If neither the bind nor the advertise address is set, advertise the source address of the route
   // to the seeds.
-  const isAddressUnset = advertise.ip === undefined && isUnspecified(bind.ip);
-  const source = isAddressUnset ? await findAddressForSeeds(seeds) : undefined;
+  const isAddressUnset = advertise.ip === undefined && isUnspecifiedIp(bind.ip);
+  const source = isAddressUnset ? await findSourceAddressForSeeds(seeds) : undefined;
   const routeNotice =
     source && `Advertising '${formatIp(source)}', the source address of the route to the seeds`;
   // Validate `-encrypt` early. The keyring itself is loaded later.
-  keyringFromKey(settings.encryptKey);
+  createKeyringFromKey(settings.encryptKey);
   const timing = getProfileTiming(settings);
   const warnings: string[] = [];
   // Serf silently ignores an invalid metrics address. We also start, but print a warning.
@@ -85,8 +88,8 @@ export async function planAgent(config: Config, warn?: WarningCallback): Promise
     bind,
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     advertise: source === undefined ? advertise : { ...advertise, ip: toMappedIp(source) },
-    boundTo,
-    choosesAddress: isAddressUnset || (advertise.ip === undefined && boundTo !== undefined),
+    boundInterface: boundTo,
+    autoSelectsAddress: isAddressUnset || (advertise.ip === undefined && boundTo !== undefined),
     timing,
     metricServers: servers,
     http,
@@ -119,7 +122,7 @@ export function buildSerfConfig(
   local: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
 ): SerfConfig {
   const { settings } = plan.config;
-  checkProtocol(settings);
+  checkProtocolVersion(settings);
   checkNodeName(settings);
   return {
     ...serfDefaults,
@@ -144,7 +147,7 @@ export function buildSerfConfig(
 }
 
 /** Throws {@link OperatorError} if the protocol version is not supported. */
-export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
+export function checkProtocolVersion({ protocol }: Pick<Settings, "protocol">): void {
   const { min, max } = supportedProtocols;
   if (protocol >= min && protocol <= max) return;
   const message = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;

@@ -2,13 +2,13 @@ import { getProgramName } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
-import { fieldFamilies, type MetricFamilies, type MetricFamily } from "./family.js";
+import { createFamiliesFromFields, type MetricFamilies, type MetricFamily } from "./family.js";
 
 /**
  * Process metrics under the standard Prometheus names. prom-client's default collectors would use
  * more memory than all other metrics together.
  */
-export const processFamilies: MetricFamilies = {
+export const processMetricFamilies: MetricFamilies = {
   "gossipd_build_info{version,node_version}": {
     help: "Constant 1, labelled with the gossipd and Node.js versions.",
     read: () => ({ [packageVersion]: { [process.versions.node]: 1 } }),
@@ -55,38 +55,41 @@ const maxScriptLength = 120;
  * Event handler metrics. The run duration histogram is in event-metrics.ts, because it is derived
  * from the event history.
  */
-export const handlerFamilies: MetricFamilies = {
+export const handlerMetricFamilies: MetricFamilies = {
   "gossipd_handler_runs_total{script}": {
     help: "Total number of completed event handler runs.",
-    read: perScript(({ counts }) => counts.runs),
+    read: createPerScriptReader(({ counts }) => counts.runs),
   },
   "gossipd_handler_failures_total{script}": {
     help: "Total number of failed event handler runs, including timeouts.",
-    read: perScript(({ counts }) => counts.failures),
+    read: createPerScriptReader(({ counts }) => counts.failures),
   },
   "gossipd_handler_timeouts_total{script}": {
     help: "Total number of event handler runs terminated for exceeding the handler timeout.",
-    read: perScript(({ counts }) => counts.timeouts),
+    read: createPerScriptReader(({ counts }) => counts.timeouts),
   },
   "gossipd_handler_retries_total{script}": {
     help: "Total number of event handler runs that retried a failed run.",
-    read: perScript(({ counts }) => counts.retries),
+    read: createPerScriptReader(({ counts }) => counts.retries),
   },
   "gossipd_handler_given_up_total{script}": {
     help: "Total number of events abandoned after a handler exhausted its retries.",
-    read: perScript(({ counts }) => counts.givenUp),
+    read: createPerScriptReader(({ counts }) => counts.givenUp),
   },
   "gossipd_handler_waiting{script}": {
     help: "Number of member changes, user events and queries queued for the handler.",
-    read: perScript(({ waiting }) => waiting),
+    read: createPerScriptReader(({ waiting }) => waiting),
   },
   "gossipd_handler_running{script}": {
     help: "Whether the handler is currently running (1) or not (0).",
-    read: perScript(({ running }) => Number(running !== null)),
+    read: createPerScriptReader(({ running }) => Number(running !== null)),
   },
   "gossipd_handler_failing{script}": {
     help: "Whether the handler's most recent run failed (1) or not (0).",
-    read: perScript(({ lastRun }) => Number(lastRun !== null && lastRun.result !== "ok"), Math.max),
+    read: createPerScriptReader(
+      ({ lastRun }) => Number(lastRun !== null && lastRun.result !== "ok"),
+      Math.max,
+    ),
   },
   "gossipd_handler_events_lost_total{reason}": {
     help: "Total number of events not delivered to a handler because its queue was full (dropped) or the query deadline had passed (expired).",
@@ -108,7 +111,7 @@ export function toScriptLabel(program: string): string {
  * Creates a reader with one value per script. `combine` merges handlers that share a label, such as
  * the event and state handlers of one script.
  */
-function perScript(
+function createPerScriptReader(
   getValue: (handler: HandlerState) => number,
   combine = (a: number, b: number): number => a + b,
 ): MetricFamily["read"] {
@@ -123,7 +126,7 @@ function perScript(
 }
 
 /** Metrics for RPC, HTTP and DNS clients. */
-export const clientFamilies: MetricFamilies = {
+export const clientMetricFamilies: MetricFamilies = {
   gossipd_rpc_clients: {
     help: "Number of connected RPC clients.",
     read: ({ rpc }) => rpc.connections,
@@ -132,12 +135,12 @@ export const clientFamilies: MetricFamilies = {
     help: "Total number of RPC client connections, by result.",
     read: ({ rpc: { counters } }) => ({ accepted: counters.accepted, refused: counters.refused }),
   },
-  ...fieldFamilies(({ rpc }) => rpc.counters, {
+  ...createFamiliesFromFields(({ rpc }) => rpc.counters, {
     requests: "gossipd_rpc_requests_total Total number of RPC requests received.",
     droppedRecords:
       "gossipd_rpc_records_dropped_total Total number of stream records dropped because an RPC client was too slow.",
   }),
-  ...fieldFamilies(({ http }) => http?.stats, {
+  ...createFamiliesFromFields(({ http }) => http?.stats, {
     connections: "gossipd_http_clients Number of open HTTP connections.",
     streams: "gossipd_http_streams Number of open HTTP event streams.",
     streamsCut:
@@ -147,12 +150,12 @@ export const clientFamilies: MetricFamilies = {
   "gossipd_dns_answers_total{protocol,rcode}": {
     help: "Total number of DNS responses, by protocol and response code.",
     read: ({ dns }) =>
-      Array.from(dns.figures?.answers ?? [], ([key, value]) => {
+      Array.from(dns.stats?.answers ?? [], ([key, value]) => {
         const [protocol = "", rcode = ""] = key.split(" ");
         return [protocol, { [rcode]: value }];
       }),
   },
-  ...fieldFamilies(({ dns }) => dns.figures, {
+  ...createFamiliesFromFields(({ dns }) => dns.stats, {
     truncated:
       "gossipd_dns_truncated_total Total number of DNS responses that omitted members because of the message size limit.",
     dropped:

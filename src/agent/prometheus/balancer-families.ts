@@ -8,8 +8,8 @@ import {
 } from "../../lb/report/status.js";
 import {
   countByLabel,
-  familiesPerItem,
-  fieldFamilies,
+  createFamiliesFromFields,
+  createFamiliesPerItem,
   type MetricFamilies,
   type MetricSource,
 } from "./family.js";
@@ -23,7 +23,7 @@ const maxPools = 100;
 /**
  * The states of a server in the proxy. `down` means that the proxy's own health check is failing.
  */
-const servedStates = ["ready", "drain", "maint", "down"] as const;
+const liveStates = ["ready", "drain", "maint", "down"] as const;
 
 const poolFamilies: MetricFamilies<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
@@ -36,7 +36,7 @@ const poolFamilies: MetricFamilies<PoolStatus> = {
   },
   "gossipd_balancer_servers_served{state}": {
     help: "Number of servers in the pool as reported by the running proxy, by state.",
-    read: ({ servers }) => countByLabel(servedStates, servers, servedState),
+    read: ({ servers }) => countByLabel(liveStates, servers, getLiveState),
   },
   gossipd_balancer_servers_missing: {
     help: "Number of servers that should be receiving traffic but are not.",
@@ -66,7 +66,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     read: ({ condition }) =>
       balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
-  ...fieldFamilies(({ counters }: BalancerStatus) => counters, {
+  ...createFamiliesFromFields(({ counters }: BalancerStatus) => counters, {
     passes:
       "gossipd_balancer_rounds_total Total number of reconciliations of the proxy with the cluster.",
     changes:
@@ -83,7 +83,11 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     drift:
       "gossipd_balancer_drift_total Total number of external changes to the proxy or its config file that were detected and repaired.",
   }),
-  ...familiesPerItem("pool", ({ pools }: BalancerStatus) => pools.slice(0, maxPools), poolFamilies),
+  ...createFamiliesPerItem(
+    "pool",
+    ({ pools }: BalancerStatus) => pools.slice(0, maxPools),
+    poolFamilies,
+  ),
   gossipd_balancer_waits: {
     help: "Number of conditions that the load balancer is waiting on, such as in-flight requests on a draining server.",
     read: ({ waits }) => waits.length,
@@ -127,13 +131,13 @@ const virtualIpFamilies: MetricFamilies<VirtualIpStatus> = {
 };
 
 /** Load balancer metrics: desired state, live state and reconciliation activity. */
-export const balancerFamilies: MetricFamilies = {
-  ...familiesPerItem(
+export const balancerMetricFamilies: MetricFamilies = {
+  ...createFamiliesPerItem(
     "balancer",
     ({ lbComponent }: MetricSource) => lbComponent.status?.balancers ?? [],
     perBalancerFamilies,
   ),
-  ...familiesPerItem("address", listVirtualIps, virtualIpFamilies),
+  ...createFamiliesPerItem("address", listVirtualIps, virtualIpFamilies),
 };
 
 function listVirtualIps({ lbComponent }: MetricSource): (VirtualIpStatus & { name: string })[] {
@@ -145,11 +149,11 @@ function isInSync({ applied, ok, version }: BalancerStatus): boolean {
   return ok && version !== null && applied === version;
 }
 
-function servedState({ served }: ServerStatus): (typeof servedStates)[number] | undefined {
+function getLiveState({ served }: ServerStatus): (typeof liveStates)[number] | undefined {
   if (served === null) return undefined;
   return served.state === "ready" && !served.up ? "down" : served.state;
 }
 
 function isMissing(server: ServerStatus): boolean {
-  return server.desired?.admission === "ready" && servedState(server) !== "ready";
+  return server.desired?.admission === "ready" && getLiveState(server) !== "ready";
 }

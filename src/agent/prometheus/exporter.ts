@@ -2,8 +2,12 @@ import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
 import type { HttpHost } from "../../http/host.js";
-import { clientFamilies, handlerFamilies, processFamilies } from "./agent-families.js";
-import { balancerFamilies } from "./balancer-families.js";
+import {
+  clientMetricFamilies,
+  handlerMetricFamilies,
+  processMetricFamilies,
+} from "./agent-families.js";
+import { balancerMetricFamilies } from "./balancer-families.js";
 import { registerEventMetrics } from "./event-metrics.js";
 import {
   type MetricFamilies,
@@ -11,14 +15,14 @@ import {
   type MetricValue,
   parseMetricKey,
 } from "./family.js";
-import { gossipFamilies } from "./gossip-families.js";
+import { gossipMetricFamilies } from "./gossip-families.js";
 
 const families: MetricFamilies = {
-  ...processFamilies,
-  ...gossipFamilies,
-  ...handlerFamilies,
-  ...clientFamilies,
-  ...balancerFamilies,
+  ...processMetricFamilies,
+  ...gossipMetricFamilies,
+  ...handlerMetricFamilies,
+  ...clientMetricFamilies,
+  ...balancerMetricFamilies,
 };
 
 /**

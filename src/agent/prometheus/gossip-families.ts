@@ -1,9 +1,14 @@
 import type { TrafficCounter, TrafficStats } from "../../swim/counters.js";
-import { countByLabel, fieldFamilies, type MetricFamilies, type MetricValue } from "./family.js";
+import {
+  countByLabel,
+  createFamiliesFromFields,
+  type MetricFamilies,
+  type MetricValue,
+} from "./family.js";
 
 const statuses = ["alive", "leaving", "left", "failed"] as const;
 
-export const gossipFamilies: MetricFamilies = {
+export const gossipMetricFamilies: MetricFamilies = {
   // Membership and local health.
   "gossipd_members{status}": {
     help: "Number of known members, including the local member, by status.",
@@ -24,23 +29,23 @@ export const gossipFamilies: MetricFamilies = {
       flap: counters.flaps,
     }),
   },
-  ...fieldFamilies(({ joinState }) => joinState, {
+  ...createFamiliesFromFields(({ joinState }) => joinState, {
     hasJoined:
       "gossipd_joined Whether the agent has joined the cluster or has no seeds to join (1), or is still trying to join (0).",
     isSettled:
       "gossipd_settled Whether membership is stable (1) or not (0). Stable means joined, with no suspects and no changes for two seconds.",
   }),
-  ...fieldFamilies(({ now, serf }) => serf.health(now()), {
+  ...createFamiliesFromFields(({ now, serf }) => serf.health(now()), {
     isolated:
       "gossipd_isolated Whether the agent expects other members but cannot reach any of them (1) or not (0).",
     awareness:
       "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 8 (most degraded).",
   }),
-  ...fieldFamilies(({ serf }) => serf.swimCounters, {
+  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
     conflicts:
       "gossipd_name_conflicts_total Total number of conflicts in which a member's name was claimed from a different address.",
   }),
-  ...fieldFamilies(({ serf }) => serf.counters, {
+  ...createFamiliesFromFields(({ serf }) => serf.counters, {
     membersRefused:
       "gossipd_members_refused_total Total number of new members rejected because the member table was full.",
   }),
@@ -55,7 +60,7 @@ export const gossipFamilies: MetricFamilies = {
       dead: counters.deadClaims,
     }),
   },
-  ...fieldFamilies(({ serf }) => serf.swimCounters, {
+  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
     claimsRefused:
       "gossipd_claims_refused_total Total number of membership updates rejected because they were invalid or the member table was full.",
     probes: "gossipd_probes_total Total number of probes started.",
@@ -76,11 +81,11 @@ export const gossipFamilies: MetricFamilies = {
   // Network traffic and broadcast queues.
   "gossipd_packets_total{direction,kind}": {
     help: "Total number of UDP gossip packets, by direction and the kind of their first message.",
-    read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "count"),
+    read: ({ serf }) => readByKind(getPacketTraffic(serf.swimCounters.traffic), "count"),
   },
   "gossipd_packet_bytes_total{direction,kind}": {
     help: "Total size of UDP gossip packets in bytes, excluding IP and UDP headers.",
-    read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "bytes"),
+    read: ({ serf }) => readByKind(getPacketTraffic(serf.swimCounters.traffic), "bytes"),
   },
   gossipd_packet_send_errors_total: {
     help: "Total number of UDP packets that could not be sent because of a local error.",
@@ -113,11 +118,11 @@ export const gossipFamilies: MetricFamilies = {
   },
   "gossipd_stream_messages_total{direction,kind}": {
     help: "Total number of complete gossip messages transferred over TCP, by direction and kind.",
-    read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "count"),
+    read: ({ serf }) => readByKind(serf.swimCounters.traffic.streamed, "count"),
   },
   "gossipd_stream_message_bytes_total{direction,kind}": {
     help: "Total size in bytes of complete gossip messages transferred over TCP, by direction and kind.",
-    read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "bytes"),
+    read: ({ serf }) => readByKind(serf.swimCounters.traffic.streamed, "bytes"),
   },
   "gossipd_queue_depth{queue}": {
     help: "Number of messages waiting to be broadcast, by queue.",
@@ -126,7 +131,7 @@ export const gossipFamilies: MetricFamilies = {
       return { claim: serf.queuedBroadcasts, event, intent, query };
     },
   },
-  ...fieldFamilies(({ serf }) => serf.swimCounters, {
+  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
     streamsRefused:
       "gossipd_streams_refused_total Total number of TCP gossip connections rejected or closed because of the connection limit.",
     pushPulls:
@@ -166,7 +171,7 @@ export const gossipFamilies: MetricFamilies = {
     help: "Total number of network coordinate updates rejected for an invalid coordinate or round-trip time.",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
-  ...fieldFamilies(({ serf }) => serf.counters, {
+  ...createFamiliesFromFields(({ serf }) => serf.counters, {
     userEvents: "gossipd_user_events_total Total number of user events delivered to this node.",
     queries: "gossipd_queries_total Total number of queries received by this node.",
     unsendable:
@@ -176,13 +181,13 @@ export const gossipFamilies: MetricFamilies = {
 
 type Directions = Record<"received" | "sent", Readonly<Record<string, TrafficCounter>>>;
 
-function packetTraffic({ received, sent }: TrafficStats): Directions {
+function getPacketTraffic({ received, sent }: TrafficStats): Directions {
   return { received, sent };
 }
 
-function byKind(directions: Directions, field: keyof TrafficCounter): MetricValue {
+function readByKind(directions: Directions, field: keyof TrafficCounter): MetricValue {
   return Object.entries(directions).map(([direction, kinds]) => [
     direction,
-    Object.entries(kinds).map(([kind, tally]) => [kind, tally[field]]),
+    Object.entries(kinds).map(([kind, counter]) => [kind, counter[field]]),
   ]);
 }

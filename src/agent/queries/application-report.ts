@@ -34,11 +34,13 @@ export function encodeApplicationReport(
   maxBytes: number,
 ): Bytes {
   const failures = findings.filter(({ result }) => result === "fail").map(truncateFinding);
-  const encode = (faults: readonly ApplicationProblem[]): Bytes =>
-    encodeText(JSON.stringify({ ...response, application: { count: failures.length, faults } }));
+  const encode = (problems: readonly ApplicationProblem[]): Bytes =>
+    encodeText(
+      JSON.stringify({ ...response, application: { count: failures.length, faults: problems } }),
+    );
   const [first, ...rest] = failures.slice(skip);
   if (first === undefined) return encode([]);
-  const variant = shorterVariants(first).find(
+  const variant = listShorterVariants(first).find(
     (candidate) => encode([candidate]).length <= maxBytes,
   );
   let best = encode(variant === undefined ? [] : [variant]);
@@ -50,10 +52,15 @@ export function encodeApplicationReport(
   return best;
 }
 
-function truncateFinding({ about, cause, found, remedy }: Finding): ApplicationProblem {
+function truncateFinding({
+  about,
+  cause,
+  found: observation,
+  remedy,
+}: Finding): ApplicationProblem {
   return {
     about: truncate(about),
-    found: truncate(found),
+    found: truncate(observation),
     cause: cause === null ? null : truncate(cause),
     // Drop long commands instead of truncating them, because a partial command is worse than none.
     remedy: remedy.filter((line) => line.length <= maxTextLength).slice(0, maxRemedies),
@@ -65,7 +72,7 @@ function truncate(text: string): string {
 }
 
 /** Returns progressively shorter variants of a finding. */
-function shorterVariants(finding: ApplicationProblem): readonly ApplicationProblem[] {
+function listShorterVariants(finding: ApplicationProblem): readonly ApplicationProblem[] {
   const withoutCause = { ...finding, cause: null };
   return [
     finding,

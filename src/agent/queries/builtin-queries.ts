@@ -30,7 +30,7 @@ export interface BuiltinQueryDeps {
  * consumed the query. Consumed queries are hidden from event handlers and streams, because a member
  * can respond only once.
  */
-export function builtinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent) => boolean {
+export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent) => boolean {
   const { lbComponent, log, peerQueries, self, tags } = deps;
   return (query) => {
     const handler = peerQueries.get(query.name);

@@ -14,10 +14,14 @@ import type { AgentSetup, ApplicationState } from "../../observe/setup.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { probePathLazily } from "../net/path-check.js";
-import { type Introspection, maxResponsePayloadBytes, type Responder } from "./introspection.js";
+import {
+  getMaxResponsePayloadBytes,
+  type Introspection,
+  type QueryResponderInfo,
+} from "./introspection.js";
 
 /** Dependencies for answering the doctor's reachability and application queries. */
-export interface DoctorQueryDeps extends Responder {
+export interface DoctorQueryDeps extends QueryResponderInfo {
   readonly members: () => readonly Member[];
   readonly keyring: Keyring | undefined;
   readonly setup: () => AgentSetup;
@@ -51,7 +55,7 @@ export function registerDoctorQueries(
   const { application, keyring, members, self, setup } = deps;
   let inFlight = 0;
   let cachedReport:
-    | { readonly at: number; readonly found: Promise<readonly Finding[]> }
+    | { readonly at: number; readonly findings: Promise<readonly Finding[]> }
     | undefined;
 
   topics.on("setup", setup);
@@ -61,19 +65,24 @@ export function registerDoctorQueries(
     return { reach: await probeMember(node) };
   });
   peerQueries.set(reachabilityQueryName, async (payload, from) => {
-    const request = parseReachRequest(payload);
+    const request = parseReachabilityRequest(payload);
     if (request === undefined || inFlight >= maxConcurrentQueries) return undefined;
     inFlight += 1;
     try {
       const { node, port, skip } = request;
-      const [reach, state] = await Promise.all([
+      const [reachability, state] = await Promise.all([
         node === undefined ? null : probeMember(node),
         port === undefined ? null : checkPort(port),
       ]);
       const alive = members().filter(({ status }) => status === "alive").length;
-      const response: ReachabilityResponse = { now: Date.now(), alive, reach, port: state };
+      const response: ReachabilityResponse = {
+        now: Date.now(),
+        alive,
+        reach: reachability,
+        port: state,
+      };
       if (skip === undefined) return encodeText(JSON.stringify(response));
-      return await encodeWithApplication(response, skip, maxResponsePayloadBytes(from, deps));
+      return await encodeWithApplication(response, skip, getMaxResponsePayloadBytes(from, deps));
     } finally {
       inFlight -= 1;
     }
@@ -98,10 +107,10 @@ export function registerDoctorQueries(
       const localMember = members().find(({ name }) => name === self);
       cachedReport = {
         at: performance.now(),
-        found: diagnoseApplication(state, localMember?.tags.get("port")),
+        findings: diagnoseApplication(state, localMember?.tags.get("port")),
       };
     }
-    const findings = (await cachedReport.found).slice(0, maxFindings);
+    const findings = (await cachedReport.findings).slice(0, maxFindings);
     return encodeApplicationReport(response, findings, skip, maxBytes);
   }
 }
@@ -117,7 +126,7 @@ async function checkPort(port: number): Promise<PortState> {
  * Parses a reachability request, or returns undefined if the payload is invalid. `skip` is the
  * number of application findings that the requester already has.
  */
-function parseReachRequest(payload: Bytes) {
+function parseReachabilityRequest(payload: Bytes) {
   if (payload.length > maxRequestBytes) return undefined;
   const value = tryParseJsonObject(decodeText(payload));
   if (value === undefined) return undefined;

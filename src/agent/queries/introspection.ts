@@ -11,7 +11,7 @@ import { encodeText } from "../../wire/text.js";
  */
 export interface Introspection {
   readonly history: EventHistory;
-  readonly topics: TopicRouter;
+  readonly topics: IntrospectionRouter;
   /**
    * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
    * passes such queries to its event handlers.
@@ -36,7 +36,7 @@ type TopicHandler<Name extends IntrospectionTopicName> = (
  * Routes introspection requests from the CLI and HTTP clients to the handler registered for their
  * topic.
  */
-export class TopicRouter {
+export class IntrospectionRouter {
   readonly #handlers = new Map<string, (params: object) => unknown>();
 
   /**
@@ -60,7 +60,7 @@ export class TopicRouter {
 
 export function createIntrospection(): Introspection {
   const history = new EventHistory(() => Date.now());
-  const topics = new TopicRouter();
+  const topics = new IntrospectionRouter();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
     if (node !== undefined && typeof node !== "string")
       throw new OperatorError('"node" must be a string');
@@ -73,7 +73,7 @@ export function createIntrospection(): Introspection {
 }
 
 /** The properties of the responding agent that determine how large a query response can be. */
-export interface Responder {
+export interface QueryResponderInfo {
   /** The local member's name. */
   readonly self: string;
   /** Maximum size of an encoded response in bytes (`query_response_size_limit`). */
@@ -87,9 +87,9 @@ export interface Responder {
 const overheadBytes = 160;
 
 /** Returns the maximum payload size of a response to `requester`. */
-export function maxResponsePayloadBytes(
+export function getMaxResponsePayloadBytes(
   requester: string,
-  { responseLimit, self }: Responder,
+  { responseLimit, self }: QueryResponderInfo,
 ): number {
   return responseLimit - overheadBytes - encodeText(self).length - encodeText(requester).length;
 }

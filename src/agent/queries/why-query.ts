@@ -10,9 +10,9 @@ import {
 import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-facts.js";
 import { compressJson } from "../../rpc/compressed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { maxResponsePayloadBytes, type Responder } from "./introspection.js";
+import { getMaxResponsePayloadBytes, type QueryResponderInfo } from "./introspection.js";
 
-export interface WhyQueryDeps extends Responder {
+export interface WhyQueryDeps extends QueryResponderInfo {
   readonly history: EventHistory;
   readonly wallClock: () => WallTime;
 }
@@ -39,10 +39,10 @@ export function handleWhyQuery(
   const { history, self, wallClock } = deps;
   const { node, page, within } = request;
   const now = wallClock();
-  const maxBytes = maxResponsePayloadBytes(from, deps);
-  const reach = Math.min(within, now - (history.since(0)[0]?.at ?? now));
+  const maxBytes = getMaxResponsePayloadBytes(from, deps);
+  const coveredPeriod = Math.min(within, now - (history.since(0)[0]?.at ?? now));
   const pack = (items: readonly WhyReportItem[], more: boolean): Bytes =>
-    compressJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
+    compressJson(encodeWhyResponse({ reach: coveredPeriod, more, items }, node, now), dictionary);
   const fits = (subset: readonly WhyReportItem[]): boolean => pack(subset, true).length <= maxBytes;
   if (!fits([])) return undefined;
   let remaining = selectWhyReportItems(node, self, history, now - within);

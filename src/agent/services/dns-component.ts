@@ -10,11 +10,17 @@ import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import type { Component } from "../component.js";
-import { type DnsPlan, parseDnsNaming, parseDnsPlan } from "../config/dns-plan.js";
+import { type DnsPlan, parseDnsNamingConfig, parseDnsPlan } from "../config/dns-plan.js";
 import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
 import type { DnsServer, DnsStats } from "../net/dns-server.js";
-import { isInRanges, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../net/ip-ranges.js";
+import {
+  isIpInRanges,
+  isLinkLocalIp,
+  isPrivateIp,
+  isPublicIp,
+  isUnspecifiedIp,
+} from "../net/ip-ranges.js";
 
 export interface DnsComponentDeps {
   /** Logger for the `agent.dns` component. */
@@ -39,7 +45,7 @@ export class DnsComponent implements Component {
   /** The running server and its configuration. Undefined if DNS is disabled. */
   #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
   /** Cached name index. It is built on the first query and invalidated when membership changes. */
-  #directory: DnsNameIndex | undefined;
+  #nameIndex: DnsNameIndex | undefined;
   /** The members that were alive when the name index was last built, by name. */
   #lastAlive: ReadonlyMap<string, LbMember> = new Map();
   /** Whether the name index was built while the local node was isolated. */
@@ -62,7 +68,7 @@ export class DnsComponent implements Component {
     for (const address of plan.addresses) {
       const ip = parseIp(address.host);
       this.addresses.push(await listener.server.listen(address));
-      if (ip !== undefined && isPublic(ip) && !isUnspecified(ip)) {
+      if (ip !== undefined && isPublicIp(ip) && !isUnspecifiedIp(ip)) {
         log.warn(
           { address: address.host },
           "DNS server is listening on a public address; check that dns_allow restricts its clients",
@@ -73,12 +79,12 @@ export class DnsComponent implements Component {
   }
 
   /** The DNS server's counters, or undefined if DNS is disabled. */
-  get figures(): DnsStats | undefined {
+  get stats(): DnsStats | undefined {
     return this.#listener?.server.stats;
   }
 
   onMembersChanged(): void {
-    this.#directory = undefined;
+    this.#nameIndex = undefined;
     this.#listener?.server.onMembersChanged();
   }
 
@@ -107,7 +113,7 @@ export class DnsComponent implements Component {
    */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
     const { explainResolution } = await lazyImport(() => import("../../dns/explain.js"));
-    const naming = this.#listener?.plan ?? (await parseDnsNaming(settings));
+    const naming = this.#listener?.plan ?? (await parseDnsNamingConfig(settings));
     return { ...explainResolution(naming, this.#buildView(), name), servers: this.addresses };
   }
 
@@ -115,13 +121,13 @@ export class DnsComponent implements Component {
     await this.#listener?.server.close();
   }
 
-  #buildZone({ domain, ttl, ...naming }: DnsPlan, DirectoryClass: typeof DnsNameIndex): DnsZone {
+  #buildZone({ domain, ttl, ...naming }: DnsPlan, NameIndexClass: typeof DnsNameIndex): DnsZone {
     const { isJoined, now, serf } = this.#deps;
     const isStale = this.#wasIsolated && !serf.health(now()).isolated;
-    if (isStale || !isJoined()) this.#directory = undefined;
+    if (isStale || !isJoined()) this.#nameIndex = undefined;
     if (isJoined())
-      this.#directory ??= new DirectoryClass({ domain, ...naming }, this.#buildView());
-    return { domain, ttl, directory: this.#directory, random: { next: Math.random } };
+      this.#nameIndex ??= new NameIndexClass({ domain, ...naming }, this.#buildView());
+    return { domain, ttl, directory: this.#nameIndex, random: { next: Math.random } };
   }
 
   /**
@@ -143,5 +149,5 @@ export class DnsComponent implements Component {
 }
 
 function isClientAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
-  return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isInRanges(allow, ip);
+  return allow.length === 0 ? isPrivateIp(ip) || isLinkLocalIp(ip) : isIpInRanges(allow, ip);
 }

@@ -12,10 +12,10 @@ import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import type { LocalTags } from "../member/local-tags.js";
-import { now } from "../net/driver.js";
+import { monotonicNow } from "../net/driver.js";
 import type { LbComponent } from "./lb-component.js";
 
-export interface DrainDeps {
+export interface DrainCoordinatorDeps {
   readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "members">;
   readonly liveSettings: Pick<LiveSettings, "settings">;
@@ -32,8 +32,8 @@ export interface DrainDeps {
  * or `drain_timeout` expires. Both steps use standard Serf tags and queries, so scripts can
  * implement either side.
  */
-export class Drain {
-  readonly #context: DrainDeps;
+export class DrainCoordinator {
+  readonly #context: DrainCoordinatorDeps;
   readonly #api: RpcApi;
   /**
    * The module that waits for balancer acks. It is loaded at startup, because an upgrade replaces
@@ -42,7 +42,7 @@ export class Drain {
   readonly #acknowledgement = lazyImport(() => import("../../lb/acknowledgement.js"));
   #cancelWait: () => void = () => {};
 
-  constructor(context: DrainDeps, api: RpcApi) {
+  constructor(context: DrainCoordinatorDeps, api: RpcApi) {
     this.#context = context;
     this.#api = api;
     // Avoid an unhandled rejection if the import fails. The error is logged when a drain needs the
@@ -59,11 +59,11 @@ export class Drain {
     const balancers = timeout > 0 ? this.#findBalancers().map(({ name }) => name) : [];
     if (balancers.length === 0) return;
     log.info({ balancers }, "waiting for load balancers to drain this member");
-    const startedAt = now();
+    const startedAt = monotonicNow();
     this.#setDrainingTag();
     try {
       const acks = await this.#waitForAcks(timeout);
-      const elapsedMs = Math.round(now() - startedAt);
+      const elapsedMs = Math.round(monotonicNow() - startedAt);
       for (const { balancer, done, inUse, member, state } of acks) {
         if (done)
           log.info(
@@ -115,7 +115,7 @@ export class Drain {
       return running;
     };
     return await waitForBalancerAcks(this.#context.serf.local.name, "out", timeout, {
-      now,
+      now: monotonicNow,
       sleep: (delay) =>
         new Promise((resolve) => {
           this.#cancelWait = scheduleTimeout(delay, resolve);

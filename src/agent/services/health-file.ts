@@ -5,7 +5,7 @@ import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health
 import { trySyscall } from "../../system/paths.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import type { Component } from "../component.js";
-import { healthFileVariable } from "../config/environment-layer.js";
+import { healthFileEnvVariable } from "../config/environment-layer.js";
 
 const refreshInterval: Millis = seconds(2);
 
@@ -32,15 +32,15 @@ type ListenAddresses = { readonly rpc: string };
  *
  * Returns undefined if `env` does not name a file.
  */
-export function createHealthFile(
+export function createHealthFileWriter(
   env: NodeJS.ProcessEnv,
   listeners: ListenAddresses,
   getHealth: () => AgentHealthInput,
 ) {
-  const path = env[healthFileVariable];
+  const path = env[healthFileEnvVariable];
   // Keep handlers and the supervised application from inheriting the variable and overwriting the
   // file.
-  delete env[healthFileVariable];
+  delete env[healthFileEnvVariable];
   if (path === undefined || path === "") return undefined;
   /** Temporary path to which the file is written before it is atomically renamed. */
   const tempPath = `${path}.${process.pid}`;
@@ -57,10 +57,10 @@ export function createHealthFile(
   const write = (): void => {
     writtenAt = performance.now();
     scheduleWrite(refreshInterval);
-    const facts = getHealth();
-    const verdicts = [false, true].map((mustBeReady) => evaluateAgentHealth(facts, mustBeReady));
+    const health = getHealth();
+    const results = [false, true].map((mustBeReady) => evaluateAgentHealth(health, mustBeReady));
     const header = `${Math.floor(uptime()) + validitySeconds} ${process.pid} ${stat[21]} ${stat[27]}`;
-    const lines = [header, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
+    const lines = [header, ...results.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to
     // querying the agent.
     trySyscall(() => {
@@ -72,7 +72,7 @@ export function createHealthFile(
 
   return {
     listen() {
-      if (listeners.rpc === defaultClientAddress(process.env)) write();
+      if (listeners.rpc === getDefaultClientAddress(process.env)) write();
     },
     onMembersChanged() {
       if (cancel === undefined) return;
@@ -96,7 +96,7 @@ export function createHealthFile(
  * Returns the RPC address that a client without flags connects to, normalized to the form that the
  * agent reports.
  */
-function defaultClientAddress({ GOSSIPD_RPC_ADDR, SERF_RPC_ADDR }: NodeJS.ProcessEnv): string {
+function getDefaultClientAddress({ GOSSIPD_RPC_ADDR, SERF_RPC_ADDR }: NodeJS.ProcessEnv): string {
   const address = SERF_RPC_ADDR || GOSSIPD_RPC_ADDR || "127.0.0.1:7373";
   return address.replace(/^(0\.0\.0\.0)?:(?=\d+$)/, "127.0.0.1:").replace(/^\[::\]:/, "[::1]:");
 }

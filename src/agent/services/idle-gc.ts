@@ -26,7 +26,7 @@ export interface IdleGcDeps {
   readonly now: () => Instant;
   readonly schedule: TimeoutScheduler;
   /** Returns the amount of memory currently committed for the heap. */
-  readonly heldBytes: () => number;
+  readonly committedBytes: () => number;
   /** Runs a garbage collection and returns free pages to the OS. */
   readonly collect: () => void;
 }
@@ -86,10 +86,11 @@ export class IdleGc implements Component {
   }
 
   #check(): void {
-    const { heldBytes, now } = this.#deps;
+    const { committedBytes, now } = this.#deps;
     const remaining = this.#changedAt + quietPeriod - now();
     if (remaining > 0) this.#scheduleCheck(remaining);
-    else if (heldBytes() - this.#baselineBytes < minGrowthBytes) this.#scheduleCheck(checkInterval);
+    else if (committedBytes() - this.#baselineBytes < minGrowthBytes)
+      this.#scheduleCheck(checkInterval);
     else {
       this.#isAwaitingAck = true;
       this.#setTimer(ackTimeout, () => this.#collect());
@@ -99,7 +100,7 @@ export class IdleGc implements Component {
   #collect(): void {
     this.#isAwaitingAck = false;
     this.#deps.collect();
-    this.#baselineBytes = this.#deps.heldBytes();
+    this.#baselineBytes = this.#deps.committedBytes();
     this.#scheduleCheck(checkInterval);
   }
 }
@@ -114,8 +115,8 @@ const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
-export const processMemory: Pick<IdleGcDeps, "collect" | "heldBytes"> = {
-  heldBytes: () => {
+export const processMemory: Pick<IdleGcDeps, "collect" | "committedBytes"> = {
+  committedBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
     return total_physical_size + malloced_memory;
   },

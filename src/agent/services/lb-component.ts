@@ -43,7 +43,7 @@ export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconci
 interface LbInstance {
   readonly config: LbConfig;
   readonly loadBalancer: LoadBalancer;
-  readonly questions: typeof import("../../lb/queries.js");
+  readonly queries: typeof import("../../lb/queries.js");
 }
 
 /**
@@ -122,12 +122,7 @@ export class LbComponent {
    */
   handleQuery(name: string, payload: Bytes): string | undefined {
     const instance = this.#getFreshInstance();
-    return instance?.questions.handleLbQuery(
-      instance.loadBalancer,
-      name,
-      payload,
-      this.#deps.now(),
-    );
+    return instance?.queries.handleLbQuery(instance.loadBalancer, name, payload, this.#deps.now());
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
@@ -135,7 +130,7 @@ export class LbComponent {
     const instance = this.#getFreshInstance();
     if (instance === undefined)
       throw new OperatorError("no load balancer is configured on this agent");
-    return instance.loadBalancer.execute(instance.questions.parseLbCommand(json, this.#deps.now()));
+    return instance.loadBalancer.execute(instance.queries.parseLbCommand(json, this.#deps.now()));
   }
 
   /** Whether one of this agent's balancers routes requests to the local member. */
@@ -198,7 +193,7 @@ export class LbComponent {
 
   async #createInstance(config: LbConfig): Promise<LbInstance> {
     const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
-    const questions = await lazyImport(() => import("../../lb/queries.js"));
+    const queries = await lazyImport(() => import("../../lb/queries.js"));
     const host: LbHost = {
       ...this.#deps,
       wallClock: () => new Date().toISOString(),
@@ -206,7 +201,7 @@ export class LbComponent {
       publishClaim: (text) => this.#setVipTag(text),
     };
     const loadBalancer = await LoadBalancer.open(config, host, "keep", openTimeout);
-    return { config, loadBalancer, questions };
+    return { config, loadBalancer, queries };
   }
 
   async #replace(config: LbConfig | undefined): Promise<void> {

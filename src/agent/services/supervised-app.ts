@@ -9,7 +9,7 @@ import { Watchdog } from "../../supervise/watchdog.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { Settings } from "../config/settings.js";
-import { now } from "../net/driver.js";
+import { monotonicNow } from "../net/driver.js";
 
 /** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
 export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
@@ -24,7 +24,10 @@ const shutdownBudget: Millis = seconds(7);
 const minStopTimeout: Millis = seconds(1);
 
 /** Returns a factory that runs `program` with `args` for the lifetime of the agent. */
-export function createAppFactory(program: string, args: readonly string[]): SupervisedAppFactory {
+export function createSupervisedAppFactory(
+  program: string,
+  args: readonly string[],
+): SupervisedAppFactory {
   return (settings) => createSupervisedApp(settings, program, args);
 }
 
@@ -66,7 +69,7 @@ function createSupervisedApp(
       process.once("exit", kill);
       supervisor = new Supervisor(config, {
         log,
-        now,
+        now: monotonicNow,
         after: scheduleTimeout,
         start: () => new ProcessApplication({ program, args, environment }, watchdog),
         check: () => runReadinessChecks(checks, settings.checkTimeout, environment),

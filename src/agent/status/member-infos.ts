@@ -53,7 +53,9 @@ export function createMemberInfoProvider({
   function describe(members: readonly Member[]): readonly MemberInfo[] {
     const self = serf.local.name;
     const suspicions = new Map(Array.from(serf.suspicions(), (entry) => [entry.node, entry]));
-    const probes = history.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
+    const probes = history
+      .since(0)
+      .flatMap(({ deed: event }) => (event.kind === "probe" ? event : []));
     const lostCounts = countOccurrences(
       probes.flatMap((probe) => (probe.outcome === "lost" ? probe.node : [])),
     );

@@ -13,14 +13,14 @@ import type { JoinState } from "../member/join-state.js";
 import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
-import { now } from "../net/driver.js";
+import { monotonicNow } from "../net/driver.js";
 import type { AgentPlan } from "../preflight/plan.js";
 import type { DnsComponent } from "../services/dns-component.js";
 import type { LbComponent } from "../services/lb-component.js";
 import { createMemberInfoProvider } from "./member-infos.js";
 import { packageVersion } from "./package-version.js";
 
-export interface SelfStatusDeps {
+export interface AgentStatusReporterDeps {
   readonly serf: Serf;
   readonly history: Pick<EventHistory, "getLastRttSample" | "record" | "since">;
   /** Whether network coordinates are enabled. */
@@ -40,14 +40,18 @@ export interface SelfStatusDeps {
  * Reports the status and configuration of the local member and its process, and details of the
  * other members.
  */
-export class SelfStatus implements Component {
+export class AgentStatusReporter implements Component {
   readonly memberInfo: ReturnType<typeof createMemberInfoProvider>;
   readonly loop: EventLoopMonitor;
-  readonly #context: SelfStatusDeps;
+  readonly #context: AgentStatusReporterDeps;
   readonly #startedAt = Date.now();
 
-  constructor(context: SelfStatusDeps) {
-    this.memberInfo = createMemberInfoProvider({ ...context, now, wallClock: Date.now });
+  constructor(context: AgentStatusReporterDeps) {
+    this.memberInfo = createMemberInfoProvider({
+      ...context,
+      now: monotonicNow,
+      wallClock: Date.now,
+    });
     this.loop = new EventLoopMonitor((stall) => {
       context.history.record({ kind: "stalled", node: context.serf.local.name, ...stall });
     });
@@ -64,7 +68,7 @@ export class SelfStatus implements Component {
   info(): LocalAgentInfo {
     const { joinState, lbComponent, files, hub, liveSettings, dns, serf, listeners } =
       this.#context;
-    const { awareness: health, isolated } = serf.health(now());
+    const { awareness: health, isolated } = serf.health(monotonicNow());
     return {
       name: serf.local.name,
       address: formatAddress(serf.local.address),

@@ -1,16 +1,16 @@
 import type { ConfigInputs } from "../../agent/config/config.js";
-import { options, type SettingOption } from "../../agent/config/settings.js";
+import { type SettingOption, settingOptions } from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
 import type { Command, OptionKind, OptionSpec, ParsedArgs, Terminal } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
-export const agentOptions: readonly OptionSpec[] = options
+export const agentOptions: readonly OptionSpec[] = settingOptions
   .filter(({ runOnly }) => runOnly !== true)
   .flatMap(toFlagSpecs);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
-export const applicationOptions: readonly OptionSpec[] = options
+export const applicationOptions: readonly OptionSpec[] = settingOptions
   .filter(({ runOnly }) => runOnly === true)
   .flatMap(toFlagSpecs);
 
@@ -92,7 +92,7 @@ Environment variables:
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
 export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInputs {
   const flags = args.flags.flatMap(({ flag, value }) => {
-    const option = options.find(
+    const option = settingOptions.find(
       (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
     );
     if (option === undefined) return [];
@@ -120,14 +120,16 @@ function toFlagKind({ kind }: SettingOption): OptionKind {
 }
 
 function formatKeysWithFlags(): string {
-  const pairs = options.flatMap(({ flag, key, runOnly }) =>
+  const pairs = settingOptions.flatMap(({ flag, key, runOnly }) =>
     flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
   );
   return pairs.join(", ");
 }
 
 function formatKeysWithoutFlags(): string {
-  const fileOnly = options.filter(({ flag, key }) => flag === undefined && key !== undefined);
+  const fileOnly = settingOptions.filter(
+    ({ flag, key }) => flag === undefined && key !== undefined,
+  );
   return fileOnly.map(({ key, help }) => wrapIndented(`${key}: ${help}`)).join("\n");
 }
 

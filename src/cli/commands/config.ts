@@ -1,6 +1,10 @@
-import type { Config } from "../../agent/config/config.js";
-import { type ConfigSource, defaultSource, describeSource } from "../../agent/config/merge.js";
-import { options, type SettingOption, toDisplayValue } from "../../agent/config/settings.js";
+import type { AgentConfig } from "../../agent/config/config.js";
+import {
+  type ConfigSource,
+  defaultConfigSource,
+  formatConfigSource,
+} from "../../agent/config/merge.js";
+import { type SettingOption, settingOptions, toDisplayValue } from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
@@ -24,7 +28,11 @@ const checkCommand: Command = {
     "Warnings, such as a missing handler script, do not affect the exit code.",
   options: allOptions,
   run: async (args, terminal) => {
-    const { config, faults, hasTrailingData } = await checkConfig(toConfigInputs(args, terminal));
+    const {
+      config,
+      errorLines: faults,
+      hasTrailingData,
+    } = await checkConfig(toConfigInputs(args, terminal));
     const lines = [
       ...config.warnings,
       ...(await collectHandlerWarnings(config, terminal)),
@@ -46,7 +54,10 @@ const checkCommand: Command = {
  * checked, because the agent's PATH may differ from that of this process; `gossipd doctor` checks
  * the others.
  */
-async function collectHandlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
+async function collectHandlerWarnings(
+  { handlers }: AgentConfig,
+  { env }: Terminal,
+): Promise<string[]> {
   const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
   const { checkHandler } = await import("../../doctor/handlers.js");
@@ -66,9 +77,9 @@ const showCommand: Command = {
   options: [...allOptions, formatOption],
   run: async (args, terminal) => {
     const print = createPrinter(args, terminal);
-    const { config, faults } = await checkConfig(toConfigInputs(args, terminal));
+    const { config, errorLines: faults } = await checkConfig(toConfigInputs(args, terminal));
     for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
-    const settings = options.map((option) => describeSetting(option, config));
+    const settings = settingOptions.map((option) => describeSetting(option, config));
     print(
       Object.fromEntries(settings.map(toSettingJson)),
       () => `${formatColumns(settings.flatMap(toSettingRows))}\n`,
@@ -101,7 +112,7 @@ type SettingJson = { readonly value: unknown } & (
   | { readonly sources: readonly ConfigSource[] | Readonly<Record<string, ConfigSource>> }
 );
 
-function describeSetting(option: SettingOption, { origins, settings }: Config) {
+function describeSetting(option: SettingOption, { origins, settings }: AgentConfig) {
   const { field, name } = option;
   return { name, value: toDisplayValue(option, settings[field]), origin: origins[field] };
 }
@@ -117,8 +128,8 @@ function toSettingRows({ name, origin, value }: SettingView): string[][] {
   return items.map(([key, text]) => toRow(`${name}.${key}`, text, origin.get(key)));
 }
 
-function toRow(name: string, value: unknown, source: ConfigSource = defaultSource): string[] {
-  return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
+function toRow(name: string, value: unknown, source: ConfigSource = defaultConfigSource): string[] {
+  return [name, JSON.stringify(value), formatConfigSource(source)].map(escapeControls);
 }
 
 /**

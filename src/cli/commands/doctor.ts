@@ -1,11 +1,15 @@
 import type { ParsedFlag } from "../../agent/config/config.js";
 import { loadLbConfig } from "../../agent/config/lb-config.js";
-import { options } from "../../agent/config/settings.js";
+import { settingOptions } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
-import { defaultGossipPort, resolveBind, splitRpcAddress } from "../../agent/net/addresses.js";
-import { parseSeedCommand, resolveTargets } from "../../agent/net/join-targets.js";
+import {
+  defaultGossipPort,
+  resolveBindAddress,
+  splitRpcAddress,
+} from "../../agent/net/addresses.js";
+import { parseSeedCommand, resolveJoinTargets } from "../../agent/net/join-targets.js";
 import { keepAliveUntil } from "../../agent/net/lookup.js";
-import { probeReach } from "../../agent/net/reach-probe.js";
+import { probeReachability } from "../../agent/net/reach-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
@@ -111,7 +115,7 @@ async function summarizeAgentConfig(
   const { config, problems } = await checkConfig(inputs);
   const { origins, settings } = config;
   // Errors are ignored here because `checkConfig` has already reported them.
-  const bind = await resolveBind(settings).catch(ignoreOperatorError);
+  const bind = await resolveBindAddress(settings).catch(ignoreOperatorError);
   const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
   const rpc = isDefault
@@ -133,17 +137,21 @@ async function summarizeAgentConfig(
     lb: await loadLbConfig(config).catch(ignoreOperatorError),
     parseHandlers: parseConfiguredHandlers,
     resolveSeed: async (seed) => {
-      const resolution = resolveTargets([seed], bind?.address.port ?? defaultGossipPort);
+      const resolution = resolveJoinTargets([seed], bind?.address.port ?? defaultGossipPort);
       const { failures, targets } = await keepAliveUntil(resolution);
       return targets.length === 0 ? failures.join("; ") : targets;
     },
     probe: (address, plaintext) =>
-      probeReach({ address, keyring: plaintext ? undefined : keyring, timeout: probeTimeout }),
+      probeReachability({
+        address,
+        keyring: plaintext ? undefined : keyring,
+        timeout: probeTimeout,
+      }),
   };
 }
 
 function appendFlags(command: string, flags: readonly ParsedFlag[]): string {
-  const secrets = options
+  const secrets = settingOptions
     .filter((option) => option.secret)
     .flatMap((option) => [option.flag, option.alias?.flag]);
   if (flags.some(({ flag }) => secrets.includes(flag))) return `${command} (with the same flags)`;

@@ -1,5 +1,5 @@
 import { runAgent } from "../../agent/run-agent.js";
-import { createAppFactory } from "../../agent/services/supervised-app.js";
+import { createSupervisedAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
 import { type Command, inheritFlags } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
@@ -79,7 +79,7 @@ Configuration:
     return await runAgent(
       toConfigInputs(args, terminal),
       agentOutput,
-      createAppFactory(program, rest),
+      createSupervisedAppFactory(program, rest),
     );
   },
 };

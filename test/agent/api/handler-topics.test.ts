@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js";
-import { TopicRouter } from "../../../src/agent/queries/introspection.js";
+import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
@@ -32,7 +32,7 @@ function setUpTopics(
     path,
   });
   const fixture = createTestHub(handlers, { journal, members: () => members });
-  const topics = new TopicRouter();
+  const topics = new IntrospectionRouter();
   registerHandlerTopics(topics, { hub: fixture.hub, members: () => members });
   return {
     ...fixture,

@@ -6,9 +6,9 @@ import { createRpcApi } from "../../../src/agent/api/rpc-api.js";
 import { LogRouter } from "../../../src/agent/log/logs.js";
 import { LocalTags } from "../../../src/agent/member/local-tags.js";
 import { compileMemberFilter } from "../../../src/agent/member/member-list.js";
-import { now } from "../../../src/agent/net/driver.js";
+import { monotonicNow } from "../../../src/agent/net/driver.js";
 import { createJoiner } from "../../../src/agent/net/join-targets.js";
-import { TopicRouter } from "../../../src/agent/queries/introspection.js";
+import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
@@ -44,7 +44,7 @@ async function startApi(
   const log = logs.forComponent("agent");
   const hub = new EventHub({
     log,
-    now,
+    now: monotonicNow,
     self: () => serf.local,
     respond: () => {},
     members: () => [],
@@ -76,7 +76,7 @@ async function startApi(
     tags,
     coordinates,
     lbComponent: { statusFile },
-    topics: new TopicRouter(),
+    topics: new IntrospectionRouter(),
   };
   const api = createRpcApi(context, leave);
   return { api, member, tags, logs, hub };
@@ -318,8 +318,8 @@ test("includes the remaining response time in a streamed query", async () => {
   const seen: StreamRecord[] = [];
   api.subscribe("query", (record) => seen.push(record));
   const query = { id: 7, ltime: 3, name: "load", payload: new Uint8Array(), from: "b" };
-  hub.dispatch({ kind: "query", ...query, deadline: now() + 60_000 });
-  hub.dispatch({ kind: "query", ...query, deadline: now() - 60_000 });
+  hub.dispatch({ kind: "query", ...query, deadline: monotonicNow() + 60_000 });
+  hub.dispatch({ kind: "query", ...query, deadline: monotonicNow() - 60_000 });
   expect(seen).toMatchObject([
     { kind: "query", id: 7 },
     { kind: "query", expiresIn: 0 },
@@ -343,11 +343,11 @@ describe("RPC query", () => {
     const peer = await startMember("b", "127.0.0.2");
     await member.join(peer.address);
     const records: QueryRecord[] = [];
-    const startedAt = now();
+    const startedAt = monotonicNow();
     let doneAt = 0;
     api.query(request, (record) => {
       records.push(record);
-      if (record.kind === "done") doneAt = now();
+      if (record.kind === "done") doneAt = monotonicNow();
     });
     const findQuery = (node: LoopbackMember) => node.events.find(({ kind }) => kind === "query");
     await eventually("both are asked", () => [member, peer].every(findQuery));

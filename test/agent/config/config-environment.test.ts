@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type Config, loadConfig } from "../../../src/agent/config/config.js";
+import { type AgentConfig, loadConfig } from "../../../src/agent/config/config.js";
 import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { readEnvironmentLayer } from "../../../src/agent/config/environment-layer.js";
-import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
+import { type PartialSettings, settingOptions } from "../../../src/agent/config/settings.js";
 import { secretEnvVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -13,14 +13,14 @@ function readValues(environment: Variables): PartialSettings {
   return readEnvironmentLayer(environment, throwConfigError).values;
 }
 
-function loadTestConfig(environment: Variables, ...flagPairs: [string, string][]): Config {
+function loadTestConfig(environment: Variables, ...flagPairs: [string, string][]): AgentConfig {
   return loadConfig({ flags: flagPairs.map(([flag, value]) => ({ flag, value })), environment });
 }
 
 describe("environment variables for options", () => {
   test("gives every option a distinct variable", () => {
-    const variables = options.map((option) => option.variable);
-    expect(new Set(variables).size).toBe(options.length);
+    const variables = settingOptions.map((option) => option.variable);
+    expect(new Set(variables).size).toBe(settingOptions.length);
     expect(variables).toEqual(
       expect.arrayContaining([
         "GOSSIPD_NODE_NAME",
@@ -35,7 +35,7 @@ describe("environment variables for options", () => {
   });
 
   test("hides the variable of every secret option from handlers", () => {
-    const secret = options.filter((option) => option.secret === true).map((o) => o.variable);
+    const secret = settingOptions.filter((option) => option.secret === true).map((o) => o.variable);
     expect([...secretEnvVariables].sort()).toEqual(secret.sort());
   });
 
@@ -51,9 +51,9 @@ describe("environment variables for options", () => {
       tags: "k=v",
       object: '{"a":{}}',
     };
-    const all = options.map((option) => [option.variable, samples[option.kind]]);
+    const all = settingOptions.map((option) => [option.variable, samples[option.kind]]);
     const values = readValues(Object.fromEntries(all) as Variables);
-    expect(Object.keys(values).sort()).toEqual(options.map(({ field }) => field).sort());
+    expect(Object.keys(values).sort()).toEqual(settingOptions.map(({ field }) => field).sort());
   });
 });
 

@@ -2,10 +2,10 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { throwConfigError } from "../../../src/agent/config/config-errors.js";
-import { decodeValues, readConfigPaths } from "../../../src/agent/config/config-file.js";
-import { unknownVariableWarnings } from "../../../src/agent/config/environment-layer.js";
-import { mergeLayers } from "../../../src/agent/config/merge.js";
-import { options } from "../../../src/agent/config/settings.js";
+import { decodeConfigObject, readConfigPaths } from "../../../src/agent/config/config-file.js";
+import { getUnknownVariableWarnings } from "../../../src/agent/config/environment-layer.js";
+import { mergeConfigLayers } from "../../../src/agent/config/merge.js";
+import { settingOptions } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
@@ -23,14 +23,14 @@ describe("decodeValues", () => {
       tags: { k: "v" },
       object: { a: {} },
     };
-    const keyed = options.filter(({ key }) => key !== undefined);
+    const keyed = settingOptions.filter(({ key }) => key !== undefined);
     const object: Record<string, unknown> = {};
     for (const { key, kind } of keyed) {
       const [outer, inner] = (key as string).split(".") as [string, string | undefined];
       if (inner === undefined) object[outer] = samples[kind];
       else object[outer] = { ...(object[outer] as object), [inner]: samples[kind] };
     }
-    const { values } = decodeValues(object);
+    const { values } = decodeConfigObject(object);
     expect(Object.keys(values).sort()).toEqual(keyed.map(({ field }) => field).sort());
   });
 
@@ -40,7 +40,7 @@ describe("decodeValues", () => {
     { object: { msgpackusenewtimeformat: true }, values: { msgpackTimeFormat: true } },
     { object: { MDNS: { Interface: "eth0" } }, values: { mdnsInterface: "eth0" } },
   ])("matches keys case-insensitively in $object", ({ object, values }) => {
-    expect(decodeValues(object)).toEqual({ values, errors: [] });
+    expect(decodeConfigObject(object)).toEqual({ values, errors: [] });
   });
 
   test.for([
@@ -62,7 +62,7 @@ describe("decodeValues", () => {
       values: { protocol: 4, retryMaxAttempts: -1 },
     },
   ])("decodes $object", ({ object, values }) => {
-    expect(decodeValues(object)).toEqual({ values, errors: [] });
+    expect(decodeConfigObject(object)).toEqual({ values, errors: [] });
   });
 
   test.for([
@@ -73,24 +73,24 @@ describe("decodeValues", () => {
     { object: { leave_on_interrupt: true }, hint: "leave_on_interrupt" },
     { object: { dissable_ipv4: true }, hint: "dissable_ipv4" },
   ])("suggests a similar key for an unknown one: $hint", ({ object, hint }) => {
-    expect(decodeValues(object).errors).toEqual([`'' has invalid keys: ${hint}`]);
+    expect(decodeConfigObject(object).errors).toEqual([`'' has invalid keys: ${hint}`]);
   });
 
   test("suggests only nested keys inside a nested object", () => {
-    expect(decodeValues({ mdns: { dissable_ipv4: true, bnid: 1 } }).errors).toEqual([
+    expect(decodeConfigObject({ mdns: { dissable_ipv4: true, bnid: 1 } }).errors).toEqual([
       `'mdns' has invalid keys: bnid, dissable_ipv4, did you mean "disable_ipv4"?`,
     ]);
   });
 
   test("omits the value of a secret from type errors", () => {
-    expect(decodeValues({ encrypt_key: 12345, rpc_auth: ["s3cret"] }).errors).toEqual([
+    expect(decodeConfigObject({ encrypt_key: 12345, rpc_auth: ["s3cret"] }).errors).toEqual([
       "'encrypt_key' expected type 'string', got unconvertible type 'float64'",
       "'rpc_auth' expected type 'string', got unconvertible type '[]interface {}'",
     ]);
   });
 
   test("keeps the valid settings of an object that also has errors", () => {
-    const { values } = decodeValues({ bind: 3, node_name: "a", tags: { a: 1 }, bogus: 1 });
+    const { values } = decodeConfigObject({ bind: 3, node_name: "a", tags: { a: 1 }, bogus: 1 });
     expect(values).toEqual({ nodeName: "a" });
   });
 
@@ -148,7 +148,7 @@ describe("decodeValues", () => {
       fault: `'' has invalid keys: bogus; 'protocol' expected type 'int', ${got} 'string', value: 'x'`,
     },
   ])("rejects $object", ({ object, fault }) => {
-    expect(decodeValues(object).errors.join("; ")).toBe(fault);
+    expect(decodeConfigObject(object).errors.join("; ")).toBe(fault);
   });
 });
 
@@ -166,7 +166,7 @@ describe("readConfigPaths", () => {
     const otherDir = tempDir({ "first.json": '{"start_join":["first"]}' });
     symlinkSync(join(otherDir, "first.json"), join(directory, "c.json"));
     const layers = read(join(otherDir, "first.json"), directory);
-    expect(mergeLayers(layers).settings).toMatchObject({
+    expect(mergeConfigLayers(layers).settings).toMatchObject({
       nodeName: "b",
       startJoin: ["first", "B", "a", "b", "first"],
       tags: new Map([
@@ -222,22 +222,22 @@ describe("flag names used as keys", () => {
     [{ mdns: { iface: "eth0" } }, '"interface"'],
     [{ config_file: "a.json" }, "the -config-file flag"],
   ] as const)("%j suggests %s", ([config, suggestion]) => {
-    expect(decodeValues(config).errors).toEqual([
+    expect(decodeConfigObject(config).errors).toEqual([
       expect.stringContaining(`, did you mean ${suggestion}?`),
     ]);
   });
 
   test("every flag that differs from its key suggests that key", () => {
-    for (const { flag, key } of options) {
+    for (const { flag, key } of settingOptions) {
       if (flag === undefined || key === undefined || flag === key) continue;
-      expect(decodeValues({ [flag]: "" }).errors[0]).toContain(
+      expect(decodeConfigObject({ [flag]: "" }).errors[0]).toContain(
         `did you mean "${key.split(".").at(-1)}"`,
       );
     }
   });
 
   test("the variable GOSSIPD_NODE suggests GOSSIPD_NODE_NAME", () => {
-    expect(unknownVariableWarnings({ GOSSIPD_NODE: "a" })).toEqual([
+    expect(getUnknownVariableWarnings({ GOSSIPD_NODE: "a" })).toEqual([
       "Warning: unknown environment variable GOSSIPD_NODE, did you mean GOSSIPD_NODE_NAME?",
     ]);
   });

@@ -2,8 +2,8 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import {
-  type Config,
-  configFromValues as configOfAgent,
+  type AgentConfig,
+  createConfigFromSettings as configOfAgent,
   loadConfig,
   type ParsedFlag,
   readFlagLayer,
@@ -13,12 +13,12 @@ import {
   type ConfigLayer,
   type ConfigSource,
   defaultSettings,
-  mergeLayers,
+  mergeConfigLayers,
 } from "../../../src/agent/config/merge.js";
 import {
-  options,
   type PartialSettings,
   type Settings,
+  settingOptions,
 } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -28,7 +28,7 @@ function flags(...pairs: [flag: string, value: string][]): ParsedFlag[] {
 }
 
 /** Loads the configuration from flags only. */
-function loadFromFlags(...pairs: [flag: string, value: string][]): Config {
+function loadFromFlags(...pairs: [flag: string, value: string][]): AgentConfig {
   return loadConfig({ flags: flags(...pairs), environment: {} });
 }
 
@@ -42,15 +42,19 @@ function loadSettings(files: readonly object[], ...pairs: [string, string][]): S
 
 describe("option table", () => {
   test("declares each flag, key and field once", () => {
-    const flagNames = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
-    const keys = options.flatMap(({ key }) => key?.toLowerCase() ?? []);
+    const flagNames = settingOptions
+      .flatMap(({ flag, alias }) => [flag, alias?.flag])
+      .filter(Boolean);
+    const keys = settingOptions.flatMap(({ key }) => key?.toLowerCase() ?? []);
     expect(new Set(flagNames).size).toBe(flagNames.length);
     expect(new Set(keys).size).toBe(keys.length);
-    expect(new Set(options.map(({ field }) => field)).size).toBe(options.length);
+    expect(new Set(settingOptions.map(({ field }) => field)).size).toBe(settingOptions.length);
   });
 
   test("declares the expected set of agent flags", () => {
-    const flagNames = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
+    const flagNames = settingOptions
+      .flatMap(({ flag, alias }) => [flag, alias?.flag])
+      .filter(Boolean);
     expect(flagNames.sort()).toEqual(
       (
         "advertise bind broadcast-timeout check-exec check-fall check-http check-interval check-rise check-tcp check-timeout config-dir config-file disable-compression " +
@@ -150,7 +154,7 @@ describe("mergeLayers", () => {
       },
     ],
   )("merges layers: $rule", ({ base, over, merged }) => {
-    expect(mergeLayers([layer(base), layer(over)]).settings).toMatchObject(merged);
+    expect(mergeConfigLayers([layer(base), layer(over)]).settings).toMatchObject(merged);
   });
 
   test("records the source of each value, list item and tag", () => {
@@ -172,7 +176,7 @@ describe("mergeLayers", () => {
       startJoin: ["c"],
       tags: new Map(Object.entries({ y: "2" })),
     };
-    const { origins } = mergeLayers([layer(fromFile, file), layer(fromFlags, flag)]);
+    const { origins } = mergeConfigLayers([layer(fromFile, file), layer(fromFlags, flag)]);
     expect(origins).toMatchObject({
       nodeName: { kind: "default" },
       bind: file,

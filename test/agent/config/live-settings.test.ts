@@ -2,11 +2,11 @@ import { expect, test } from "vitest";
 import {
   logSettingChanges,
   logTagChanges,
-  mergeReloadable,
+  mergeReloadableSettings,
 } from "../../../src/agent/config/live-settings.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
-import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
-import { formatLine } from "../../../src/agent/log/logs.js";
+import { type PartialSettings, settingOptions } from "../../../src/agent/config/settings.js";
+import { formatLogLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** Returns the lines that a reload logs, without timestamps. */
@@ -17,7 +17,7 @@ function reloadLogLines(before: PartialSettings, after: PartialSettings): string
   logSettingChanges(log, running, configured);
   logTagChanges(log, running, configured);
   const records = log.lines.map((line) => ({ ...line, time: 0, component: "agent" }));
-  return records.map((record) => formatLine(record).slice("YYYY/MM/DD HH:MM:SS ".length));
+  return records.map((record) => formatLogLine(record).slice("YYYY/MM/DD HH:MM:SS ".length));
 }
 
 const tags = (pairs: Record<string, string>) => new Map(Object.entries(pairs));
@@ -78,7 +78,7 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
 test("keeps settings that need a restart and warns about them on every reload", () => {
   const before = { ...defaultSettings, bind: "a", logLevel: "info" };
   const after = { ...defaultSettings, bind: "b", logLevel: "warn" };
-  const merged = mergeReloadable(before, after);
+  const merged = mergeReloadableSettings(before, after);
   expect(merged).toMatchObject({ bind: "a", logLevel: "warn" });
   expect(reloadLogLines(merged, after)).toEqual([
     "[WARN] agent: changed settings require a restart to take effect settings=bind",
@@ -86,7 +86,7 @@ test("keeps settings that need a restart and warns about them on every reload", 
 });
 
 test("marks the expected set of settings as reloadable", () => {
-  const reloadable = options.filter((option) => option.reloadable === true);
+  const reloadable = settingOptions.filter((option) => option.reloadable === true);
   expect(reloadable.map(({ field }) => field).sort()).toEqual([
     "dnsAllow",
     "dnsDomain",

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { decodeKey } from "../../../src/agent/disk/keyring-file.js";
+import { decodeEncryptionKey } from "../../../src/agent/disk/keyring-file.js";
 
 test.for([
   ["", ""],
@@ -8,7 +8,7 @@ test.for([
   ["aaaa\n", "69a69a"],
   ["+/+/", "fbffbf"],
 ])("decodes the key %j to %s", ([text, hex]) => {
-  expect(Buffer.from(decodeKey(text as string)).toString("hex")).toBe(hex);
+  expect(Buffer.from(decodeEncryptionKey(text as string)).toString("hex")).toBe(hex);
 });
 
 // Each offset was verified against a real Serf agent.
@@ -32,5 +32,7 @@ test.for([
   ["aa\n", 1],
   [" aa==", 0],
 ] as const)("rejects the key %j at byte %i, as Go does", ([text, byte]) => {
-  expect(() => decodeKey(text)).toThrow(new RegExp(`^illegal base64 data at input byte ${byte}$`));
+  expect(() => decodeEncryptionKey(text)).toThrow(
+    new RegExp(`^illegal base64 data at input byte ${byte}$`),
+  );
 });

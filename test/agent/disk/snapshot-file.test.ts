@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync 
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { systemDisk } from "../../../src/agent/disk/snapshot-disk.js";
+import { systemSnapshotDisk } from "../../../src/agent/disk/snapshot-disk.js";
 import { openSnapshot, type RecoveredSnapshot } from "../../../src/agent/disk/snapshot-recovery.js";
 import { formatAddress } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -522,7 +522,7 @@ test("preserves a corrupt file if recovery crashes at any point", async () => {
 
 function openOnRealDisk(file: string): RecoveredSnapshot & { readonly log: RecordedLog } {
   const log = new RecordedLog();
-  const deps = { disk: systemDisk, log, now: () => 0, schedule: () => () => {} };
+  const deps = { disk: systemSnapshotDisk, log, now: () => 0, schedule: () => () => {} };
   return { ...openSnapshot(file, false, deps), log };
 }
 

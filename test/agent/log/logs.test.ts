@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatLine, LogRouter } from "../../../src/agent/log/logs.js";
+import { formatLogLine, LogRouter } from "../../../src/agent/log/logs.js";
 
 /** Creates a log router at `level` and a function that returns its output without timestamps. */
 function createLogs(level: string): { logs: LogRouter; written: () => string[] } {
@@ -17,7 +17,7 @@ describe("formatLine", () => {
   const record = { time, level: "info", component: "serf", fields: {}, message: "hello" } as const;
 
   test("uses Serf's log format in local time", () => {
-    expect(formatLine(record)).toBe("2026/11/03 04:05:06 [INFO] serf: hello");
+    expect(formatLogLine(record)).toBe("2026/11/03 04:05:06 [INFO] serf: hello");
   });
 
   test.for([
@@ -26,7 +26,7 @@ describe("formatLine", () => {
     { level: "warn", name: "WARN" },
     { level: "error", name: "ERR" },
   ] as const)("labels the level $level as $name", ({ level, name }) => {
-    expect(formatLine({ ...record, level })).toBe(`2026/11/03 04:05:06 [${name}] serf: hello`);
+    expect(formatLogLine({ ...record, level })).toBe(`2026/11/03 04:05:06 [${name}] serf: hello`);
   });
 
   test("appends the fields as key=value pairs", () => {
@@ -39,7 +39,7 @@ describe("formatLine", () => {
       list: ["a"],
       failure: new Error("gone"),
     };
-    expect(stripTime(formatLine({ ...record, fields }))).toBe(
+    expect(stripTime(formatLogLine({ ...record, fields }))).toBe(
       'TIME [INFO] serf: hello member=web-1 reason="no \\"route\\"" empty="" count=3 list=["a"] failure=gone',
     );
   });
@@ -48,7 +48,7 @@ describe("formatLine", () => {
     const message =
       "EventMemberJoin: a\n2026/11/03 04:05:06 [ERR] agent: forged\u001b[2J\u2028 127.0.0.1";
     const fields = { member: "b\nc\u009b" };
-    expect(stripTime(formatLine({ ...record, message, fields }))).toBe(
+    expect(stripTime(formatLogLine({ ...record, message, fields }))).toBe(
       "TIME [INFO] serf: EventMemberJoin: a\\n2026/11/03 04:05:06 [ERR] agent: forged\\u001b[2J\\u2028 127.0.0.1" +
         ' member="b\\nc\\u009b"',
     );

@@ -5,7 +5,7 @@ import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LogRouter } from "../../../src/agent/log/logs.js";
-import { createLoggerTransport, Syslog } from "../../../src/agent/log/syslog.js";
+import { createLoggerTransport, SyslogWriter } from "../../../src/agent/log/syslog.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -21,7 +21,7 @@ function normalize(text: string): string {
 }
 
 test.for(["BOGUS", "", "16"])("rejects the syslog facility '%s'", async (facility) => {
-  await expect(Syslog.open(facility, [])).rejects.toThrow(
+  await expect(SyslogWriter.open(facility, [])).rejects.toThrow(
     `Syslog setup failed: invalid syslog facility: ${facility}`,
   );
 });
@@ -29,7 +29,7 @@ test.for(["BOGUS", "", "16"])("rejects the syslog facility '%s'", async (facilit
 test("lists the socket paths that were tried when no daemon is listening", async () => {
   const directory = tempDir({ file: "" });
   const socketPaths = [join(directory, "none"), join(directory, "file")];
-  await expect(Syslog.open("local0", socketPaths)).rejects.toThrow(
+  await expect(SyslogWriter.open("local0", socketPaths)).rejects.toThrow(
     `Syslog setup failed: Unix syslog delivery error: no syslog daemon is listening on ${socketPaths.join(", ")}`,
   );
 });
@@ -43,7 +43,7 @@ test("sends all priorities over one connection to a stream socket daemon", async
     });
   }).listen(socket);
   onTestFinished(() => void server.close());
-  const syslog = await Syslog.open("Daemon", [socket]);
+  const syslog = await SyslogWriter.open("Daemon", [socket]);
   onTestFinished(() => syslog.close());
   for (const level of ["trace", "debug", "info", "warn", "error"] as const) {
     syslog.write(level, `serf: ${level}`);
@@ -84,7 +84,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
         text += String(chunk);
       });
       await eventually("it listens", () => existsSync(socket), { interval: 10 });
-      const syslog = await Syslog.open("local0", [socket]);
+      const syslog = await SyslogWriter.open("local0", [socket]);
       onTestFinished(() => syslog.close());
       const long = `agent: ${"x".repeat(5_000)}`;
       syslog.write("info", "serf: EventMemberJoin: x 127.0.0.1");
@@ -118,12 +118,12 @@ function readIfExists(directory: string, file: string): string {
 
 test("starts one logger process per priority when logger is not from util-linux", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
-  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
+  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
   syslog.write("warn", "two");
   syslog.write("info", "three");
-  const cron = new Syslog(9, createLoggerTransport("/no/log", "serf[7]"));
+  const cron = new SyslogWriter(9, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
   await eventually("all are written", () => readIfExists(directory, "serf[7] cron.err") !== "", {
@@ -140,7 +140,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
-  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"), 300);
+  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
   await eventually("it has ended", () => readIfExists(directory, "out") !== "", { interval: 10 });
@@ -159,7 +159,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
 
 test("drops lines instead of blocking when the logger process does not read", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
-  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
+  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
   onTestFinished(() => syslog.close());
   const line = "x".repeat(1_000);

@@ -5,8 +5,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import {
   type MetricServer,
-  openStatsd,
-  openStatsite,
+  openStatsdSink,
+  openStatsiteSink,
 } from "../../../src/agent/metrics/metric-servers.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
@@ -15,8 +15,8 @@ function serverAt(ip: string, port: number): MetricServer {
   return { host: ip, ip, port };
 }
 
-function waitForConnection(sink: { readonly waitForConnection: boolean }): Promise<boolean> {
-  return eventually("it is connected", () => sink.waitForConnection, { interval: 10 });
+function waitForConnection(sink: { readonly isConnected: boolean }): Promise<boolean> {
+  return eventually("it is connected", () => sink.isConnected, { interval: 10 });
 }
 
 test.for(["127.0.0.1", "::1"])(
@@ -27,7 +27,7 @@ test.for(["127.0.0.1", "::1"])(
     await once(server, "listening");
     const packets: string[] = [];
     server.on("message", (packet) => packets.push(String(packet)));
-    const sink = openStatsd(serverAt(ip, server.address().port), new RecordedLog());
+    const sink = openStatsdSink(serverAt(ip, server.address().port), new RecordedLog());
     onTestFinished(() => sink.close());
     await waitForConnection(sink);
 
@@ -49,7 +49,7 @@ test.for(["127.0.0.1", "::1"])(
 
 test("warns only once about an unreachable statsd server", async () => {
   const log = new RecordedLog();
-  const sink = openStatsd(serverAt("127.0.0.1", closedPort), log);
+  const sink = openStatsdSink(serverAt("127.0.0.1", closedPort), log);
   onTestFinished(() => sink.close());
   await waitForConnection(sink);
   await eventually(
@@ -67,7 +67,7 @@ test("logs a warning and continues when the statsd host does not resolve", async
   const log = new RecordedLog();
   // The label is too long for DNS, so the lookup fails without a network query.
   const host = `${"x".repeat(64)}.invalid`;
-  const sink = openStatsd({ host, ip: undefined, port: 1 }, log);
+  const sink = openStatsdSink({ host, ip: undefined, port: 1 }, log);
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
   await eventually("it is told", () => log.lines.length > 0, { interval: 10 });
@@ -87,7 +87,7 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = openStatsite(serverAt("127.0.0.1", port), log, 20);
+  const sink = openStatsiteSink(serverAt("127.0.0.1", port), log, 20);
   onTestFinished(() => sink.close());
   await waitForConnection(sink);
 
@@ -99,7 +99,7 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
 
   clients[0]?.destroy();
   text = "";
-  await eventually("it has noticed", () => !sink.waitForConnection, { interval: 5 });
+  await eventually("it has noticed", () => !sink.isConnected, { interval: 5 });
   sink.write("dropped:1.000000|c\n");
   await waitForConnection(sink);
   sink.write("again:1.000000|c\n");
@@ -126,7 +126,7 @@ test("flushes pending lines to statsite on close", async () => {
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = openStatsite(serverAt("127.0.0.1", port), new RecordedLog());
+  const sink = openStatsiteSink(serverAt("127.0.0.1", port), new RecordedLog());
   await waitForConnection(sink);
   sink.write("last:1.000000|c\n");
   sink.close();

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "vitest";
 import { parseMetricServers } from "../../../src/agent/metrics/metric-servers.js";
-import { type MetricSink, Metrics } from "../../../src/agent/metrics/metrics.js";
+import { type MetricSink, MetricsAggregator } from "../../../src/agent/metrics/metrics.js";
 
 /** 2026-11-21 14:22:40 UTC, which is the start of an interval. */
 const startTime = Date.UTC(2026, 10, 21, 14, 22, 40);
@@ -16,10 +16,10 @@ class RecordingSink implements MetricSink {
 class Harness {
   time = startTime;
   readonly lines = new RecordingSink();
-  readonly metrics: Metrics;
+  readonly metrics: MetricsAggregator;
 
   constructor(hasSink = false) {
-    this.metrics = new Metrics({
+    this.metrics = new MetricsAggregator({
       sinks: hasSink ? [this.lines] : [],
       hostName: "vm",
       clock: () => this.time,

@@ -37,7 +37,7 @@ class Harness {
     const self = (): Member => this.#self;
     this.monitor = new AddressMonitor({
       log: this.log,
-      plan: { boundTo: undefined, choosesAddress: true, ...host.plan },
+      plan: { boundInterface: undefined, autoSelectsAddress: true, ...host.plan },
       bound: address("10.0.0.1:7946"),
       seeds: host.seeds ?? [],
       serf: {
@@ -124,7 +124,7 @@ test("switches to the source address for the seeds while no peer is alive", asyn
 });
 
 test("rebinds when the configured interface gets a new address", async () => {
-  const harness = new Harness({ addresses: ["10.0.0.1"], plan: { boundTo: "lo" } });
+  const harness = new Harness({ addresses: ["10.0.0.1"], plan: { boundInterface: "lo" } });
   await harness.poll();
   harness.host = { addresses: ["127.0.0.1"] };
   await harness.poll(2);
@@ -135,7 +135,11 @@ test("rebinds when the configured interface gets a new address", async () => {
 
 test("keeps an explicit address and warns once when the host loses it", async () => {
   const peers = { "10.0.0.5:7946": "alive" } as const;
-  const harness = new Harness({ addresses: ["10.0.0.1"], peers, plan: { choosesAddress: false } });
+  const harness = new Harness({
+    addresses: ["10.0.0.1"],
+    peers,
+    plan: { autoSelectsAddress: false },
+  });
   harness.host = { addresses: ["10.0.0.9"], peers };
   await harness.poll(30);
   expect([harness.advertised, harness.lost]).toEqual([[], ["10.0.0.1:7946 10.0.0.9:7946"]]);
@@ -145,7 +149,11 @@ test("keeps an explicit address and warns once when the host loses it", async ()
 
 test("does not report an address as lost while its link is down", async () => {
   const peers = { "10.0.0.5:7946": "alive" } as const;
-  const harness = new Harness({ addresses: ["10.0.0.1"], peers, plan: { choosesAddress: false } });
+  const harness = new Harness({
+    addresses: ["10.0.0.1"],
+    peers,
+    plan: { autoSelectsAddress: false },
+  });
   harness.host = { addresses: [], source: "10.0.0.1", peers };
   await harness.poll(3);
   harness.host = { addresses: ["10.0.0.1"], peers };
@@ -157,7 +165,7 @@ test("does not report an address as lost while its link is down", async () => {
 });
 
 test("does not report a NAT address that the host never had as lost", async () => {
-  const harness = new Harness({ addresses: ["172.17.0.2"], plan: { choosesAddress: false } });
+  const harness = new Harness({ addresses: ["172.17.0.2"], plan: { autoSelectsAddress: false } });
   await harness.poll(30);
   expect([harness.advertised, harness.lost]).toEqual([[], []]);
 });

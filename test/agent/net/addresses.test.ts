@@ -1,18 +1,18 @@
 import { networkInterfaces } from "node:os";
 import { describe, expect, test } from "vitest";
 import {
-  resolveAdvertise,
   resolveAdvertisedAddress,
-  resolveBind,
+  resolveAdvertiseSpec,
+  resolveBindAddress,
   splitHostPort,
   toLocalClientAddress,
 } from "../../../src/agent/net/addresses.js";
 import { chooseAdvertiseIp } from "../../../src/agent/net/interfaces.js";
-import { isPublic } from "../../../src/agent/net/ip-ranges.js";
+import { isPublicIp } from "../../../src/agent/net/ip-ranges.js";
 import {
   findSelfSeedWarnings,
-  parseTarget,
-  resolveTargets,
+  parseJoinTarget,
+  resolveJoinTargets,
 } from "../../../src/agent/net/join-targets.js";
 import { formatAddress, formatIp, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
@@ -58,7 +58,7 @@ describe("resolveBind", () => {
     { bind: ":1", bound: "0.0.0.0:1" },
     { bind: "localhost:1", bound: "127.0.0.1:1" },
   ])("resolves the bind address $bind", async ({ bind, bound }) => {
-    const { address, notice } = await resolveBind({ bind, interface: "" });
+    const { address, notice } = await resolveBindAddress({ bind, interface: "" });
     expect(formatAddress(address)).toBe(bound);
     expect(notice).toBeUndefined();
   });
@@ -68,15 +68,18 @@ describe("resolveBind", () => {
   )?.[0] as string;
 
   test("uses the interface's address when bound to a wildcard address", async () => {
-    const { address, notice } = await resolveBind({ bind: "0.0.0.0:1", interface: loopback });
+    const { address, notice } = await resolveBindAddress({
+      bind: "0.0.0.0:1",
+      interface: loopback,
+    });
     expect(formatAddress(address)).toBe("127.0.0.1:1");
     expect(notice).toBe(`Using interface '${loopback}' address '127.0.0.1'`);
   });
 
   test("rejects a bind address that the interface does not have", async () => {
-    const { address } = await resolveBind({ bind: "127.0.0.1:1", interface: loopback });
+    const { address } = await resolveBindAddress({ bind: "127.0.0.1:1", interface: loopback });
     expect(formatAddress(address)).toBe("127.0.0.1:1");
-    await expect(resolveBind({ bind: "127.0.0.9:1", interface: loopback })).rejects.toThrow(
+    await expect(resolveBindAddress({ bind: "127.0.0.9:1", interface: loopback })).rejects.toThrow(
       `Interface '${loopback}' has no '127.0.0.9' address`,
     );
   });
@@ -86,7 +89,7 @@ describe("resolveBind", () => {
     // The label is too long for DNS, so the lookup fails without a network query.
     { bind: `${"x".repeat(64)}.invalid`, fault: "Invalid bind address: lookup xxx" },
   ])("rejects the bind address $bind", async ({ bind, fault }) => {
-    await expect(resolveBind({ bind, interface: "" })).rejects.toThrow(fault);
+    await expect(resolveBindAddress({ bind, interface: "" })).rejects.toThrow(fault);
   });
 });
 
@@ -105,19 +108,21 @@ describe("advertise address", () => {
   ])(
     "completes the advertise address '$text' from the bind address",
     async ({ text, advertised }) => {
-      const choice = await resolveAdvertise(text);
+      const choice = await resolveAdvertiseSpec(text);
       expect(formatAddress(resolveAdvertisedAddress(choice, bound))).toBe(advertised);
     },
   );
 
   test("keeps an explicit IPv4 advertise address in its 4-byte form", async () => {
-    const choice = await resolveAdvertise("10.0.0.1");
+    const choice = await resolveAdvertiseSpec("10.0.0.1");
     expect(resolveAdvertisedAddress(choice, bound).ip).toEqual(ip("10.0.0.1"));
-    expect(resolveAdvertisedAddress(await resolveAdvertise(""), bound).ip).toEqual(ip("127.0.0.5"));
+    expect(resolveAdvertisedAddress(await resolveAdvertiseSpec(""), bound).ip).toEqual(
+      ip("127.0.0.5"),
+    );
   });
 
   test("names the option when the advertise address is invalid", async () => {
-    await expect(resolveAdvertise("127.0.0.1:abc")).rejects.toThrow(
+    await expect(resolveAdvertiseSpec("127.0.0.1:abc")).rejects.toThrow(
       "Invalid advertise address: address tcp/abc: unknown port",
     );
   });
@@ -155,7 +160,7 @@ test.for([
   { text: "fe80::1", isIt: false },
   { text: "::1", isIt: false },
 ])("classifies $text as public: $isIt", ({ text, isIt }) => {
-  expect(isPublic(ip(text))).toBe(isIt);
+  expect(isPublicIp(ip(text))).toBe(isIt);
 });
 
 describe("join targets", () => {
@@ -169,7 +174,7 @@ describe("join targets", () => {
     { text: "::1", target: { host: "::1", port: 7 } },
     { text: "n/fd00::1", target: { host: "fd00::1", port: 7 } },
   ])("parses the join target $text", ({ text, target }) => {
-    expect(parseTarget(text, 7)).toEqual(target);
+    expect(parseJoinTarget(text, 7)).toEqual(target);
   });
 
   test("warns about a seed that can only be the agent itself and suggests the default port", () => {
@@ -183,7 +188,7 @@ describe("join targets", () => {
   });
 
   test("deduplicates targets and defaults to the bind port", async () => {
-    const { targets, failures } = await resolveTargets(
+    const { targets, failures } = await resolveJoinTargets(
       ["127.0.0.1", "n/127.0.0.2:5", "127.0.0.1:7", "localhost"],
       7,
     );
@@ -195,7 +200,7 @@ describe("join targets", () => {
   });
 
   test("resolves the remaining targets when some are invalid", async () => {
-    const { targets, failures } = await resolveTargets(["/x", "127.0.0.1", "a:b:c"], 7);
+    const { targets, failures } = await resolveJoinTargets(["/x", "127.0.0.1", "a:b:c"], 7);
     expect(targets).toEqual([{ ip: ip("127.0.0.1"), port: 7 }]);
     expect(failures).toEqual([
       "Failed to resolve /x: empty node name provided",

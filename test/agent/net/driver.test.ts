@@ -103,9 +103,9 @@ describe("Driver network errors", () => {
 
   test("names the address when the TCP or UDP port is in use", async () => {
     const a = await startMember("a", "127.0.0.1");
-    const { openSockets } = await import("../../../src/agent/net/sockets.js");
+    const { openGossipSockets } = await import("../../../src/agent/net/sockets.js");
     const { port } = a.address;
-    await expect(openSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
+    await expect(openGossipSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,
     );
     const [ip, usedPort] = [freshIp(), 7_946];
@@ -113,7 +113,7 @@ describe("Driver network errors", () => {
     await once(udp, "listening");
     onTestFinished(() => void udp.close());
     await expect(
-      openSockets({ ip: parseTestIp(ip), port: usedPort }, tcpLimits, a.log),
+      openGossipSockets({ ip: parseTestIp(ip), port: usedPort }, tcpLimits, a.log),
     ).rejects.toThrow(
       `Failed to start UDP listener on "${ip}" port ${usedPort}: listen udp ${ip}:${usedPort}: bind: address already in use`,
     );

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { configFromValues } from "../../../src/agent/config/config.js";
+import { createConfigFromSettings } from "../../../src/agent/config/config.js";
 import { MdnsComponent } from "../../../src/agent/net/mdns-component.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { address } from "../../support/swim-host.js";
@@ -10,7 +10,7 @@ const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn(
 vi.mock("../../../src/agent/net/mdns.js", () => ({ startDiscovery: async () => discovery }));
 
 test("stops mDNS queries after a leave so that no sockets are reopened", async () => {
-  const { settings } = configFromValues({ discover: "web" });
+  const { settings } = createConfigFromSettings({ discover: "web" });
   const component = new MdnsComponent({
     logs: { forComponent: () => new RecordedLog() },
     live: { settings },

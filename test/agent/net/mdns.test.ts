@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { createPeerFinder } from "../../../src/agent/net/mdns.js";
 import {
   createMdnsResponder,
-  extractPeers,
+  extractMdnsPeers,
   getMdnsServiceName,
 } from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
@@ -85,7 +85,7 @@ test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
 
 describe("extractPeers", () => {
   const extract = (records: readonly DnsRecord[]): string[] =>
-    extractPeers(records, service).map(formatAddress);
+    extractMdnsPeers(records, service).map(formatAddress);
 
   test("combines SRV ports with the addresses of their target hosts", () => {
     expect(extract([pointer, server, address, text])).toEqual(["10.77.0.1:7950"]);

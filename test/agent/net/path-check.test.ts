@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import {
   createPathCheck,
-  diagnosePath,
-  type PathFindings,
+  diagnoseNetworkPath,
+  type PathProbeFindings,
 } from "../../../src/agent/net/path-check.js";
-import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
+import type { PathProbeResult } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
@@ -19,12 +19,12 @@ function ip(text: string): Bytes {
   return bytes;
 }
 
-function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): ProbedPath {
+function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): PathProbeResult {
   const reach = { address: "10.0.0.2:7946", tcp, udp };
   return { reach, seenAs: seenAs === undefined ? undefined : ip(seenAs) };
 }
 
-function findings(probed: ProbedPath, receivedUdp = false): PathFindings {
+function findings(probed: PathProbeResult, receivedUdp = false): PathProbeFindings {
   const advertised = { ip: ip("::ffff:172.17.0.2"), port: 7946 };
   const localIps = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
   return { ...probed, member: "b", advertised, localIps, receivedUdp };
@@ -43,7 +43,9 @@ describe("diagnosePath", () => {
   ] as const)(
     "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
     ([tcp, udp, seenAs, receivedUdp, pattern]) => {
-      expect(diagnosePath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(pattern);
+      expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(
+        pattern,
+      );
     },
   );
 
@@ -55,19 +57,19 @@ describe("diagnosePath", () => {
   ] as const)(
     "reports no problem for TCP %s, UDP %s, seen as %s, UDP received %s",
     ([tcp, udp, seenAs, receivedUdp]) => {
-      expect(diagnosePath(findings(path(tcp, udp, seenAs), receivedUdp))).toBeUndefined();
+      expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))).toBeUndefined();
     },
   );
 
   test("includes the advertised and the observed address in the log fields", () => {
-    const problem = diagnosePath(findings(path("answers", "answers", "192.0.2.7")));
+    const problem = diagnoseNetworkPath(findings(path("answers", "answers", "192.0.2.7")));
     const fields = { member: "b", advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
     expect(problem?.fields).toEqual(fields);
   });
 });
 
 /** Creates a path check that records its probes and warnings. */
-function setUpPathCheck(probed: ProbedPath) {
+function setUpPathCheck(probed: PathProbeResult) {
   let now = 0;
   const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import {
-  findAddressForSeeds,
+  findSourceAddressForSeeds,
   type RouteFinder,
-  systemRoutes,
+  systemRouteFinder,
 } from "../../../src/agent/net/route.js";
 import { formatIp, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
@@ -53,7 +53,7 @@ async function chooseAddress(
   seeds: readonly string[],
   finder: RouteFinder,
 ): Promise<string | undefined> {
-  const found = await findAddressForSeeds(seeds, finder);
+  const found = await findSourceAddressForSeeds(seeds, finder);
   return found === undefined ? undefined : formatIp(found);
 }
 
@@ -136,11 +136,11 @@ test("does not wait for a seed name when the host has one address per family", a
 });
 
 test("looks up routes, reachability and seed addresses on the real system", async () => {
-  const source = await systemRoutes.getSourceAddress({ ip: ip("127.9.9.9"), port: 7946 });
+  const source = await systemRouteFinder.getSourceAddress({ ip: ip("127.9.9.9"), port: 7946 });
   expect(source && formatIp(source)).toBe("127.0.0.1");
   const broadcast = { ip: ip("255.255.255.255"), port: 7946 };
-  expect(await systemRoutes.getSourceAddress(broadcast)).toBeUndefined();
-  expect(await systemRoutes.canConnect({ ip: ip("127.0.0.1"), port: 1 }, 500)).toBe(false);
-  const found = await systemRoutes.resolveSeeds(["127.0.0.1", "[::1]:80"], 500);
+  expect(await systemRouteFinder.getSourceAddress(broadcast)).toBeUndefined();
+  expect(await systemRouteFinder.canConnect({ ip: ip("127.0.0.1"), port: 1 }, 500)).toBe(false);
+  const found = await systemRouteFinder.resolveSeeds(["127.0.0.1", "[::1]:80"], 500);
   expect(found.map(({ port }) => port)).toEqual([7946, 80]);
 });

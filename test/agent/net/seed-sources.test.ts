@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { resolveTargets } from "../../../src/agent/net/join-targets.js";
+import { resolveJoinTargets } from "../../../src/agent/net/join-targets.js";
 import { resolveRetryJoinEntry } from "../../../src/agent/net/seed-sources.js";
 import { formatAddress } from "../../../src/base/address.js";
 
@@ -27,7 +27,7 @@ test.for([
 });
 
 test("rejects exec= in join addresses from a client", async () => {
-  const { failures, targets } = await resolveTargets(["exec=echo 10.0.0.1"], 7);
+  const { failures, targets } = await resolveJoinTargets(["exec=echo 10.0.0.1"], 7);
   expect(targets).toEqual([]);
   expect(failures[0]).toContain(
     "exec= addresses are only supported by the agent's -retry-join option",

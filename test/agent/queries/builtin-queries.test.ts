@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { builtinQueryHandler } from "../../../src/agent/queries/builtin-queries.js";
+import { createBuiltinQueryHandler } from "../../../src/agent/queries/builtin-queries.js";
 import type { PeerQueryHandler } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
@@ -25,7 +25,7 @@ function createHandler(peerHandler: PeerQueryHandler): {
   const log = new RecordedLog();
   const peerQueries = new Map([["gossipd-reach", peerHandler]]);
   const responses: string[] = [];
-  const handleQuery = builtinQueryHandler({
+  const handleQuery = createBuiltinQueryHandler({
     log,
     self: "a",
     tags: { update: () => Promise.resolve() },

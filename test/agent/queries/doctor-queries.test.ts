@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import { probePath, probeReach } from "../../../src/agent/net/reach-probe.js";
+import { probePath, probeReachability } from "../../../src/agent/net/reach-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospection } from "../../../src/agent/queries/introspection.js";
 import type { Address } from "../../../src/base/address.js";
@@ -36,7 +36,7 @@ const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill
 const timeout = 2_000;
 
 function probe(address: Address, keyring?: Keyring): Promise<Reachability> {
-  return probeReach({ address, keyring, timeout });
+  return probeReachability({ address, keyring, timeout });
 }
 
 async function listen(server: Server, ip = "127.0.0.1", port = 0): Promise<number> {

@@ -3,7 +3,7 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { createHealthFile } from "../../../src/agent/services/health-file.js";
+import { createHealthFileWriter } from "../../../src/agent/services/health-file.js";
 import type { AgentHealthInput } from "../../../src/observe/health.js";
 import { asUnprivilegedUser } from "../ordinary-user.js";
 
@@ -21,7 +21,7 @@ function setUpHealthFile(overrides: Partial<AgentHealthInput> = {}) {
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
-  const file = createHealthFile(env, { rpc: "127.0.0.1:7373" }, () => health);
+  const file = createHealthFileWriter(env, { rpc: "127.0.0.1:7373" }, () => health);
   if (file === undefined) throw new Error("no file");
   onTestFinished(() => file.stop());
   file.listen();
@@ -108,6 +108,8 @@ test("removes the health file on stop and hides its variable from handlers", () 
 test("writes no health file if the agent does not listen on the default RPC address", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
   const listeners = { rpc: "127.0.0.1:7374" };
-  createHealthFile({ GOSSIPD_HEALTH_FILE: path }, listeners, () => expect.fail("asked"))?.listen();
+  createHealthFileWriter({ GOSSIPD_HEALTH_FILE: path }, listeners, () =>
+    expect.fail("asked"),
+  )?.listen();
   expect(existsSync(path)).toBe(false);
 });

@@ -19,7 +19,7 @@ function createFakeProcess() {
         if (due === timer) due = undefined;
       };
     },
-    heldBytes: () => memory.held,
+    committedBytes: () => memory.held,
     collect: () => {
       collections.push(at);
       memory.held = memory.needed;
@@ -109,8 +109,8 @@ test("releases unreachable objects with the real garbage collector", () => {
   const fill = (): void =>
     void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
   fill();
-  const before = processMemory.heldBytes();
+  const before = processMemory.committedBytes();
   retained.clear();
   processMemory.collect();
-  expect(processMemory.heldBytes()).toBeLessThan(before - 2 * megabyte);
+  expect(processMemory.committedBytes()).toBeLessThan(before - 2 * megabyte);
 });

@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { Config } from "../../../src/agent/config/config.js";
-import { configFromValues } from "../../../src/agent/config/config.js";
+import type { AgentConfig } from "../../../src/agent/config/config.js";
+import { createConfigFromSettings } from "../../../src/agent/config/config.js";
 import { loadLbConfig } from "../../../src/agent/config/lb-config.js";
 import { LbComponent } from "../../../src/agent/services/lb-component.js";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -430,17 +430,19 @@ describe("loadLbConfig", () => {
   const section = {
     balancers: [{ config: "/etc/nginx/up.conf", kind: "nginx", pools: [{ members: "role=web" }] }],
   };
-  const withSourceFile = (config: Config, name: string): Config => ({
+  const withSourceFile = (config: AgentConfig, name: string): AgentConfig => ({
     ...config,
     origins: { ...config.origins, loadBalancer: { kind: "file", name } },
   });
 
   test("loads the same configuration from a section or a file, and none if both are absent", async () => {
-    expect(await loadLbConfig(configFromValues({}))).toBeUndefined();
+    expect(await loadLbConfig(createConfigFromSettings({}))).toBeUndefined();
     const directory = tempDir({ "lb.json": JSON.stringify(section) });
-    const inFile = await loadLbConfig(configFromValues({ lbFile: join(directory, "lb.json") }));
+    const inFile = await loadLbConfig(
+      createConfigFromSettings({ lbFile: join(directory, "lb.json") }),
+    );
     const inSection = await loadLbConfig(
-      withSourceFile(configFromValues({ loadBalancer: section }), "/etc/a.json"),
+      withSourceFile(createConfigFromSettings({ loadBalancer: section }), "/etc/a.json"),
     );
     expect(inFile?.balancers[0]?.file).toBe("/etc/nginx/up.conf");
     expect(JSON.stringify(inSection)).toBe(JSON.stringify(inFile));
@@ -448,20 +450,23 @@ describe("loadLbConfig", () => {
 
   test("rejects lb_file and load_balancer together", async () => {
     await expect(
-      loadLbConfig(configFromValues({ lbFile: "x", loadBalancer: section })),
+      loadLbConfig(createConfigFromSettings({ lbFile: "x", loadBalancer: section })),
     ).rejects.toThrow("-lb (lb_file) and load_balancer are mutually exclusive");
   });
 
   test("includes the file name in configuration errors", async () => {
     const invalid = { balancers: [{ config: "/x.cfg", kind: "haproxy", poools: [] }] };
-    const config = withSourceFile(configFromValues({ loadBalancer: invalid }), "/etc/a.json");
+    const config = withSourceFile(
+      createConfigFromSettings({ loadBalancer: invalid }),
+      "/etc/a.json",
+    );
     await expect(loadLbConfig(config)).rejects.toThrow(
       /^\/etc\/a\.json: load_balancer: [\s\S]*poools/,
     );
     const directory = tempDir({});
     writeFileSync(join(directory, "lb.json"), "{");
     await expect(
-      loadLbConfig(configFromValues({ lbFile: join(directory, "lb.json") })),
+      loadLbConfig(createConfigFromSettings({ lbFile: join(directory, "lb.json") })),
     ).rejects.toThrow(join(directory, "lb.json"));
   });
 });
