@@ -15,7 +15,7 @@ import {
 } from "./arguments.js";
 import {
   callWithRpcCode,
-  iterateReplies,
+  iterateQueryReplies,
   rethrowJoinError,
   rethrowWithRpcCode,
   toKeyReport,
@@ -25,7 +25,7 @@ import {
   toRpcQuery,
 } from "./conversions.js";
 import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
-import { Lifecycle } from "./lifecycle.js";
+import { AgentLifecycle } from "./lifecycle.js";
 import { ListenerRegistry } from "./listeners.js";
 import {
   type Coordinate,
@@ -64,7 +64,7 @@ export class Agent {
   readonly closed: Promise<string>;
   readonly #embedded: Embedded;
   readonly #listeners: ListenerRegistry;
-  readonly #lifecycle: Lifecycle;
+  readonly #lifecycle: AgentLifecycle;
 
   /**
    * Starts an agent. Binds its sockets, starts the RPC server if `rpcAddr` is set, joins the `join`
@@ -77,15 +77,17 @@ export class Agent {
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
-    const { startEmbedded } = await import("./embedded.js");
+    const { launchEmbeddedAgent } = await import("./embedded.js");
     const listeners = new ListenerRegistry();
-    const lifecycle = new Lifecycle();
-    const embedded = await startEmbedded(options, lifecycle, (event) => listeners.emit(event));
+    const lifecycle = new AgentLifecycle();
+    const embedded = await launchEmbeddedAgent(options, lifecycle, (event) =>
+      listeners.emit(event),
+    );
     setImmediate(() => listeners.flush());
     return new Agent(embedded, listeners, lifecycle);
   }
 
-  private constructor(embedded: Embedded, listeners: ListenerRegistry, lifecycle: Lifecycle) {
+  private constructor(embedded: Embedded, listeners: ListenerRegistry, lifecycle: AgentLifecycle) {
     this.#embedded = embedded;
     this.#listeners = listeners;
     this.#lifecycle = lifecycle;
@@ -243,7 +245,7 @@ export class Agent {
     payload: Payload = "",
     options: QueryOptions = {},
   ): AsyncGenerator<QueryReply, void, undefined> {
-    return iterateReplies(async (sink) => {
+    return iterateQueryReplies(async (sink) => {
       this.#lifecycle.throwIfClosed();
       const params = toRpcQuery(name, payload, options);
       const { stop, done } = callWithRpcCode(() =>

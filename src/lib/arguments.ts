@@ -10,12 +10,12 @@ import type { StringRecord } from "./members.js";
 
 export function validateString(name: string, value: string): string {
   if (typeof value === "string") return value;
-  throw invalidTypeError(name, "a string");
+  throw createInvalidTypeError(name, "a string");
 }
 
 export function validateStringArray(name: string, value: readonly string[]): readonly string[] {
   if (isStringArray(value)) return value;
-  throw invalidTypeError(name, "an array of strings");
+  throw createInvalidTypeError(name, "an array of strings");
 }
 
 export function validateStringRecord(
@@ -23,16 +23,16 @@ export function validateStringRecord(
   value: StringRecord,
 ): ReadonlyMap<string, string> {
   if (isStringRecord(value)) return new Map(Object.entries(value));
-  throw invalidTypeError(name, "an object with string values");
+  throw createInvalidTypeError(name, "an object with string values");
 }
 
 export function validateBoolean(name: string, value: boolean): boolean {
   if (typeof value === "boolean") return value;
-  throw invalidTypeError(name, "a boolean");
+  throw createInvalidTypeError(name, "a boolean");
 }
 
 export function validateFunction(name: string, value: unknown): void {
-  if (typeof value !== "function") throw invalidTypeError(name, "a function");
+  if (typeof value !== "function") throw createInvalidTypeError(name, "a function");
 }
 
 export function isStringRecord(value: unknown): value is Record<string, string> {
@@ -44,7 +44,7 @@ export function isStringRecord(value: unknown): value is Record<string, string> 
  * Creates the error for an argument of the wrong type. The message omits the value, because it may
  * be a secret key.
  */
-function invalidTypeError(name: string, expected: string): OperatorError {
+function createInvalidTypeError(name: string, expected: string): OperatorError {
   return new OperatorError(`${JSON.stringify(name)} must be ${expected}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",
   });
@@ -63,7 +63,7 @@ export type Payload = Uint8Array | string;
 export function encodePayload(payload: Payload): Uint8Array {
   if (typeof payload === "string") return new TextEncoder().encode(payload);
   if (payload instanceof Uint8Array) return payload;
-  throw invalidTypeError("payload", "a string or a Uint8Array");
+  throw createInvalidTypeError("payload", "a string or a Uint8Array");
 }
 
 export function validateUserEventArgs(name: string, payload: Payload, coalesce: boolean) {

@@ -121,7 +121,7 @@ export function toRpcQuery(
 }
 
 /** Starts the query on first iteration and yields its replies until it ends. */
-export async function* iterateReplies(
+export async function* iterateQueryReplies(
   startQuery: (sink: (reply: rpc.RpcQueryReply) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   const query = new EventEmitter();
@@ -169,8 +169,8 @@ export function rethrowJoinError(cause: unknown): never {
  * Rethrows an error from the embedded agent with the code that an RPC client would receive. The
  * code is looked up by message, because the Serf layer uses the error strings of the RPC protocol.
  */
-export function rethrowWithRpcCode(thrown: unknown): never {
-  const error = asOperatorError(thrown);
+export function rethrowWithRpcCode(cause: unknown): never {
+  const error = asOperatorError(cause);
   throw withFallbackCode(error, getRpcErrorCode(error.message));
 }
 
@@ -178,8 +178,8 @@ export function rethrowWithRpcCode(thrown: unknown): never {
 export function callWithRpcCode<Result>(call: () => Result): Result {
   try {
     return call();
-  } catch (thrown) {
-    return rethrowWithRpcCode(thrown);
+  } catch (cause) {
+    return rethrowWithRpcCode(cause);
   }
 }
 

@@ -19,7 +19,7 @@ import type { AgentOptions } from "./agent-options.js";
 import { isStringRecord } from "./arguments.js";
 import { callWithRpcCode, toClusterEvent } from "./conversions.js";
 import type { ClusterEvent } from "./events.js";
-import type { Lifecycle } from "./lifecycle.js";
+import type { AgentLifecycle } from "./lifecycle.js";
 
 /**
  * Settings that apply only to a standalone agent process. The settings of `gossipd run` are
@@ -65,12 +65,12 @@ const typeChecks: Record<
  * banner, signal handling and exit code. On failure, releases all resources and rejects with {@link
  * OperatorError}.
  */
-export async function startEmbedded(
+export async function launchEmbeddedAgent(
   options: AgentOptions,
-  lifecycle: Lifecycle,
+  lifecycle: AgentLifecycle,
   emit: (event: ClusterEvent) => void,
 ): Promise<Agent> {
-  const config = await loadingConfig(() => createConfigFromSettings(toConfigLayer(options)));
+  const config = await runConfigStep(() => createConfigFromSettings(toConfigLayer(options)));
   const { settings } = config;
   const { log, logger } = options;
   // Log lines arrive indented and newline-terminated.
@@ -84,8 +84,8 @@ export async function startEmbedded(
     else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
-  const plan = await loadingConfig(() => createAgentPlan(config, warn));
-  const files = await loadingConfig(() => readAgentFiles(settings, warn));
+  const plan = await runConfigStep(() => createAgentPlan(config, warn));
+  const files = await runConfigStep(() => readAgentFiles(settings, warn));
   for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);
   for (const notice of plan.notices) logs.forComponent("agent").info({}, notice);
   const exit = (_outcome: string, reason: string): void => void lifecycle.close(reason);
@@ -117,11 +117,11 @@ export async function startEmbedded(
 }
 
 /** Runs a configuration step. Errors without a specific code get `GOSSIPD_ERR_INVALID_CONFIG`. */
-async function loadingConfig<Result>(step: () => Result | Promise<Result>): Promise<Result> {
+async function runConfigStep<Result>(step: () => Result | Promise<Result>): Promise<Result> {
   try {
     return await step();
-  } catch (thrown) {
-    throw withFallbackCode(asOperatorError(thrown), "GOSSIPD_ERR_INVALID_CONFIG");
+  } catch (error) {
+    throw withFallbackCode(asOperatorError(error), "GOSSIPD_ERR_INVALID_CONFIG");
   }
 }
 
@@ -131,9 +131,13 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
  */
 function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings {
   if (log !== undefined && typeof log !== "function")
-    throw invalidOptionError("log", "a function", log);
+    throw createInvalidOptionError("log", "a function", log);
   if (logger !== undefined && !logLevels.every((level) => typeof logger?.[level] === "function")) {
-    throw invalidOptionError("logger", `a logger with the methods ${logLevels.join(", ")}`, logger);
+    throw createInvalidOptionError(
+      "logger",
+      `a logger with the methods ${logLevels.join(", ")}`,
+      logger,
+    );
   }
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const [name, value] of Object.entries(rest)) {
@@ -147,7 +151,7 @@ function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings 
     }
     if (value === undefined) continue;
     const [expected, isValid] = typeChecks[option.kind];
-    if (!isValid(value)) throw invalidOptionError(name, expected, value);
+    if (!isValid(value)) throw createInvalidOptionError(name, expected, value);
     values[option.field] = option.kind === "tags" ? new Map(Object.entries(value)) : value;
   }
   return values as PartialSettings;
@@ -167,7 +171,7 @@ function suggestOptionName(name: string): string | undefined {
  * Creates the error for an invalid option. The message includes only numeric values, because any
  * other value may be a secret key.
  */
-function invalidOptionError(name: string, expected: string, value: unknown): OperatorError {
+function createInvalidOptionError(name: string, expected: string, value: unknown): OperatorError {
   const actual = typeof value === "number" ? `, got ${value}` : "";
   return new OperatorError(`option ${JSON.stringify(name)} must be ${expected}${actual}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",

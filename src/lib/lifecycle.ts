@@ -2,7 +2,7 @@ import { createDeferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
 /** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
-export class Lifecycle {
+export class AgentLifecycle {
   readonly #closed = createDeferred<string>();
   /** Resolves with the reason once shutdown is complete. */
   readonly closed = this.#closed.promise;

@@ -13,7 +13,7 @@ import {
   validateUserEventArgs,
 } from "./arguments.js";
 import {
-  iterateReplies,
+  iterateQueryReplies,
   rethrowJoinError,
   toClusterEvent,
   toKeyReport,
@@ -213,7 +213,7 @@ export class RpcClient {
     payload: Payload = "",
     options: QueryOptions = {},
   ): AsyncGenerator<QueryReply, void, undefined> {
-    return iterateReplies((sink) =>
+    return iterateQueryReplies((sink) =>
       this.#connection.query(toRpcQuery(name, payload, options), sink),
     );
   }

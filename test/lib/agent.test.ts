@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import { startEmbedded } from "../../src/lib/embedded.js";
+import { launchEmbeddedAgent } from "../../src/lib/embedded.js";
 import {
   Agent,
   type AgentOptions,
@@ -12,7 +12,7 @@ import {
   OperatorError,
   RpcClient,
 } from "../../src/lib/index.js";
-import { Lifecycle } from "../../src/lib/lifecycle.js";
+import { AgentLifecycle } from "../../src/lib/lifecycle.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
@@ -270,13 +270,13 @@ test("closes the statsd socket after a failed start", async () => {
 
 test("aborts startup and releases its ports when closed while starting", async () => {
   const bind = freshIp();
-  const lifecycle = new Lifecycle();
+  const lifecycle = new AgentLifecycle();
   lifecycle.throwIfClosed = (): void => {
     throw new OperatorError("agent is no longer running: told to", {
       code: "GOSSIPD_ERR_AGENT_STOPPED",
     });
   };
-  const started = startEmbedded({ bind }, lifecycle, () => {});
+  const started = launchEmbeddedAgent({ bind }, lifecycle, () => {});
   await expect(started).rejects.toThrow(
     new OperatorError("agent is no longer running: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
   );

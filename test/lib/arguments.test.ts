@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { OperatorError, RpcClient } from "../../src/lib/index.js";
-import { Lifecycle } from "../../src/lib/lifecycle.js";
+import { AgentLifecycle } from "../../src/lib/lifecycle.js";
 import { startEmbeddedAgent } from "./embedded-agent.js";
 
 /** An agent or client as a plain JavaScript caller sees it. */
@@ -80,7 +80,7 @@ test("accepts a query timeout of Number.MAX_VALUE", async () => {
 });
 
 test("Lifecycle resolves closed even if the stop function rejects", async () => {
-  const lifecycle = new Lifecycle();
+  const lifecycle = new AgentLifecycle();
   lifecycle.onClose(() => Promise.reject(new Error("the disk is gone")));
   await expect(lifecycle.close("stopped")).rejects.toThrow("the disk is gone");
   expect(await lifecycle.closed).toBe("stopped");

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { iterateReplies } from "../../src/lib/conversions.js";
+import { iterateQueryReplies } from "../../src/lib/conversions.js";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
 import type { RpcQueryReply } from "../../src/rpc/api.js";
 
@@ -10,7 +10,7 @@ class FakeQuery {
   emit: (emit: RpcQueryReply) => void = () => {};
   end: () => void = () => {};
   fail: (error: Error) => void = () => {};
-  readonly replies = iterateReplies(async (sink) => {
+  readonly replies = iterateQueryReplies(async (sink) => {
     this.startCount += 1;
     this.emit = sink;
     const done = new Promise<void>((resolve, reject) => {
