@@ -2,7 +2,7 @@ import { parseDuration } from "../base/duration.js";
 import { OperatorError, runIgnoringOperatorError } from "../base/errors.js";
 import { parseGoBoolean, parseGoInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { Command, OptionSpec, ParsedArgs } from "./command.js";
+import type { CliCommand, FlagSpec, ParsedArgs } from "./command.js";
 
 /** Go's maximum duration: 2^63 nanoseconds. */
 const maxDuration: Millis = 2 ** 63 / nanosPerMilli;
@@ -23,7 +23,7 @@ export class FlagError extends Error {
 }
 
 /** Thrown when `-h` or `-help` appears in a flag position. */
-export class HelpWanted extends Error {
+export class HelpRequestedError extends Error {
   override readonly name = "HelpWanted";
 }
 
@@ -63,7 +63,7 @@ const nameAndPayloadCount = 2;
  * Throws {@link FlagError} or {@link HelpRequestedError}.
  */
 export function parseArguments(
-  { options, subcommands, tail }: Pick<Command, "options" | "subcommands" | "tail">,
+  { options, subcommands, tail }: Pick<CliCommand, "options" | "subcommands" | "tail">,
   argv: readonly string[],
 ): ParsedArgs {
   if (tail === undefined && subcommands === undefined) return parseFlags(options, argv, true);
@@ -79,7 +79,7 @@ export function parseArguments(
  * Flag parsing stops at `--` and, unless `interspersed` is set, at the first positional argument.
  */
 function parseFlags(
-  options: readonly OptionSpec[],
+  options: readonly FlagSpec[],
   argv: readonly string[],
   interspersed: boolean,
 ): ParsedArgs {
@@ -97,7 +97,7 @@ function parseFlags(
     if (flag === undefined) throw new FlagError(`bad flag syntax: ${argument}`);
     const option = options.find((candidate) => candidate.flag === flag);
     if (option !== undefined) flags.push({ flag, value: takeValue(option, value, rest) });
-    else if (flag === "h" || flag === "help") throw new HelpWanted();
+    else if (flag === "h" || flag === "help") throw new HelpRequestedError();
     else if (positionals.length > 0) positionals.push(argument);
     else throw new FlagError(`flag provided but not defined: -${flag}`, { unknownFlag: flag });
   }
@@ -107,7 +107,7 @@ function parseFlags(
 /**
  * Returns the validated value of a flag, which is `attached` with `=` or else consumed from `rest`.
  */
-function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, rest: string[]) {
+function takeValue({ flag, kind }: FlagSpec, attached: string | undefined, rest: string[]) {
   if (kind === "switch") return String(parseBooleanFlag(flag, attached ?? "true"));
   const text = attached ?? rest.shift();
   if (text === undefined) throw new FlagError(`flag needs an argument: -${flag}`);
@@ -189,7 +189,7 @@ function explainDurationSyntax(flag: string, text: string): string {
 
 /** Creates the error for an unknown subcommand, with a suggestion if there is a close match. */
 export async function createUnknownSubcommandError(
-  command: Command,
+  command: CliCommand,
   name: string,
 ): Promise<UsageError> {
   // The suggestion code is imported lazily, because it is needed only for mistyped commands.
@@ -205,7 +205,10 @@ export async function createUnknownSubcommandError(
  * Returns the known name closest to `input`, or undefined if none is close. The matcher is imported
  * lazily, because it is needed only for mistyped names.
  */
-export async function suggestName(input: string, known: readonly { readonly name: string }[]) {
+export async function suggestClosestName(
+  input: string,
+  known: readonly { readonly name: string }[],
+) {
   const { findClosestMatch } = await import("../base/suggest.js");
   const names = known.map(({ name }) => name);
   return findClosestMatch(input, names);

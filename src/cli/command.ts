@@ -7,13 +7,13 @@ import type { Environment } from "../system/process-group.js";
  * The value type of a flag. A `switch` takes a value only as `-flag=value`; other kinds also accept
  * `-flag value`.
  */
-export type OptionKind = "text" | "integer" | "duration" | "switch";
+export type FlagKind = "text" | "integer" | "duration" | "switch";
 
 /** Declaration of a command-line flag. */
-export interface OptionSpec {
+export interface FlagSpec {
   /** Flag name without leading dashes, such as `rpc-addr`. */
   readonly flag: string;
-  readonly kind: OptionKind;
+  readonly kind: FlagKind;
   /** Placeholder for the value in help output, such as `ADDR`. Switches have none. */
   readonly placeholder?: string;
   /** Shell completion hint for the value. Undefined means free text. */
@@ -31,12 +31,12 @@ export interface OptionSpec {
 }
 
 /** A flag's help text, optionally with a completion hint. */
-type FlagHelp = string | Pick<OptionSpec, "help" | "value">;
+type FlagHelp = string | Pick<FlagSpec, "help" | "value">;
 
 /**
  * Placeholders that imply a value type or completion hint. Any other placeholder means free text.
  */
-const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
+const placeholders: Readonly<Record<string, Partial<FlagSpec>>> = {
   DURATION: { kind: "duration" },
   COUNT: { kind: "integer" },
   NUMBER: { kind: "integer" },
@@ -49,9 +49,7 @@ const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
  * whose type follows from its placeholder (see {@link placeholders}), and `-tag KEY=VALUE...` is
  * repeatable.
  */
-export function defineFlags(
-  table: Readonly<Record<`-${string}`, FlagHelp>>,
-): readonly OptionSpec[] {
+export function defineFlags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly FlagSpec[] {
   return Object.entries(table).map(([synopsis, help]) => {
     const repeatable = synopsis.endsWith("...");
     const [flag = "", placeholder] = synopsis.slice(1).replace("...", "").split(" ");
@@ -62,12 +60,12 @@ export function defineFlags(
 }
 
 /** Marks flags as {@link FlagSpec.inherited}, which omits them from the command's help. */
-export function inheritFlags(options: readonly OptionSpec[]): readonly OptionSpec[] {
+export function inheritFlags(options: readonly FlagSpec[]): readonly FlagSpec[] {
   return options.map((option) => ({ ...option, inherited: true }));
 }
 
 /** Returns the flags that a command's help and man page section list. */
-export function getOwnFlags({ options }: Command): readonly OptionSpec[] {
+export function getOwnFlags({ options }: CliCommand): readonly FlagSpec[] {
   return options.filter(({ inherited }) => inherited !== true);
 }
 
@@ -110,7 +108,7 @@ export interface Terminal {
   /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */
   readonly useColours: boolean;
   /** Returns the full-screen terminal on stdin and stdout, or undefined if there is none. */
-  screen(): Promise<Screen | undefined>;
+  screen(): Promise<TerminalScreen | undefined>;
   /** Registers a SIGINT handler, which replaces the default action of exiting. */
   onInterrupt(handler: () => void): void;
   /** Registers a SIGTERM handler, which replaces the default action of exiting. */
@@ -118,7 +116,7 @@ export interface Terminal {
 }
 
 /** A terminal that can be switched to full-screen mode, as `top` and `members -watch` do. */
-export interface Screen {
+export interface TerminalScreen {
   readonly columns: number;
   readonly rows: number;
   /**
@@ -141,13 +139,13 @@ export interface ScreenListener {
 /**
  * A CLI command, invoked as `gossipd NAME [options] ...`. The implementations are in `commands/`.
  */
-export interface Command {
+export interface CliCommand {
   readonly name: string;
   /** The part of the usage line after the name, such as `[options] ADDR...`. */
   readonly usage: string;
   /** Description for the help page, which wraps it. */
   readonly description: string;
-  readonly options: readonly OptionSpec[];
+  readonly options: readonly FlagSpec[];
   /** Shell completion hint for the positional arguments. */
   readonly positionals?: ValueHint;
   /**
@@ -173,7 +171,7 @@ export interface Subcommand {
   readonly name: string;
   readonly summary: string;
   /** The subcommand's definition. Its `name` includes the parent command, as in `config check`. */
-  readonly command: Command;
+  readonly command: CliCommand;
 }
 
 /** An entry in the top-level command list. */
@@ -181,5 +179,5 @@ export interface CommandEntry {
   readonly name: string;
   readonly summary: string;
   /** Lazily imports the command's module. */
-  readonly load: () => Promise<Command>;
+  readonly load: () => Promise<CliCommand>;
 }

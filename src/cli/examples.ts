@@ -1,5 +1,5 @@
 /** A sample invocation, shown in a command's help and in the man page. */
-export interface Example {
+export interface CommandExample {
   /** An imperative phrase that describes the example, such as "Generate an encryption key". */
   readonly title: string;
   /** The command line after the program name, in shell syntax. */
@@ -137,13 +137,13 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 };
 
 /** Returns the examples of a command, such as `members` or `lb status`. */
-export function getExamples(commandName: string): readonly Example[] {
+export function getCommandExamples(commandName: string): readonly CommandExample[] {
   return Object.entries(examples[commandName] ?? {}).map(([title, args]) => ({ title, args }));
 }
 
 /** Renders the "Examples" section of a command's help. */
-export function formatExamples(program: string, commandName: string): string {
-  const entries = getExamples(commandName).map(
+export function formatCommandExamples(program: string, commandName: string): string {
+  const entries = getCommandExamples(commandName).map(
     ({ title, args }) => `  ${title}:\n    ${program} ${args}`,
   );
   return `Examples:\n${entries.join("\n")}`;

@@ -1,14 +1,14 @@
 import { Command as HelpPage, Option } from "commander";
-import { type Command, getOwnFlags, type OptionSpec } from "./command.js";
-import { formatExamples } from "./examples.js";
+import { type CliCommand, type FlagSpec, getOwnFlags } from "./command.js";
+import { formatCommandExamples } from "./examples.js";
 import { formatColumns } from "./output.js";
 
 const width = 80;
 
 /** Renders the `-h` page of a command. */
-export function formatCommandHelp(program: string, command: Command): string {
+export function formatCommandHelp(program: string, command: CliCommand): string {
   return formatPage(program, { ...command, options: getOwnFlags(command) }, [
-    formatExamples(program, command.name),
+    formatCommandExamples(program, command.name),
     command.epilogue,
   ]);
 }
@@ -22,14 +22,14 @@ export function formatCommandHelp(program: string, command: Command): string {
  */
 function formatPage(
   program: string,
-  command: Command,
+  command: CliCommand,
   extraSections: readonly (string | undefined)[],
 ): string {
   const page = new HelpPage(`${program} ${command.name}`)
     .usage(command.usage)
     .description(command.description)
     .helpOption(false)
-    .configureHelp({ helpWidth: width, optionTerm });
+    .configureHelp({ helpWidth: width, optionTerm: formatOptionTerm });
   for (const option of command.options) page.addOption(toCommanderOption(option));
   const sections = [page.helpInformation()];
   const rows = (command.subcommands ?? []).map(({ name, summary }) => ["", name, summary]);
@@ -42,7 +42,7 @@ function formatPage(
  * Renders the brief help shown after a usage error: the usage line, the flags that `errorText`
  * mentions, and a pointer to `-h`.
  */
-export function formatShortHelp(program: string, command: Command, errorText: string): string {
+export function formatShortHelp(program: string, command: CliCommand, errorText: string): string {
   const mentioned = new Set(
     Array.from(errorText.matchAll(/(?<![\w-])-([a-z-]+)/g), ([, flag]) => flag),
   );
@@ -52,13 +52,13 @@ export function formatShortHelp(program: string, command: Command, errorText: st
   ]);
 }
 
-function toCommanderOption(option: OptionSpec): Option {
+function toCommanderOption(option: FlagSpec): Option {
   const value = option.kind === "switch" ? "" : ` <${option.placeholder ?? "VALUE"}>`;
   const repeat = option.repeatable === true ? " Can be repeated." : "";
   return new Option(`--${option.flag}${value}`, option.help + repeat);
 }
 
 /** Formats a flag for the help page with a single dash, as Serf does. */
-function optionTerm(option: Option): string {
+function formatOptionTerm(option: Option): string {
   return option.flags.slice(1).replace(/[<>]/g, "");
 }

@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { FlagError, HelpWanted, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
-import type { Command, Terminal } from "./command.js";
+import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
+import type { CliCommand, Terminal } from "./command.js";
 import { escapeField } from "./output.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
 import { getErrorHint } from "./rpc-options.js";
@@ -20,7 +20,7 @@ const exitGracePeriod: Millis = 500;
 
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
-  if (process.pid === 1) (await import("./pid-one.js")).handOverPidOne();
+  if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
@@ -115,7 +115,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
 
 /** A command and its remaining arguments. */
 interface Invocation {
-  readonly command: Command;
+  readonly command: CliCommand;
   readonly rest: readonly string[];
 }
 
@@ -144,7 +144,7 @@ async function findCommand(argv: readonly string[]): Promise<Invocation | undefi
  * value.
  */
 function findSubcommand(
-  { subcommands = [] }: Command,
+  { subcommands = [] }: CliCommand,
   argv: readonly string[],
 ): Invocation | undefined {
   for (const [index, argument] of argv.entries()) {
@@ -156,26 +156,26 @@ function findSubcommand(
   return undefined;
 }
 
-function containsOnlyFlags(command: Command, argv: readonly string[]): boolean {
+function containsOnlyFlags(command: CliCommand, argv: readonly string[]): boolean {
   try {
     return parseArguments(command, argv).positionals.length === 0;
   } catch (error) {
-    if (error instanceof FlagError || error instanceof HelpWanted) return false;
+    if (error instanceof FlagError || error instanceof HelpRequestedError) return false;
     throw error;
   }
 }
 
 async function runCommand(
-  command: Command,
+  command: CliCommand,
   argv: readonly string[],
   terminal: Terminal,
 ): Promise<number> {
   try {
     // A `-h` among the arguments of a supervised application is passed on to that application.
-    if (command.tail !== "application" && hasHelpFlag(argv)) throw new HelpWanted();
+    if (command.tail !== "application" && hasHelpFlag(argv)) throw new HelpRequestedError();
     return await command.run(parseArguments(command, argv), terminal);
   } catch (error) {
-    if (!(error instanceof HelpWanted)) return await printError(error, command, terminal);
+    if (!(error instanceof HelpRequestedError)) return await printError(error, command, terminal);
     const { formatCommandHelp } = await import("./help.js");
     terminal.out(formatCommandHelp(terminal.program, command));
     return 0;
@@ -186,7 +186,7 @@ async function runCommand(
  * Prints an error to the same stream as Serf, because scripts depend on it: flag errors go to
  * stderr and all others to stdout.
  */
-async function printError(error: unknown, command: Command, terminal: Terminal): Promise<1> {
+async function printError(error: unknown, command: CliCommand, terminal: Terminal): Promise<1> {
   if (error instanceof FlagError) {
     terminal.err(`${error.message}\n`);
     const hint = await getFlagHint(error, command);
@@ -205,7 +205,7 @@ async function printError(error: unknown, command: Command, terminal: Terminal):
 }
 
 /** Returns advice on how to fix a flag error, or an empty string if there is none. */
-async function getFlagHint({ hint, unknownFlag }: FlagError, command: Command): Promise<string> {
+async function getFlagHint({ hint, unknownFlag }: FlagError, command: CliCommand): Promise<string> {
   if (unknownFlag === undefined) return hint ?? "";
   const { suggestFlag } = await import("./suggestions.js");
   const suggestion = suggestFlag(
@@ -215,7 +215,11 @@ async function getFlagHint({ hint, unknownFlag }: FlagError, command: Command): 
   return suggestion === undefined ? "" : `Did you mean -${suggestion}?`;
 }
 
-async function showUsage(errorText: string, command: Command, terminal: Terminal): Promise<void> {
+async function showUsage(
+  errorText: string,
+  command: CliCommand,
+  terminal: Terminal,
+): Promise<void> {
   const { formatShortHelp } = await import("./help.js");
   terminal.out(formatShortHelp(terminal.program, command, errorText));
 }

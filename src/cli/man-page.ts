@@ -1,6 +1,6 @@
-import { getOwnFlags, type OptionSpec, type Subcommand } from "./command.js";
+import { type FlagSpec, getOwnFlags, type Subcommand } from "./command.js";
 import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
-import { getExamples } from "./examples.js";
+import { getCommandExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
@@ -36,13 +36,13 @@ ${getOwnFlags(command).map(renderOption).join("")}${renderExamples(name)}${epilo
 }
 
 function renderExamples(commandName: string): string {
-  const entries = getExamples(commandName).map(
+  const entries = getCommandExamples(commandName).map(
     ({ title, args }) => `.TP\n${escapeRoff(title)}:\n\\fBgossipd ${escapeRoff(args)}\\fR\n`,
   );
   return `.PP\nExamples:\n${entries.join("")}`;
 }
 
-function renderOption(option: OptionSpec): string {
+function renderOption(option: FlagSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable } = option;
   const value = kind === "switch" ? "" : ` \\fI${escapeRoff(placeholder)}\\fR`;
   const repeat = repeatable === true ? " Can be repeated." : "";

@@ -1,11 +1,11 @@
 import { sortEntriesByKey } from "../base/compare-strings.js";
 import { OperatorError } from "../base/errors.js";
 import { formatLocalTime } from "../system/timers.js";
-import type { OptionSpec, ParsedArgs, Terminal } from "./command.js";
+import type { FlagSpec, ParsedArgs, Terminal } from "./command.js";
 
 export { escapeControls, escapeField } from "../base/escape-controls.js";
 
-export const formatOption: OptionSpec = {
+export const outputFormatFlag: FlagSpec = {
   flag: "format",
   kind: "text",
   placeholder: "FORMAT",
@@ -15,21 +15,24 @@ export const formatOption: OptionSpec = {
 
 /** Returns the value of `-format`. Throws `OperatorError` if it is invalid. */
 export function parseOutputFormat(args: ParsedArgs): "text" | "json" {
-  return validateFormat(["text", "json"], args.string("format") ?? "text");
+  return validateOutputFormat(["text", "json"], args.string("format") ?? "text");
 }
 
 /**
  * Returns a function that prints a result as JSON or as text, depending on `-format`. Throws
  * `OperatorError` if the format is invalid.
  */
-export function createPrinter(args: ParsedArgs, terminal: Terminal) {
+export function createResultPrinter(args: ParsedArgs, terminal: Terminal) {
   const isJson = parseOutputFormat(args) === "json";
   return (value: unknown, text: () => string) =>
-    terminal.out(isJson ? `${toJson(value)}\n` : text());
+    terminal.out(isJson ? `${formatGoJson(value)}\n` : text());
 }
 
 /** Throws `OperatorError` if `name` is not one of `formats`. */
-export function validateFormat<Format extends string>(formats: readonly Format[], name: string) {
+export function validateOutputFormat<Format extends string>(
+  formats: readonly Format[],
+  name: string,
+) {
   const format = formats.find((candidate) => candidate === name);
   if (format !== undefined) return format;
   throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(name)}`);
@@ -67,7 +70,7 @@ export function padCell(text: string, width: number, alignRight = false): string
 }
 
 /** Serialises to JSON with the same indentation and escaping as Go's encoder. */
-export function toJson(value: unknown): string {
+export function formatGoJson(value: unknown): string {
   return JSON.stringify(value, undefined, 2).replace(/[<>&\u2028\u2029]/g, escapeJsonCharacter);
 }
 

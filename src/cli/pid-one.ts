@@ -65,7 +65,7 @@ const shellIdentifier = /^[A-Za-z_]\w*$/;
  * would remain as zombies. This must run before anything else, because the kernel drops signals
  * that PID 1 has no handler for.
  */
-export function handOverPidOne(): void {
+export function delegatePidOneToInit(): void {
   if (process.platform !== "linux") return;
   restartUnderInit(process, knownInits);
   exitOnSignals();

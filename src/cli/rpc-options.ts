@@ -4,14 +4,14 @@ import { stripQuotes } from "../base/shell-words.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";
-import { defineFlags, type OptionSpec, type ParsedArgs, type Terminal } from "./command.js";
+import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
 
 const connectErrorPrefix = "Error connecting to Serf agent";
 
 /** Flags shared by every command that connects to an agent. */
-export const rpcOptions = defineFlags({
+export const rpcFlags = defineFlags({
   "-rpc-addr HOST:PORT": `RPC address of the agent. Defaults to SERF_RPC_ADDR, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
   "-rpc-auth TOKEN": "RPC authentication token. Defaults to SERF_RPC_AUTH, then GOSSIPD_RPC_AUTH.",
 });
@@ -20,8 +20,8 @@ export const rpcOptions = defineFlags({
  * Declares the flags of a command that connects to an agent: those in `table`, followed by {@link
  * rpcFlags}.
  */
-export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): readonly OptionSpec[] {
-  return [...defineFlags(table), ...rpcOptions];
+export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): readonly FlagSpec[] {
+  return [...defineFlags(table), ...rpcFlags];
 }
 
 /**
@@ -50,13 +50,13 @@ export function getErrorHint(error: unknown): string {
  * Connects to the agent selected by the flags and environment, runs `use`, and closes the
  * connection. Throws `OperatorError` if it cannot connect.
  */
-export async function withAgent<T>(
+export async function withAgentConnection<T>(
   args: ParsedArgs,
   terminal: Terminal,
   use: (agent: RpcClient) => Promise<T>,
   timeouts?: Partial<RpcTimeouts>,
 ): Promise<T> {
-  const agent = await connectAgent(args, terminal, timeouts);
+  const agent = await connectAgentFromFlags(args, terminal, timeouts);
   try {
     return await use(agent);
   } finally {
@@ -68,7 +68,7 @@ export async function withAgent<T>(
  * Connects to the agent selected by the flags and environment. The caller must close the
  * connection.
  */
-export async function connectAgent(
+export async function connectAgentFromFlags(
   args: ParsedArgs,
   { env, program }: Terminal,
   timeouts: Partial<RpcTimeouts> = {},
@@ -92,7 +92,7 @@ export async function callAgent<T>(
   errorPrefix: string,
   request: (agent: RpcClient) => Promise<T>,
 ): Promise<T> {
-  return await withAgent(args, terminal, (agent) =>
+  return await withAgentConnection(args, terminal, (agent) =>
     withErrorPrefixAsync(errorPrefix, () => request(agent)),
   );
 }

@@ -19,7 +19,7 @@ export function fetchMembers(agent: RpcClient, filter?: MemberFilter): Promise<r
   return withErrorPrefixAsync("Error retrieving members", () => agent.members(filter));
 }
 
-export function getAliveNames(members: readonly Member[]): string[] {
+export function getAliveMemberNames(members: readonly Member[]): string[] {
   return members.filter(({ status }) => status === "alive").map(({ name }) => name);
 }
 
@@ -32,7 +32,7 @@ export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<voi
  * Queries gossipd members through a gossipd or Serf agent. Resolves with the responses, keyed by
  * node name.
  */
-export function queryPeers(
+export function queryGossipdMembers(
   agent: RpcClient,
   request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {

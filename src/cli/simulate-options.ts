@@ -3,7 +3,7 @@ import { pluralize } from "../base/phrases.js";
 import { hours, type Millis, seconds } from "../base/units.js";
 import type { ProfileName, SimulationJob } from "../sim/report/job.js";
 import { defineFlags, type ParsedArgs } from "./command.js";
-import { formatOption } from "./output.js";
+import { outputFormatFlag } from "./output.js";
 
 /**
  * Network presets. One-way delay in milliseconds is `latency` plus up to `jitter`, and a fraction
@@ -55,7 +55,7 @@ const maxRepetitions = 1_000;
 const maxSeed = 2 ** 32 - 1;
 const shareOrCount = "a count or a percentage such as 5%";
 
-export const simulateOptions = defineFlags({
+export const simulateFlags = defineFlags({
   "-nodes LIST": "Cluster size (default 100). Separate several sizes with commas to compare them.",
   "-profile PROFILE": {
     value: profileNames,
@@ -95,7 +95,7 @@ export const simulateOptions = defineFlags({
     'Do not treat "connection refused" as evidence of failure, like the agent flag of the same name.',
   "-seed NUMBER": "Random seed (default 1). The same seed gives the same results.",
   "-repeat COUNT": "Number of seeds to run for each size. Reports medians and ranges.",
-  "-format FORMAT": formatOption,
+  "-format FORMAT": outputFormatFlag,
   "-html FILE": "Also write a self-contained HTML report with plots, overwriting FILE.",
 });
 
@@ -129,7 +129,7 @@ function parseNodeCounts(args: ParsedArgs): number[] {
     const nodes = /^\d{1,7}$/.test(text) ? Number(text) : 0;
     if (nodes >= minNodes && nodes <= maxNodes) return nodes;
     const range = `from ${minNodes} to ${maxNodes}`;
-    throw invalidFlagError(args, "nodes", `a comma-separated list of numbers ${range}`);
+    throw createInvalidFlagError(args, "nodes", `a comma-separated list of numbers ${range}`);
   });
 }
 
@@ -151,7 +151,7 @@ function parseLossRate(args: ParsedArgs): number {
   const text = args.string("loss") ?? "0";
   const share = parsePercentage(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
   if (share !== undefined && share <= 1) return share;
-  throw invalidFlagError(args, "loss", "a percentage from 0% to 100%");
+  throw createInvalidFlagError(args, "loss", "a percentage from 0% to 100%");
 }
 
 function parseFaultCounts(args: ParsedArgs, nodes: number) {
@@ -193,7 +193,7 @@ function parseMemberCount(
   if (text === undefined) return defaultValue;
   if (/^\d{1,7}$/.test(text)) return Number(text);
   const share = parsePercentage(text);
-  if (share === undefined || share > 1) throw invalidFlagError(args, flag, shareOrCount);
+  if (share === undefined || share > 1) throw createInvalidFlagError(args, flag, shareOrCount);
   return share === 0 ? 0 : Math.max(1, Math.round(share * nodes));
 }
 
@@ -211,13 +211,13 @@ function getDurationInRange(
 ): Millis {
   const value = args.duration(flag) ?? defaultValue;
   if (value >= min && value <= hours(24)) return value;
-  throw invalidFlagError(args, flag, `a duration from ${min / 1_000}s to 24h`);
+  throw createInvalidFlagError(args, flag, `a duration from ${min / 1_000}s to 24h`);
 }
 
 function getIntegerInRange(args: ParsedArgs, flag: string, min: number, max: number): number {
   const value = args.integer(flag) ?? 1;
   if (value >= min && value <= max) return value;
-  throw invalidFlagError(args, flag, `a number from ${min} to ${max}`);
+  throw createInvalidFlagError(args, flag, `a number from ${min} to ${max}`);
 }
 
 function getEnumFlag<Choice extends string>(
@@ -230,9 +230,13 @@ function getEnumFlag<Choice extends string>(
   const choice =
     text === undefined ? defaultValue : choices.find((candidate) => candidate === text);
   if (choice !== undefined) return choice;
-  throw invalidFlagError(args, flag, `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`);
+  throw createInvalidFlagError(
+    args,
+    flag,
+    `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`,
+  );
 }
 
-function invalidFlagError(args: ParsedArgs, flag: string, expected: string): OperatorError {
+function createInvalidFlagError(args: ParsedArgs, flag: string, expected: string): OperatorError {
   return new OperatorError(`-${flag}=${args.string(flag)}: must be ${expected}`);
 }

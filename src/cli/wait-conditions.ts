@@ -8,18 +8,18 @@ import type { LocalAgentInfo } from "../observe/member-info.js";
 import type { ViewDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { createViewDigest, queryDigests } from "./members/agreement.js";
+import { createViewDigest, queryViewDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControls, escapeField } from "./output.js";
-import { fetchMembers, getAliveNames, queryPeers } from "./rpc-requests.js";
+import { fetchMembers, getAliveMemberNames, queryGossipdMembers } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
  * it cannot be evaluated.
  */
-export type WaitCondition = (agent: RpcClient) => Promise<ConditionState>;
+export type WaitCondition = (agent: RpcClient) => Promise<WaitConditionState>;
 
-export interface ConditionState {
+export interface WaitConditionState {
   readonly isMet: boolean;
   /** Short description of the current state, such as `3 of 5 members are alive`. */
   readonly description: string;
@@ -77,7 +77,12 @@ export function createSettledCondition(now: () => number): WaitCondition {
   };
 }
 
-function toSettledState({ isolated, joined, members, settled }: LocalAgentInfo): ConditionState {
+function toSettledState({
+  isolated,
+  joined,
+  members,
+  settled,
+}: LocalAgentInfo): WaitConditionState {
   if (settled) return { isMet: true, description: "settled" };
   let reason = "membership changed recently";
   if (!joined) reason = "the agent has not joined a cluster yet";
@@ -90,10 +95,10 @@ function toSettledState({ isolated, joined, members, settled }: LocalAgentInfo):
 const maxListedNames = 5;
 
 /** Checks that every member that supports digests has the same view of membership as the agent. */
-export async function checkViewsAgree(agent: RpcClient): Promise<ConditionState> {
+export async function checkViewsAgree(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
-  const alive = getAliveNames(members);
-  const digests = await queryDigests(agent, { awaited: alive });
+  const alive = getAliveMemberNames(members);
+  const digests = await queryViewDigests(agent, { awaited: alive });
   if (digests.size === 0)
     return { isMet: false, description: "no member reported its member list" };
   const description = `member lists agree (${digests.size} of ${alive.length} responded)`;
@@ -129,15 +134,15 @@ function summarizeNames(names: readonly string[]): string {
  * Checks that every balancer has applied its desired state and has the same view of membership as
  * the agent. The view cannot be verified for a balancer that runs next to a Serf agent.
  */
-export async function checkBalancersApplied(agent: RpcClient): Promise<ConditionState> {
+export async function checkBalancersApplied(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
-  const balancerNodes = getAliveNames(members.filter(({ tags }) => tags.has(balancerTag)));
+  const balancerNodes = getAliveMemberNames(members.filter(({ tags }) => tags.has(balancerTag)));
   if (balancerNodes.length === 0)
     return { isMet: false, description: "no member has a load balancer" };
   const recipients = { filterTags: new Map([[balancerTag, "."]]), awaited: balancerNodes };
-  const differing = findDisagreement(members, await queryDigests(agent, recipients));
+  const differing = findDisagreement(members, await queryViewDigests(agent, recipients));
   if (differing !== undefined) return differing;
-  const responses = await queryPeers(agent, { name: "lb-status", ...recipients });
+  const responses = await queryGossipdMembers(agent, { name: "lb-status", ...recipients });
   const unresponsive = balancerNodes.filter((name) => !responses.has(name));
   if (unresponsive.length > 0) {
     return {
@@ -146,11 +151,11 @@ export async function checkBalancersApplied(agent: RpcClient): Promise<Condition
     };
   }
   const balancers = [...responses].flatMap(([member, payload]) =>
-    parseStatusResponses(payload).map((answer) => ({ member, answer })),
+    parseStatusResponses(payload).map((response) => ({ member, answer: response })),
   );
-  const waiting = balancers.flatMap(({ member, answer }) => {
-    const reason = explainNotApplied(answer);
-    return reason === undefined ? [] : `${answer.balancer} on ${member}: ${reason}`;
+  const waiting = balancers.flatMap(({ member, answer: response }) => {
+    const reason = explainNotApplied(response);
+    return reason === undefined ? [] : `${response.balancer} on ${member}: ${reason}`;
   });
   if (waiting.length > 0)
     return { isMet: false, description: escapeControls(formatTruncatedList(waiting, 1)) };

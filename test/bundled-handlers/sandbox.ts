@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { onTestFinished } from "vitest";
-import { toJson } from "../../src/cli/output.js";
+import { formatGoJson } from "../../src/cli/output.js";
 import { findProgram } from "../support/programs.js";
 
 export const handlersDir = fileURLToPath(new URL("../../handlers/", import.meta.url));
@@ -36,7 +36,7 @@ function membersJson(members: readonly ListedMember[]): string {
     status,
     protocol: { max: 5, min: 2, version: 5 },
   }));
-  return `${toJson({ members: listed.length === 0 ? null : listed })}\n`;
+  return `${formatGoJson({ members: listed.length === 0 ? null : listed })}\n`;
 }
 
 export interface ScriptResult {

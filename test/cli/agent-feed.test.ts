@@ -1,7 +1,11 @@
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
-import { type AgentFeed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
+import {
+  type AgentFeedOptions,
+  type AgentFeedState,
+  followAgent,
+} from "../../src/cli/live/agent-feed.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -10,8 +14,8 @@ const hour = 3_600_000;
 
 /** Starts a feed of the member count and records every state. */
 function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = false) {
-  const states: FeedState<number>[] = [];
-  const feed: AgentFeed<number> = {
+  const states: AgentFeedState<number>[] = [];
+  const feed: AgentFeedOptions<number> = {
     connect: () => RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" }),
     read: async (agent) => (await agent.members()).length,
     interval,
@@ -26,7 +30,7 @@ function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = fa
   return { stop, states, ran: followAgent(feed, stopped) };
 }
 
-const values = (states: readonly FeedState<number>[]) => states.map(({ value }) => value);
+const values = (states: readonly AgentFeedState<number>[]) => states.map(({ value }) => value);
 
 test("reads immediately after a member event", async () => {
   const fakeAgent = await TestRpcServer.start();

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import {
   FlagError,
-  HelpWanted,
+  HelpRequestedError,
   hasHelpFlag,
   parseArguments,
   parseTagPairs,
 } from "../../src/cli/argv.js";
-import type { Command, OptionSpec } from "../../src/cli/command.js";
+import type { CliCommand, FlagSpec } from "../../src/cli/command.js";
 
-const options: readonly OptionSpec[] = [
+const options: readonly FlagSpec[] = [
   { flag: "name", kind: "text", help: "" },
   { flag: "rpc-auth", kind: "text", help: "" },
   { flag: "tag", kind: "text", repeatable: true, help: "" },
@@ -16,7 +16,10 @@ const options: readonly OptionSpec[] = [
   { flag: "protocol", kind: "integer", help: "" },
 ];
 
-function parse(line: string, tail?: Command["tail"]): { flags: string[]; rest: readonly string[] } {
+function parse(
+  line: string,
+  tail?: CliCommand["tail"],
+): { flags: string[]; rest: readonly string[] } {
   const command = tail === undefined ? { options } : { options, tail };
   const { flags, positionals } = parseArguments(command, line === "" ? [] : line.split(" "));
   return { flags: flags.map(({ flag, value }) => `${flag}:${value}`), rest: positionals };
@@ -76,7 +79,7 @@ test.for([
 );
 
 test("throws HelpWanted for -h in a flag position but not as a flag's value", () => {
-  expect(() => parse("-name a -h app", "application")).toThrow(HelpWanted);
+  expect(() => parse("-name a -h app", "application")).toThrow(HelpRequestedError);
   expect(parse("-name -h app", "application").flags).toEqual(["name:-h"]);
 });
 

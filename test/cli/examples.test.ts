@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { flattenCommandTree, loadCommandTree } from "../../src/cli/completion/command-tree.js";
-import { getExamples } from "../../src/cli/examples.js";
+import { getCommandExamples } from "../../src/cli/examples.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { commandRegistry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -24,7 +24,7 @@ describe.for(commands.map(({ name }) => name))("%s", (name) => {
     expect(section.split("\n").filter((line) => line.length > 80)).toEqual([]);
   });
 
-  test.for(getExamples(name).map(({ args }) => args))("the example '%s' parses", (args) => {
+  test.for(getCommandExamples(name).map(({ args }) => args))("the example '%s' parses", (args) => {
     expect(`${args} `.startsWith(`${name} `)).toBe(true);
     // A subcommand follows its parent in the list, so the last match is the most specific.
     const command = commands.findLast((candidate) => `${args} `.startsWith(`${candidate.name} `));

@@ -1,4 +1,4 @@
-import type { Screen, ScreenListener, Terminal } from "../../src/cli/command.js";
+import type { ScreenListener, Terminal, TerminalScreen } from "../../src/cli/command.js";
 
 /** A `Terminal` that records its output. */
 export class FakeTerminal implements Terminal {
@@ -37,13 +37,13 @@ export class FakeTerminal implements Terminal {
 
   enableLogMode(): void {}
 
-  screen(): Promise<Screen | undefined> {
+  screen(): Promise<TerminalScreen | undefined> {
     return Promise.resolve(this.display);
   }
 }
 
 /** A `Screen` through which tests send key presses and resize events. */
-export class FakeScreen implements Screen {
+export class FakeScreen implements TerminalScreen {
   columns = 80;
   rows = 10;
   /** Undefined while the screen is not open. */

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { Sidecar, type SidecarDeps } from "../../src/cli/lb/watch.js";
+import { LbSidecar, type LbSidecarDeps } from "../../src/cli/lb/watch.js";
 import type { LbCommand } from "../../src/lb/host.js";
 import type { ClusterView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
@@ -36,14 +36,14 @@ class SidecarHarness {
 
   constructor(
     agent: TestRpcServer,
-    overrides: Partial<SidecarDeps> = {},
+    overrides: Partial<LbSidecarDeps> = {},
     balancerProps = { names: ["edge", "api"], includesSelf: false },
   ) {
     this.agent = agent;
     const stopped = new Promise<void>((resolve) => {
       this.stop = resolve;
     });
-    const sidecar = new Sidecar({
+    const sidecar = new LbSidecar({
       connect: () => RpcClient.connect({ host: "127.0.0.1", port: this.agent.port, authKey: "" }),
       balancer: {
         ...balancerProps,

@@ -4,7 +4,7 @@ import {
   escapeControls,
   escapeField,
   formatColumns,
-  toJson,
+  formatGoJson,
   toSortedObject,
 } from "../../src/cli/output.js";
 import { anyCharacter } from "../support/seed.js";
@@ -45,7 +45,7 @@ test("escapeWord escapes all whitespace so that a name stays one word", () => {
 });
 
 test("toJson indents and escapes like Go's encoder", () => {
-  expect(toJson({ a: "<&>\u2028", b: {}, c: null })).toBe(
+  expect(formatGoJson({ a: "<&>\u2028", b: {}, c: null })).toBe(
     '{\n  "a": "\\u003c\\u0026\\u003e\\u2028",\n  "b": {},\n  "c": null\n}',
   );
 });
@@ -56,5 +56,7 @@ test("toSortedObject sorts keys and supports __proto__", () => {
     ["__proto__", "2"],
     ["a", "3"],
   ]);
-  expect(toJson(toSortedObject(pairs))).toBe('{\n  "__proto__": "2",\n  "a": "3",\n  "b": "1"\n}');
+  expect(formatGoJson(toSortedObject(pairs))).toBe(
+    '{\n  "__proto__": "2",\n  "a": "3",\n  "b": "1"\n}',
+  );
 });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { parseSimulationJob, simulateOptions } from "../../src/cli/simulate-options.js";
+import { parseSimulationJob, simulateFlags } from "../../src/cli/simulate-options.js";
 import { createProgressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/sim/report/plots.js";
 import { runSimulationJob as simulation } from "../../src/sim/report/simulation.js";
@@ -231,7 +231,7 @@ test("simulate rejects a positional argument and prints the usage", async () => 
 
 test("simulate reports a cluster that exceeds the memory limit", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
-  const job = parseSimulationJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
+  const job = parseSimulationJob(parseArguments({ options: simulateFlags }, ["-nodes=2000"]));
   const never = new Promise<void>(() => {});
   const result = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
   await expect(result).rejects.toThrow(

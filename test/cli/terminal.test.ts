@@ -2,7 +2,7 @@ import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { renderTable } from "../../src/cli/live/table.js";
-import { parseKeys } from "../../src/cli/live/tty-screen.js";
+import { parseKeyPresses } from "../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../src/cli/standard-output.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -31,7 +31,7 @@ test.for([
   ["\u001b[1;5C\u001b[200~", []],
   ["é\u0000", ["é"]],
 ] as const)("parseKeys parses %j as %j", ([text, keys]) => {
-  expect(parseKeys(text)).toEqual(keys);
+  expect(parseKeyPresses(text)).toEqual(keys);
 });
 
 test("renderTable truncates lines to the terminal width", () => {

@@ -2,8 +2,8 @@ import { existsSync } from "node:fs";
 import { dirname, join, normalize } from "node:path";
 import { expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
-import { FlagError, HelpWanted, parseArguments } from "../../src/cli/argv.js";
-import type { Command } from "../../src/cli/command.js";
+import { FlagError, HelpRequestedError, parseArguments } from "../../src/cli/argv.js";
+import type { CliCommand } from "../../src/cli/command.js";
 import { commandRegistry } from "../../src/cli/registry.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { docPages, readCodeBlocks, readDocPage, root } from "../support/doc-pages.js";
@@ -72,12 +72,12 @@ async function validateCommandLine(line: string): Promise<string | undefined> {
   return validateFlags(subcommand ?? command, subcommand === undefined ? args : args.slice(1));
 }
 
-function validateFlags(command: Command, args: readonly string[]): string | undefined {
+function validateFlags(command: CliCommand, args: readonly string[]): string | undefined {
   try {
     parseArguments(command, args);
     return undefined;
   } catch (error) {
-    if (error instanceof HelpWanted) return undefined;
+    if (error instanceof HelpRequestedError) return undefined;
     // Prose may omit a flag's value or use a placeholder, so only unknown flags are errors.
     if (error instanceof FlagError) return error.unknownFlag && `no flag -${error.unknownFlag}`;
     throw error;

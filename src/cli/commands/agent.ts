@@ -1,29 +1,29 @@
 import type { ConfigInputs } from "../../agent/config/config.js";
 import { type SettingOption, settingOptions } from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
-import type { Command, OptionKind, OptionSpec, ParsedArgs, Terminal } from "../command.js";
+import type { CliCommand, FlagKind, FlagSpec, ParsedArgs, Terminal } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
-export const agentOptions: readonly OptionSpec[] = settingOptions
+export const agentFlags: readonly FlagSpec[] = settingOptions
   .filter(({ runOnly }) => runOnly !== true)
   .flatMap(toFlagSpecs);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
-export const applicationOptions: readonly OptionSpec[] = settingOptions
+export const applicationFlags: readonly FlagSpec[] = settingOptions
   .filter(({ runOnly }) => runOnly === true)
   .flatMap(toFlagSpecs);
 
 /** The sentence that ends the help text of commands that inherit the agent's flags. */
-export const agentFlagsNote = 'All agent flags are also accepted; see "gossipd agent -h".';
+export const inheritedAgentFlagsHelp = 'All agent flags are also accepted; see "gossipd agent -h".';
 
-export const agentCommand: Command = {
+export const agentCommand: CliCommand = {
   name: "agent",
   usage: "[options]",
   description:
     "Runs an agent in the foreground until it is stopped. The agent is a member of the cluster: " +
     "it detects when other members join, leave or fail, and runs event handlers.",
-  options: agentOptions,
+  options: agentFlags,
   epilogue: `Event handlers:
 
   -event-handler accepts the following forms. SCRIPT is a shell command. It
@@ -102,7 +102,7 @@ export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInput
 }
 
 /** Returns the flag of a configuration option and its alias, if any. */
-function toFlagSpecs(option: SettingOption): OptionSpec[] {
+function toFlagSpecs(option: SettingOption): FlagSpec[] {
   const { alias, flag, help, kind, placeholder = "VALUE", value } = option;
   if (flag === undefined) return [];
   const shape = {
@@ -114,7 +114,7 @@ function toFlagSpecs(option: SettingOption): OptionSpec[] {
   return [{ flag, help }, ...(alias ? [alias] : [])].map((names) => ({ ...shape, ...names }));
 }
 
-function toFlagKind({ kind }: SettingOption): OptionKind {
+function toFlagKind({ kind }: SettingOption): FlagKind {
   if (kind === "switch" || kind === "toggle") return "switch";
   return kind === "integer" ? "integer" : "text";
 }

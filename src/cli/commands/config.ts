@@ -9,37 +9,37 @@ import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import { type Command, inheritFlags, type Terminal } from "../command.js";
-import { createPrinter, escapeControls, formatColumns, formatOption } from "../output.js";
-import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
+import { type CliCommand, inheritFlags, type Terminal } from "../command.js";
+import { createResultPrinter, escapeControls, formatColumns, outputFormatFlag } from "../output.js";
+import { agentFlags, applicationFlags, toConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
-const allOptions = inheritFlags([...agentOptions, ...applicationOptions]);
+const allFlags = inheritFlags([...agentFlags, ...applicationFlags]);
 
 const sharedDescription =
   'It reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
 
-const checkCommand: Command = {
+const checkCommand: CliCommand = {
   name: "config check",
   usage: "[agent options]",
   description:
     `Validates the agent's configuration. ${sharedDescription} Each error is printed on its own ` +
     "line with the file, variable or flag that caused it. The exit code is 1 if there are errors. " +
     "Warnings, such as a missing handler script, do not affect the exit code.",
-  options: allOptions,
+  options: allFlags,
   run: async (args, terminal) => {
     const {
       config,
-      errorLines: faults,
+      errorLines: errors,
       hasTrailingData,
     } = await checkConfig(toConfigInputs(args, terminal));
     const lines = [
       ...config.warnings,
       ...(await collectHandlerWarnings(config, terminal)),
-      ...faults,
+      ...errors,
     ];
     for (const line of lines) terminal.out(`${escapeControls(line)}\n`);
-    if (faults.length > 0) return 1;
+    if (errors.length > 0) return 1;
     terminal.out(
       hasTrailingData
         ? "The agent would start, but part of the configuration is ignored. See the warnings above.\n"
@@ -64,31 +64,31 @@ async function collectHandlerWarnings(
   const commandEnv = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
   const findings = await Promise.all(scripts.map((script) => checkHandler(script, commandEnv)));
   const failures = findings.flat().filter(({ result }) => result === "fail");
-  return failures.map(({ about, found }) => `Warning: ${about}: ${found}`);
+  return failures.map(({ about: subject, found: summary }) => `Warning: ${subject}: ${summary}`);
 }
 
-const showCommand: Command = {
+const showCommand: CliCommand = {
   name: "config show",
   usage: "[agent options] [-format=FORMAT]",
   description:
     "Prints the effective value of each setting and its source: a default, a file, an environment " +
     `variable or a flag. ${sharedDescription} Each list item and tag has its own line, and secrets ` +
     "are redacted. Invalid values are omitted and reported on standard error.",
-  options: [...allOptions, formatOption],
+  options: [...allFlags, outputFormatFlag],
   run: async (args, terminal) => {
-    const print = createPrinter(args, terminal);
-    const { config, errorLines: faults } = await checkConfig(toConfigInputs(args, terminal));
-    for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
+    const print = createResultPrinter(args, terminal);
+    const { config, errorLines: errors } = await checkConfig(toConfigInputs(args, terminal));
+    for (const line of [...config.warnings, ...errors]) terminal.err(`${escapeControls(line)}\n`);
     const settings = settingOptions.map((option) => describeSetting(option, config));
     print(
       Object.fromEntries(settings.map(toSettingJson)),
       () => `${formatColumns(settings.flatMap(toSettingRows))}\n`,
     );
-    return faults.length === 0 ? 0 : 1;
+    return errors.length === 0 ? 0 : 1;
   },
 };
 
-export const configCommand: Command = {
+export const configCommand: CliCommand = {
   name: "config",
   usage: "check|show [agent options]",
   description: `Validates or shows the agent's configuration. ${sharedDescription}`,

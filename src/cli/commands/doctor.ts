@@ -32,19 +32,19 @@ import {
 import { runDoctorChecks } from "../../doctor/run-checks.js";
 import { getHandlerKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import {
-  type Command,
+  type CliCommand,
   defineFlags,
+  type FlagSpec,
   inheritFlags,
-  type OptionSpec,
   type ParsedArgs,
   type Terminal,
 } from "../command.js";
-import { escapeControls, formatOption, parseOutputFormat, toJson } from "../output.js";
-import { agentFlagsNote, agentOptions, toConfigInputs } from "./agent.js";
+import { escapeControls, formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
+import { agentFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
 
 const defaultTimeout = seconds(30);
 
-const doctorFlags: readonly OptionSpec[] = [
+const doctorFlags: readonly FlagSpec[] = [
   ...defineFlags({
     "-proxy-config FILE...":
       "HAProxy or nginx configuration file to check, if it is managed by an event handler or by hand. Defaults to the files that the agent's handlers refer to.",
@@ -60,7 +60,7 @@ const doctorFlags: readonly OptionSpec[] = [
     "-timeout DURATION": "Maximum time for all checks (default 30s).",
     "-verbose": "Also list passed and skipped checks.",
   }),
-  formatOption,
+  outputFormatFlag,
 ];
 
 /**
@@ -69,25 +69,23 @@ const doctorFlags: readonly OptionSpec[] = [
  */
 const exitCodes = { well: 0, faults: 1, unable: 2 };
 
-export const doctorCommand: Command = {
+export const doctorCommand: CliCommand = {
   name: "doctor",
   usage: "[options] [agent options]",
-  description: `Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${agentFlagsNote}`,
+  description: `Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${inheritedAgentFlagsHelp}`,
   options: [
     ...doctorFlags,
-    ...inheritFlags(
-      agentOptions.filter(({ flag }) => !doctorFlags.some((own) => own.flag === flag)),
-    ),
+    ...inheritFlags(agentFlags.filter(({ flag }) => !doctorFlags.some((own) => own.flag === flag))),
   ],
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
     const { env } = terminal;
-    const plan = await summarizeAgentConfig(args, terminal);
-    const authKey = args.string("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
-    const rpc = plan.rpc ?? catchOperatorError(() => getClientRpcAddress(env));
+    const agentConfig = await summarizeAgentConfig(args, terminal);
+    const authKey = args.string("rpc-auth") ?? agentConfig.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
+    const rpc = agentConfig.rpc ?? catchOperatorError(() => getClientRpcAddress(env));
     const isInvalidAddress = rpc instanceof OperatorError;
     const report = await runDoctorChecks({
-      agentConfig: plan,
+      agentConfig,
       target: { ...(isInvalidAddress ? defaultRpcAddress : rpc), authKey },
       addressError: isInvalidAddress ? rpc : undefined,
       env,
@@ -193,9 +191,9 @@ function parseConfiguredHandlers(values: readonly string[]): readonly Configured
   }));
 }
 
-function getVerdict({ findings, cutOff }: DoctorReport): keyof typeof exitCodes {
+function getVerdict({ findings, cutOff: timedOutChecks }: DoctorReport): keyof typeof exitCodes {
   if (findings.some(({ result }) => result === "fail")) return "faults";
-  return cutOff.length > 0 ? "unable" : "well";
+  return timedOutChecks.length > 0 ? "unable" : "well";
 }
 
 export function getDoctorExitCode(report: DoctorReport): number {
@@ -213,10 +211,10 @@ function sortFindings(findings: readonly Finding[]): readonly Finding[] {
 }
 
 export function formatDoctorJson(report: DoctorReport): string {
-  const { cutOff, findings } = report;
+  const { cutOff: timedOutChecks, findings } = report;
   const verdict = getVerdict(report);
   const entries = sortFindings(findings).map(({ hostSteps: _, ...finding }) => finding);
-  return `${toJson({ verdict, cutOff, findings: entries })}\n`;
+  return `${formatGoJson({ verdict, cutOff: timedOutChecks, findings: entries })}\n`;
 }
 
 /**
@@ -233,7 +231,7 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   const roots = failures.filter(({ check }) => check !== "pool");
   const causes = roots.length === 0 ? failures : roots;
   const symptoms = failures.filter((finding) => !causes.includes(finding));
-  const lines = symptoms.map(({ about, found }) => `${about}: ${found}`);
+  const lines = symptoms.map(({ about: subject, found: summary }) => `${subject}: ${summary}`);
   if (symptoms.length > 0) lines.push("");
   if (causes.length > 0) {
     const orderNote = causes.length === 1 ? "" : ", most likely root cause first";
@@ -248,8 +246,10 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   }
   for (const check of report.cutOff) lines.push(`Check timed out: ${check}`);
   if (verbose) {
-    for (const { about, found } of withResult("ok")) lines.push(`ok       ${about}: ${found}`);
-    for (const { about, found } of withResult("skipped")) lines.push(`skipped  ${about}: ${found}`);
+    for (const { about: subject, found: summary } of withResult("ok"))
+      lines.push(`ok       ${subject}: ${summary}`);
+    for (const { about: subject, found: summary } of withResult("skipped"))
+      lines.push(`skipped  ${subject}: ${summary}`);
   }
   const [passed, skipped] = [withResult("ok").length, withResult("skipped").length];
   const verboseHint = verbose || passed + skipped === 0 ? "" : " (use -verbose to list them)";
@@ -263,9 +263,12 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
 
-function formatFinding({ about, found, cause, remedy }: Finding, bullet: string): string[] {
+function formatFinding(
+  { about: subject, found: summary, cause, remedy }: Finding,
+  bullet: string,
+): string[] {
   const indent = " ".repeat(bullet.length + 1);
-  const lines = [`${bullet} ${about}: ${found}`];
+  const lines = [`${bullet} ${subject}: ${summary}`];
   if (cause !== null) lines.push(`${indent}Cause: ${cause}`);
   for (const [index, step] of remedy.entries()) {
     lines.push(`${indent}${index === 0 ? "Fix:  " : "      "} ${step}`);

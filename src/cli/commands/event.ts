@@ -1,9 +1,9 @@
 import type { Bytes } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { callAgent, defineClientFlags } from "../rpc-options.js";
 
-export const eventCommand: Command = {
+export const eventCommand: CliCommand = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   description:
@@ -14,7 +14,7 @@ export const eventCommand: Command = {
   }),
   tail: "payload",
   run: async (args, terminal) => {
-    const { name, payload } = await parseNameAndPayload(eventCommand, args, terminal);
+    const { name, payload } = await parseNameAndPayloadArgs(eventCommand, args, terminal);
     const coalesce = args.boolean("coalesce") ?? true;
     await callAgent(args, terminal, "Error sending event", (agent) =>
       agent.userEvent(name, payload, coalesce),
@@ -28,8 +28,8 @@ export const eventCommand: Command = {
  * Parses the `NAME [PAYLOAD]` arguments of `event` and `query`. Throws `UsageError` if the name is
  * missing or there are extra arguments.
  */
-export async function parseNameAndPayload(
-  { name: kind, options }: Command,
+export async function parseNameAndPayloadArgs(
+  { name: kind, options }: CliCommand,
   args: ParsedArgs,
   terminal: Terminal,
 ): Promise<{ name: string; payload: Bytes }> {

@@ -2,16 +2,16 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerRunResult } from "../../observe/handler-run.js";
 import type { IntrospectionTopics } from "../../observe/topics.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import type { Command, ParsedArgs } from "../command.js";
+import type { CliCommand, ParsedArgs } from "../command.js";
 import {
   didLastRunSucceed,
   formatHandlerLog,
   formatHandlerStates,
-  formatRerun,
+  formatRerunResult,
 } from "../handlers/format.js";
 import { handlerTestCommand } from "../handlers/test.js";
-import { createPrinter, formatOption } from "../output.js";
-import { callAgent, defineClientFlags, rpcOptions } from "../rpc-options.js";
+import { createResultPrinter, outputFormatFlag } from "../output.js";
+import { callAgent, defineClientFlags, rpcFlags } from "../rpc-options.js";
 
 /** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;
@@ -23,7 +23,7 @@ const unsuccessfulResults: readonly HandlerRunResult[] = [
   "interrupted",
 ];
 
-const logCommand: Command = {
+const logCommand: CliCommand = {
   name: "handlers log",
   usage: "[options]",
   description:
@@ -35,12 +35,12 @@ const logCommand: Command = {
     "-since DURATION": "Show only runs that started within this period, such as 10m.",
     "-limit NUMBER": `Maximum number of runs to show (default ${defaultLimit}; 0 shows all).`,
     "-output": "Include the end of each run's output.",
-    "-format FORMAT": formatOption,
+    "-format FORMAT": outputFormatFlag,
   }),
   run: async (args, terminal) => {
     if (args.positionals.length > 0)
       throw new UsageError("The handlers log command takes no arguments.");
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     const response = await callAgent(args, terminal, "Error retrieving handler runs", (agent) =>
       agent.ask("handlers-log", parseLogFilter(args)),
     );
@@ -50,7 +50,7 @@ const logCommand: Command = {
 };
 
 function parseLogFilter(args: ParsedArgs): IntrospectionTopics["handlers-log"]["ask"] {
-  const [script, node, within] = [
+  const [script, node, maxAge] = [
     args.string("script"),
     args.string("node"),
     args.duration("since"),
@@ -60,7 +60,7 @@ function parseLogFilter(args: ParsedArgs): IntrospectionTopics["handlers-log"]["
   return {
     ...(script === undefined ? {} : { script }),
     ...(node === undefined ? {} : { node }),
-    ...(within === undefined ? {} : { within }),
+    ...(maxAge === undefined ? {} : { within: maxAge }),
     ...(limit === 0 ? {} : { limit }),
     ...(args.isEnabled("failed") ? { results: unsuccessfulResults } : {}),
   };
@@ -69,23 +69,23 @@ function parseLogFilter(args: ParsedArgs): IntrospectionTopics["handlers-log"]["
 const defaultWait: Millis = seconds(30);
 const maxWait: Millis = seconds(60);
 
-const rerunCommand: Command = {
+const rerunCommand: CliCommand = {
   name: "handlers rerun",
   usage: "[options] [RUN|SCRIPT]",
   description:
     'Repeats a handler run. RUN is a run ID from "handlers log". SCRIPT selects that script\'s last failed run, or its last run if none failed. The default is the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running after -wait.',
   options: defineClientFlags({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
-    "-format FORMAT": formatOption,
+    "-format FORMAT": outputFormatFlag,
   }),
   run: async (args, terminal) => {
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     const wait = args.duration("wait") ?? defaultWait;
     if (wait < 0 || wait > maxWait) throw new UsageError("-wait must be between 0s and 60s.");
     const response = await callAgent(args, terminal, "Error rerunning handler", (agent) =>
       agent.ask("handlers-rerun", { ...parseRerunTarget(args), wait }, wait + seconds(10)),
     );
-    print(response, () => formatRerun(response));
+    print(response, () => formatRerunResult(response));
     if (response.run === null) return 2;
     return response.run.result === "ok" ? 0 : 1;
   },
@@ -103,12 +103,12 @@ function parseRerunTarget({ positionals: [target, ...extra] }: ParsedArgs): {
   return /^\d+$/.test(target) ? { id: Number(target) } : { script: target };
 }
 
-export const handlersCommand: Command = {
+export const handlersCommand: CliCommand = {
   name: "handlers",
   usage: "[options] | COMMAND [options]",
   description:
     "Shows the status of each event handler: its current activity, last run, failure counts and view of the membership. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
-  options: [formatOption, ...rpcOptions],
+  options: [outputFormatFlag, ...rpcFlags],
   subcommands: [
     { name: "log", summary: "List recent handler runs", command: logCommand },
     { name: "rerun", summary: "Repeat a handler run", command: rerunCommand },
@@ -122,7 +122,7 @@ export const handlersCommand: Command = {
     const [subcommand] = args.positionals;
     if (subcommand !== undefined)
       throw await createUnknownSubcommandError(handlersCommand, subcommand);
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     const response = await callAgent(args, terminal, "Error retrieving handlers", (agent) =>
       agent.ask("handlers", {}),
     );

@@ -4,13 +4,13 @@ import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
-import { defineClientFlags, withAgent } from "../rpc-options.js";
+import type { CliCommand } from "../command.js";
+import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
 
 /** Kept short because Docker and Kubernetes kill a slow health check, which loses its output. */
 const defaultTimeout: Millis = seconds(3);
 
-export const healthCommand: Command = {
+export const healthCommand: CliCommand = {
   name: "health",
   usage: "[options]",
   description:
@@ -28,7 +28,7 @@ export const healthCommand: Command = {
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const fetchInput = (agent: RpcClient) =>
       withErrorPrefixAsync("Error querying agent", () => fetchHealthInput(agent));
-    const input = await withAgent(args, terminal, fetchInput, {
+    const input = await withAgentConnection(args, terminal, fetchInput, {
       connect: timeout,
       answer: timeout,
     });

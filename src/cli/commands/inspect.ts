@@ -2,27 +2,32 @@ import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Command, Terminal } from "../command.js";
+import type { CliCommand, Terminal } from "../command.js";
 import { formatEventInfo } from "../go-syntax.js";
-import { createPrinter, escapeControls, formatOption, toSortedObject } from "../output.js";
+import {
+  createResultPrinter,
+  escapeControls,
+  outputFormatFlag,
+  toSortedObject,
+} from "../output.js";
 import {
   callAgent,
   defineClientFlags,
-  rpcOptions,
+  rpcFlags,
   waitForInterrupt,
-  withAgent,
+  withAgentConnection,
 } from "../rpc-options.js";
 
-export const infoCommand: Command = {
+export const infoCommand: CliCommand = {
   name: "info",
   usage: "[options]",
   description:
     "Prints the agent's statistics: member counts, Lamport clocks, queue lengths, tags and event handlers.",
-  options: [formatOption, ...rpcOptions],
+  options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
     const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
     const sections = new Map([...stats].map(([name, pairs]) => [name, toSortedObject(pairs)]));
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     print(toSortedObject(sections), () => formatStats(stats));
     return 0;
   },
@@ -44,7 +49,7 @@ Remote side ended the monitor! This usually means that the
 remote side has exited or crashed.
 `;
 
-export const monitorCommand: Command = {
+export const monitorCommand: CliCommand = {
   name: "monitor",
   usage: "[options]",
   description:
@@ -57,7 +62,9 @@ export const monitorCommand: Command = {
   }),
   run: async (args, terminal) => {
     const level = args.string("log-level") ?? "INFO";
-    return await withAgent(args, terminal, (agent) => streamLogsAndEvents(agent, level, terminal));
+    return await withAgentConnection(args, terminal, (agent) =>
+      streamLogsAndEvents(agent, level, terminal),
+    );
   },
 };
 

@@ -1,10 +1,10 @@
 import { randomBytes } from "node:crypto";
-import type { Command } from "../command.js";
+import type { CliCommand } from "../command.js";
 
 /** Serf generates 32-byte keys, which selects AES-256. */
 const keyBytes = 32;
 
-export const keygenCommand: Command = {
+export const keygenCommand: CliCommand = {
   name: "keygen",
   usage: "",
   description:

@@ -3,9 +3,9 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs } from "../command.js";
+import type { CliCommand, ParsedArgs } from "../command.js";
 import { escapeControls, escapeField, formatColumns } from "../output.js";
-import { defineClientFlags, withAgent } from "../rpc-options.js";
+import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
 
 /** Progress, success and failure messages for each keyring operation. */
 const operationMessages = {
@@ -31,7 +31,7 @@ const operationMessages = {
   },
 };
 
-export const keysCommand: Command = {
+export const keysCommand: CliCommand = {
   name: "keys",
   usage: "[options]",
   description:
@@ -48,7 +48,7 @@ export const keysCommand: Command = {
     const operation = parseKeyOperation(args);
     const { failure, progress, success } = operationMessages[operation];
     const key = operation === "list" ? "" : args.string(operation);
-    return await withAgent(args, terminal, async (agent) => {
+    return await withAgentConnection(args, terminal, async (agent) => {
       terminal.out(`==> ${progress}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)

@@ -1,28 +1,28 @@
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import type { Command, Subcommand } from "../command.js";
-import { controlSubcommands } from "../lb/control-commands.js";
-import { applyCommand, diffCommand, renderCommand } from "../lb/one-shot.js";
-import { statusCommand } from "../lb/status.js";
-import { watchCommand } from "../lb/watch.js";
+import type { CliCommand, Subcommand } from "../command.js";
+import { lbControlSubcommands } from "../lb/control-commands.js";
+import { lbApplyCommand, lbDiffCommand, lbRenderCommand } from "../lb/one-shot.js";
+import { lbStatusCommand } from "../lb/status.js";
+import { lbWatchCommand } from "../lb/watch.js";
 
 const subcommands: readonly Subcommand[] = [
-  { name: "apply", summary: "Sync the proxies with the member list once", command: applyCommand },
-  { name: "diff", summary: "Show what a sync would change", command: diffCommand },
-  { name: "render", summary: "Print the generated proxy config", command: renderCommand },
+  { name: "apply", summary: "Sync the proxies with the member list once", command: lbApplyCommand },
+  { name: "diff", summary: "Show what a sync would change", command: lbDiffCommand },
+  { name: "render", summary: "Print the generated proxy config", command: lbRenderCommand },
   {
     name: "status",
     summary: "Show the desired and live state of each balancer",
-    command: statusCommand,
+    command: lbStatusCommand,
   },
   {
     name: "watch",
     summary: "Keep the proxies in sync alongside a running agent",
-    command: watchCommand,
+    command: lbWatchCommand,
   },
-  ...controlSubcommands,
+  ...lbControlSubcommands,
 ];
 
-export const lbCommand: Command = {
+export const lbCommand: CliCommand = {
   name: "lb",
   usage: "COMMAND [options]",
   description:

@@ -1,21 +1,21 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
-import { validateFormat } from "../output.js";
-import { defineClientFlags, withAgent } from "../rpc-options.js";
+import { validateOutputFormat } from "../output.js";
+import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
 
 const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
-export const wholeMatchHelp = "The pattern is anchored at both ends.";
+export const anchoredPatternHelp = "The pattern is anchored at both ends.";
 
 /** Flags that filter the member list. */
-export const memberFilterOptions = defineFlags({
-  "-name REGEXP": `Show only members whose name matches. ${wholeMatchHelp}`,
+export const memberFilterFlags = defineFlags({
+  "-name REGEXP": `Show only members whose name matches. ${anchoredPatternHelp}`,
   "-status REGEXP": "Show only members whose status matches (alive, leaving, left or failed).",
-  "-tag KEY=REGEXP...": `Show only members whose tag KEY matches. ${wholeMatchHelp}`,
+  "-tag KEY=REGEXP...": `Show only members whose tag KEY matches. ${anchoredPatternHelp}`,
 });
 
 const epilogue = `Output formats:
@@ -41,7 +41,7 @@ const epilogue = `Output formats:
 With -agree, the exit code is 0 if all responding members agree, 1 if they do
 not, and 2 if no other member responds or the agent is unreachable.`;
 
-export const membersCommand: Command = {
+export const membersCommand: CliCommand = {
   name: "members",
   usage: "[options]",
   description:
@@ -57,7 +57,7 @@ export const membersCommand: Command = {
       "-domain SUFFIX":
         "With -format hosts, also include dotted names in this domain. They are skipped by default because a member can choose any name.",
     }),
-    ...memberFilterOptions,
+    ...memberFilterFlags,
     ...defineClientFlags({
       "-role REGEXP": "Deprecated. Use -tag role=REGEXP instead.",
       "-agree":
@@ -74,14 +74,14 @@ export const membersCommand: Command = {
       const displayFormat = requireTextOrJson(format, "-agree");
       if (args.isEnabled("watch"))
         throw new UsageError("-agree and -watch cannot be used together.");
-      const { showAgreement } = await import("../members/agreement-report.js");
-      return await showAgreement(displayFormat, args, terminal);
+      const { showViewComparison } = await import("../members/agreement-report.js");
+      return await showViewComparison(displayFormat, args, terminal);
     }
     // Serf also prints this warning to stdout before JSON output, which breaks parsers, so use
     // stderr for non-text formats.
     if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = parseMemberFilter(args);
-    if (args.string("domain") !== undefined && validateFormat(formats, format) !== "hosts") {
+    if (args.string("domain") !== undefined && validateOutputFormat(formats, format) !== "hosts") {
       throw new UsageError("-domain requires -format hosts.");
     }
     if (!args.isEnabled("watch")) return await listMembers(filter, format, args, terminal);
@@ -115,10 +115,10 @@ async function listMembers(
   // The hosts format lists only alive members unless `-status` says otherwise.
   const status = formatName === "hosts" && filter.status === "" ? "alive" : filter.status;
   const includeDamping = formatName === "text" || formatName === "json";
-  const listing = await withAgent(args, terminal, (agent) =>
+  const listing = await withAgentConnection(args, terminal, (agent) =>
     fetchMemberListing(agent, { ...filter, status }, includeDamping),
   );
-  const format = validateFormat(formats, formatName);
+  const format = validateOutputFormat(formats, formatName);
   if (format === "text") terminal.out(formatMembersText(listing, args.isEnabled("detailed")));
   else if (format === "json") terminal.out(formatMembersJson(listing));
   else {
@@ -131,7 +131,7 @@ async function listMembers(
 }
 
 function requireTextOrJson(formatName: string, flag: string): "text" | "json" {
-  const format = validateFormat(formats, formatName);
+  const format = validateOutputFormat(formats, formatName);
   if (format === "text" || format === "json") return format;
   throw new UsageError(`${flag} requires -format text or json.`);
 }

@@ -1,8 +1,8 @@
 import { parseTagPairs, UsageError } from "../argv.js";
-import type { Command } from "../command.js";
-import { callAgent, defineClientFlags, rpcOptions } from "../rpc-options.js";
+import type { CliCommand } from "../command.js";
+import { callAgent, defineClientFlags, rpcFlags } from "../rpc-options.js";
 
-export const joinCommand: Command = {
+export const joinCommand: CliCommand = {
   name: "join",
   usage: "[options] ADDRESS...",
   description:
@@ -23,12 +23,12 @@ export const joinCommand: Command = {
   },
 };
 
-export const leaveCommand: Command = {
+export const leaveCommand: CliCommand = {
   name: "leave",
   usage: "[options]",
   description:
     "Leaves the cluster gracefully and stops the agent. Other members mark it as left instead of failed.",
-  options: rpcOptions,
+  options: rpcFlags,
   run: async (args, terminal) => {
     await callAgent(args, terminal, "Error leaving", (agent) => agent.leave());
     terminal.out("Graceful leave complete\n");
@@ -36,7 +36,7 @@ export const leaveCommand: Command = {
   },
 };
 
-export const forceLeaveCommand: Command = {
+export const forceLeaveCommand: CliCommand = {
   name: "force-leave",
   usage: "[options] NAME",
   description:
@@ -58,7 +58,7 @@ export const forceLeaveCommand: Command = {
   },
 };
 
-export const tagsCommand: Command = {
+export const tagsCommand: CliCommand = {
   name: "tags",
   usage: "[options]",
   description:

@@ -4,21 +4,21 @@ import type { RpcClient } from "../../rpc/client.js";
 import { checkRelayFactor } from "../../rpc/messages.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
 import { parseTagPairs } from "../argv.js";
-import type { Command, Terminal } from "../command.js";
-import { escapeControls, formatOption, toJson, toSortedObject } from "../output.js";
-import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
-import { fetchMembers, getAliveNames, sendQuery } from "../rpc-requests.js";
-import { parseNameAndPayload } from "./event.js";
+import type { CliCommand, Terminal } from "../command.js";
+import { escapeControls, formatGoJson, outputFormatFlag, toSortedObject } from "../output.js";
+import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
+import { fetchMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
+import { parseNameAndPayloadArgs } from "./event.js";
 
 const newline = "\n".charCodeAt(0);
 
-export const queryCommand: Command = {
+export const queryCommand: CliCommand = {
   name: "query",
   usage: "[options] NAME [PAYLOAD]",
   description:
     "Sends a query to the cluster and prints the responses from the members' query:NAME handlers until the timeout expires. The exit code is 0 even if no member responds.",
   options: defineClientFlags({
-    "-format FORMAT": formatOption,
+    "-format FORMAT": outputFormatFlag,
     "-node NAME...": { value: "member", help: "Send the query only to this member." },
     "-tag KEY=REGEXP...":
       "Send the query only to members whose tag KEY matches. Unlike in the members command, the pattern is not anchored.",
@@ -33,7 +33,7 @@ export const queryCommand: Command = {
   tail: "payload",
   run: async (args, terminal) => {
     const filterTags = parseTagPairs(args.strings("tag"));
-    const { name, payload } = await parseNameAndPayload(queryCommand, args, terminal);
+    const { name, payload } = await parseNameAndPayloadArgs(queryCommand, args, terminal);
     const relayFactor = args.integer("relay-factor") ?? 0;
     checkRelayFactor(relayFactor);
     const params: RpcQueryParams = {
@@ -46,7 +46,7 @@ export const queryCommand: Command = {
       timeout: args.duration("timeout"),
     };
     const format = args.string("format") ?? "text";
-    return await withAgent(args, terminal, async (agent) => {
+    return await withAgentConnection(args, terminal, async (agent) => {
       if (!["text", "json"].includes(format)) throw new OperatorError(`Invalid format: ${format}`);
       const runQuery = format === "json" ? runJsonQuery : runTextQuery;
       return await runUntilInterrupted(terminal, async () => {
@@ -68,7 +68,7 @@ async function fetchRecipientNames(agent: RpcClient, params: RpcQueryParams): Pr
   );
   const members = await fetchMembers(agent, { name: "", status: "alive", tags });
   const nodes = params.filterNodes;
-  return getAliveNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
+  return getAliveMemberNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
 }
 
 /** Prints each ack and response as it arrives, followed by the totals. */
@@ -111,5 +111,5 @@ async function runJsonQuery(
     else responses.set(reply.from, Buffer.from(reply.payload).toString());
   });
   const result = { Acks: acks.length === 0 ? null : acks, Responses: toSortedObject(responses) };
-  terminal.out(`${toJson(result)}\n`);
+  terminal.out(`${formatGoJson(result)}\n`);
 }

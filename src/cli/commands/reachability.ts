@@ -2,10 +2,10 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { defineClientFlags, waitForInterrupt, withAgent } from "../rpc-options.js";
-import { getAliveNames, sendQuery } from "../rpc-requests.js";
+import { defineClientFlags, waitForInterrupt, withAgentConnection } from "../rpc-options.js";
+import { getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 
 const troubleshootingTips = `
 Troubleshooting:
@@ -16,7 +16,7 @@ Troubleshooting:
 * Check the network for packet loss.
 `;
 
-export const reachabilityCommand: Command = {
+export const reachabilityCommand: CliCommand = {
   name: "reachability",
   usage: "[options]",
   description:
@@ -27,7 +27,7 @@ export const reachabilityCommand: Command = {
       "Exit as soon as all alive members have acknowledged, without waiting for unexpected acks. Not available in Serf.",
   }),
   run: (args, terminal) =>
-    withAgent(args, terminal, (agent) => {
+    withAgentConnection(args, terminal, (agent) => {
       const stopped = waitForInterrupt(terminal).then(() => {
         terminal.out("Test interrupted\n");
         return 1;
@@ -38,7 +38,7 @@ export const reachabilityCommand: Command = {
 
 async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): Promise<number> {
   const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
-  const live = getAliveNames(members);
+  const live = getAliveMemberNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
   const acked = new Set<string>();
   let count = 0;

@@ -1,24 +1,24 @@
 import { formatHostPort } from "../../base/address.js";
 import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import type { CliCommand } from "../command.js";
 import {
-  createPrinter,
+  createResultPrinter,
   escapeControls,
   escapeField,
   formatColumns,
-  formatOption,
+  outputFormatFlag,
 } from "../output.js";
-import { callAgent, rpcOptions } from "../rpc-options.js";
+import { callAgent, rpcFlags } from "../rpc-options.js";
 
-export const resolveCommand: Command = {
+export const resolveCommand: CliCommand = {
   name: "resolve",
   usage: "[options] NAME",
   description:
     "Shows the DNS records that the agent returns for NAME, and why each member is included or excluded. The domain is optional: web returns the members with the role web, _web._tcp adds their ports, and db1.node returns a single member. The exit code is 1 if the name has no addresses.",
-  options: [formatOption, ...rpcOptions],
+  options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     const [name, ...extra] = args.positionals;
     if (name === undefined || extra.length > 0)
       throw new UsageError("Exactly one name must be specified.");
@@ -30,22 +30,29 @@ export const resolveCommand: Command = {
   },
 };
 
-function formatResolution({ members, name, places, result, servers, some }: Resolution): string {
+function formatResolution({
+  members,
+  name,
+  places: records,
+  result,
+  servers,
+  some: maxRecords,
+}: Resolution): string {
   const rows =
-    members.length === 0 ? places.map((record) => toRecordCells(record, record.target)) : [];
+    members.length === 0 ? records.map((record) => toRecordCells(record, record.target)) : [];
   const excluded: string[][] = [];
-  for (const { name: node, place, reason } of members) {
-    if (place === null) excluded.push(["-", escapeField(node), "-", escapeControls(reason)]);
+  for (const { name: node, place: record, reason } of members) {
+    if (record === null) excluded.push(["-", escapeField(node), "-", escapeControls(reason)]);
     else
       rows.push([
-        ...toRecordCells(place, node),
+        ...toRecordCells(record, node),
         ...(reason === "" ? [] : [escapeControls(reason)]),
       ]);
   }
   const lines = [`${escapeField(name)}: ${resultDescriptions[result]}`];
   if (rows.length + excluded.length > 0) lines.push(formatColumns([...rows, ...excluded]));
-  if (some !== null && places.length > some) {
-    lines.push(`Each response contains ${some} of these, chosen at random.`);
+  if (maxRecords !== null && records.length > maxRecords) {
+    lines.push(`Each response contains ${maxRecords} of these, chosen at random.`);
   }
   if (servers.length === 0) {
     lines.push("This agent's DNS server is disabled. Enable it with -dns-addr.");

@@ -4,20 +4,20 @@ import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import type { CliCommand } from "../command.js";
 import { quoteGoString } from "../go-syntax.js";
-import { rpcOptions, withAgent } from "../rpc-options.js";
+import { rpcFlags, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 
-export const rttCommand: Command = {
+export const rttCommand: CliCommand = {
   name: "rtt",
   usage: "[options] NAME1 [NAME2]",
   description:
     "Estimates the round-trip time between two members from their network coordinates, without contacting them. NAME2 defaults to the local member.",
-  options: rpcOptions,
+  options: rpcFlags,
   positionals: "member",
   run: async (args, terminal) =>
-    await withAgent(args, terminal, async (agent) => {
+    await withAgentConnection(args, terminal, async (agent) => {
       const [firstNode, second, ...extra] = args.positionals;
       if (firstNode === undefined || extra.length > 0) {
         throw new UsageError("One or two node names must be specified");

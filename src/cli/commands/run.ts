@@ -1,18 +1,18 @@
 import { runAgent } from "../../agent/run-agent.js";
 import { createSupervisedAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
-import { type Command, inheritFlags } from "../command.js";
+import { type CliCommand, inheritFlags } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
-import { agentFlagsNote, agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
+import { agentFlags, applicationFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
 
-export const runCommand: Command = {
+export const runApplicationCommand: CliCommand = {
   name: "run",
   usage: "[options] [agent options] -- APP [ARGS...]",
   description:
     "Runs an application with a sidecar agent, typically as the main process of a container. " +
     "The member is marked ready once the application passes its health checks, and is drained " +
-    `from the load balancers before the application is stopped.\n\n${agentFlagsNote}`,
-  options: [...applicationOptions, ...inheritFlags(agentOptions)],
+    `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
+  options: [...applicationFlags, ...inheritFlags(agentFlags)],
   tail: "application",
   epilogue: `Application process:
 

@@ -4,10 +4,10 @@ import { runSimulationJob } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";
 import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs } from "../command.js";
-import { createPrinter } from "../output.js";
+import type { CliCommand, ParsedArgs } from "../command.js";
+import { createResultPrinter } from "../output.js";
 import { waitForInterrupt } from "../rpc-options.js";
-import { parseSimulationJob, simulateOptions } from "../simulate-options.js";
+import { parseSimulationJob, simulateFlags } from "../simulate-options.js";
 import { createProgressBar, StatusLine } from "../status-line.js";
 import { readPackageVersion } from "./version.js";
 
@@ -19,7 +19,7 @@ const pageAssets = new URL("simulate-page/", bundleDirectory);
 /** The conventional exit code after SIGINT (128 + 2). */
 const interruptedExitCode = 130;
 
-export const simulateCommand: Command = {
+export const simulateCommand: CliCommand = {
   name: "simulate",
   usage: "[options]",
   description:
@@ -27,11 +27,11 @@ export const simulateCommand: Command = {
     "Members run the agent's protocol code on a virtual clock and network, so the same seed " +
     "gives the same results. Each run sends a user event, changes a member's tags, has members " +
     "leave and then crashes members.",
-  options: simulateOptions,
+  options: simulateFlags,
   run: async (args, terminal) => {
     if (args.positionals.length > 0)
       throw new UsageError("simulate does not accept positional arguments.");
-    const print = createPrinter(args, terminal);
+    const print = createResultPrinter(args, terminal);
     const job = parseSimulationJob(args);
     const path = args.string("html");
     const writeReport =
@@ -46,12 +46,12 @@ export const simulateCommand: Command = {
     const results = await running.finally(() => line.clear());
     if (results === undefined) return interruptedExitCode;
     const command = formatReplayCommand(args, job);
-    const about = describeJob(job);
+    const description = describeJob(job);
     const version = readPackageVersion();
     const tables = buildTables(results, job.common.compression);
-    writeReport?.({ description: about, command, version, results, tables });
+    writeReport?.({ description, command, version, results, tables });
     const measured = normalizeForJson({ version, command, sizes: results });
-    print(measured, () => `${formatTables(`${about}\n${command}`, tables)}\n`);
+    print(measured, () => `${formatTables(`${description}\n${command}`, tables)}\n`);
     return 0;
   },
 };

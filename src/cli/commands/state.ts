@@ -14,9 +14,9 @@ import {
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
+import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 import { StatusLine } from "../status-line.js";
 
@@ -49,7 +49,7 @@ export const readyCommand = createStateCommand(
 /**
  * Creates a command that sets a member's `state` tag and waits for the balancers to acknowledge it.
  */
-function createStateCommand(name: string, state: MemberState, description: string): Command {
+function createStateCommand(name: string, state: MemberState, description: string): CliCommand {
   return {
     name,
     usage: "[options] [NODE]",
@@ -62,7 +62,7 @@ function createStateCommand(name: string, state: MemberState, description: strin
     run: async (args, terminal) => {
       if (args.positionals.length > 1)
         throw new UsageError("Too many arguments. Specify at most one member.");
-      return await withAgent(args, terminal, (agent) =>
+      return await withAgentConnection(args, terminal, (agent) =>
         runUntilInterrupted(terminal, () => changeState(state, agent, args, terminal)),
       );
     },

@@ -1,14 +1,19 @@
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import { type Command, defineFlags, type ParsedArgs } from "../command.js";
+import { type CliCommand, defineFlags, type ParsedArgs } from "../command.js";
 import { type LiveView, runLiveView } from "../live/live-view.js";
-import { type Colorize, createColorizer } from "../live/table.js";
-import { formatOption, parseOutputFormat, toJson } from "../output.js";
-import { connectAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { getNextSortOrder, renderTopFrame, type SortOrder, sortOrders } from "../top/render.js";
-import { createTopReader, type TopSnapshot } from "../top/snapshot.js";
-import { memberFilterOptions, parseMemberFilter } from "./members.js";
+import { type Colorizer, createColorizer } from "../live/table.js";
+import { formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
+import { connectAgentFromFlags, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import {
+  getNextSortOrder,
+  type MemberSortOrder,
+  memberSortOrders,
+  renderTopFrame,
+} from "../top/render.js";
+import { createTopSnapshotFetcher, type TopSnapshot } from "../top/snapshot.js";
+import { memberFilterFlags, parseMemberFilter } from "./members.js";
 
 const defaultInterval: Millis = seconds(1);
 const minInterval: Millis = 200;
@@ -16,7 +21,7 @@ const minInterval: Millis = 200;
 /** Maximum number of handlers and balancers that get their own line on screen. */
 const maxComponentLines = 6;
 
-export const topCommand: Command = {
+export const topCommand: CliCommand = {
   name: "top",
   usage: "[options]",
   description:
@@ -25,17 +30,17 @@ export const topCommand: Command = {
     "snapshot if the output is not a terminal. Serf agents report fewer details, and load " +
     "balancers are shown only on the agent's own host.",
   options: [
-    ...memberFilterOptions,
+    ...memberFilterFlags,
     ...defineFlags({
       "-sort ORDER": {
-        value: sortOrders,
+        value: memberSortOrders,
         help: "Sort order: trouble (problems first; the default), name or rtt (slowest first).",
       },
       "-interval DURATION": "Refresh interval between events (default 1s, minimum 200ms).",
       "-once": "Print one snapshot and exit, even on a terminal.",
     }),
-    formatOption,
-    ...rpcOptions,
+    outputFormatFlag,
+    ...rpcFlags,
   ],
   epilogue: `Keys:
 
@@ -51,23 +56,23 @@ Set NO_COLOR to disable colours.`,
     const format = parseOutputFormat(args);
     const isOnce = format === "json" || args.isEnabled("once");
     const screen = isOnce ? undefined : await terminal.screen();
-    const read = createTopReader(parseMemberFilter(args));
-    const paint = createColorizer(terminal.useColours);
+    const read = createTopSnapshotFetcher(parseMemberFilter(args));
+    const colorize = createColorizer(terminal.useColours);
     if (screen === undefined) {
-      const snapshot = await withAgent(args, terminal, read);
+      const snapshot = await withAgentConnection(args, terminal, read);
       terminal.out(
-        `${format === "json" ? toJson(snapshot) : renderUntruncated(snapshot, order, paint)}\n`,
+        `${format === "json" ? formatGoJson(snapshot) : renderUntruncated(snapshot, order, colorize)}\n`,
       );
       return 0;
     }
     const view: LiveView<TopSnapshot> = {
-      connect: () => connectAgent(args, terminal),
+      connect: () => connectAgentFromFlags(args, terminal),
       read,
       interval,
       render: (snapshot, columns, rows) => {
         // Reserve two thirds of the screen for the member table.
         const maxLines = Math.max(0, Math.min(maxComponentLines, Math.floor(rows / 3) - 3));
-        return renderTopFrame(snapshot, order, columns, paint, maxLines);
+        return renderTopFrame(snapshot, order, columns, colorize, maxLines);
       },
       onKey: (key) => {
         if (key === "s") order = getNextSortOrder(order);
@@ -79,16 +84,20 @@ Set NO_COLOR to disable colours.`,
 };
 
 /** Returns the value of `-sort`. Throws `OperatorError` if it is invalid. */
-function parseSortOrder(args: ParsedArgs): SortOrder {
+function parseSortOrder(args: ParsedArgs): MemberSortOrder {
   const value = args.string("sort") ?? "trouble";
-  const order = sortOrders.find((candidate) => candidate === value);
+  const order = memberSortOrders.find((candidate) => candidate === value);
   if (order !== undefined) return order;
   throw new OperatorError(`-sort=${value}: must be trouble, name or rtt`);
 }
 
 /** Renders a snapshot without truncation, for non-interactive output. */
-function renderUntruncated(snapshot: TopSnapshot, order: SortOrder, paint: Colorize): string {
+function renderUntruncated(
+  snapshot: TopSnapshot,
+  order: MemberSortOrder,
+  colorize: Colorizer,
+): string {
   const unlimited = Number.MAX_SAFE_INTEGER;
-  const { header, body } = renderTopFrame(snapshot, order, unlimited, paint, unlimited);
+  const { header, body } = renderTopFrame(snapshot, order, unlimited, colorize, unlimited);
   return [...header, ...body].join("\n");
 }

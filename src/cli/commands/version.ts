@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
-import type { Command } from "../command.js";
+import type { CliCommand } from "../command.js";
 
-export const versionCommand: Command = {
+export const versionCommand: CliCommand = {
   name: "version",
   usage: "",
   description: "Prints the gossipd version and the supported Serf protocol versions.",

@@ -4,25 +4,25 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
-import { type FeedState, followAgent } from "../live/agent-feed.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { type AgentFeedState, followAgent } from "../live/agent-feed.js";
 import { escapeControls } from "../output.js";
 import {
-  connectAgent,
+  connectAgentFromFlags,
   defineClientFlags,
   getErrorHint,
   runUntilInterrupted,
 } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
-  type ConditionState,
   checkBalancersApplied,
   checkViewsAgree,
   createMemberCountCondition,
   createSettledCondition,
   type WaitCondition,
+  type WaitConditionState,
 } from "../wait-conditions.js";
-import { memberFilterOptions, parseMemberFilter, wholeMatchHelp } from "./members.js";
+import { anchoredPatternHelp, memberFilterFlags, parseMemberFilter } from "./members.js";
 
 const defaultTimeout: Millis = seconds(60);
 
@@ -38,7 +38,7 @@ const minRpcTimeout: Millis = seconds(1);
 
 const timeoutExitCode = 2;
 
-export const waitCommand: Command = {
+export const waitCommand: CliCommand = {
   name: "wait",
   usage: "[options]",
   description:
@@ -47,9 +47,9 @@ export const waitCommand: Command = {
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
     "-exactly": "Require exactly the number in -members.",
-    "-name REGEXP": `Count only members whose name matches. ${wholeMatchHelp}`,
+    "-name REGEXP": `Count only members whose name matches. ${anchoredPatternHelp}`,
     "-status REGEXP": "Count only members whose status matches (default alive).",
-    "-tag KEY=REGEXP...": `Count only members whose tag KEY matches. ${wholeMatchHelp}`,
+    "-tag KEY=REGEXP...": `Count only members whose tag KEY matches. ${anchoredPatternHelp}`,
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
     "-agree":
@@ -73,7 +73,7 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   const conditions: WaitCondition[] = [];
   const filter = parseMemberFilter(args);
   const expected = args.integer("members");
-  const isFiltered = memberFilterOptions.some(({ flag }) => args.string(flag) !== undefined);
+  const isFiltered = memberFilterFlags.some(({ flag }) => args.string(flag) !== undefined);
   const exactly = args.isEnabled("exactly");
   if (expected !== undefined && expected < 0)
     throw new UsageError("-members must not be negative.");
@@ -96,7 +96,7 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
 async function evaluateConditions(
   conditions: readonly WaitCondition[],
   agent: RpcClient,
-): Promise<ConditionState> {
+): Promise<WaitConditionState> {
   const descriptions: string[] = [];
   for (const condition of conditions) {
     const state = await condition(agent);
@@ -112,7 +112,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     args.isEnabled("agree") || args.isEnabled("lb-applied") ? queryPollInterval : pollInterval;
   const startTime = performance.now();
   const progress = new StatusLine(terminal);
-  let last: ConditionState = { isMet: false, description: "no response from the agent" };
+  let last: WaitConditionState = { isMet: false, description: "no response from the agent" };
   /** Hint to print if the last connection attempt found no agent. */
   let hint = "";
   const finished = createDeferred();
@@ -136,7 +136,10 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     const remaining = timeout - (performance.now() - startTime);
     const rpcTimeout = Math.min(maxRpcTimeout, Math.max(minRpcTimeout, remaining));
     try {
-      const agent = await connectAgent(args, terminal, { connect: rpcTimeout, answer: rpcTimeout });
+      const agent = await connectAgentFromFlags(args, terminal, {
+        connect: rpcTimeout,
+        answer: rpcTimeout,
+      });
       hint = "";
       return agent;
     } catch (error) {
@@ -145,7 +148,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     }
   }
 
-  function onState(state: FeedState<ConditionState>): void {
+  function onState(state: AgentFeedState<WaitConditionState>): void {
     last = state.kind === "connected" ? state.value : { isMet: false, description: state.reason };
     showProgress();
     if (last.isMet || timeout <= 0) finished.resolve();

@@ -3,17 +3,17 @@ import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { MemberReport } from "../../observe/why/member-report.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { suggestName } from "../argv.js";
-import { type Command, defineFlags } from "../command.js";
-import { escapeField, formatOption, parseOutputFormat } from "../output.js";
-import { rpcOptions, runUntilInterrupted, withAgent } from "../rpc-options.js";
-import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+import { suggestClosestName } from "../argv.js";
+import { type CliCommand, defineFlags } from "../command.js";
+import { escapeField, outputFormatFlag, parseOutputFormat } from "../output.js";
+import { rpcFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
+import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 import { collectWhyReports } from "../why/collect-reports.js";
 import { formatWhyReport, type WhyReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);
 
-export const whyCommand: Command = {
+export const whyCommand: CliCommand = {
   name: "why",
   usage: "[options] NODE",
   description:
@@ -29,8 +29,8 @@ export const whyCommand: Command = {
         "How far back to search, such as 10m or 24h (default 1h). Each agent keeps at least its last 4,096 events.",
       "-all": "Show the full timeline instead of only the most recent events.",
     }),
-    formatOption,
-    ...rpcOptions,
+    outputFormatFlag,
+    ...rpcFlags,
   ],
   positionals: "member",
   run: async (args, terminal) => {
@@ -47,7 +47,7 @@ export const whyCommand: Command = {
       terminal.out(text);
       return isExplained ? 0 : 2;
     };
-    return await withAgent(args, terminal, (agent) =>
+    return await withAgentConnection(args, terminal, (agent) =>
       runUntilInterrupted(terminal, () => explain(agent)),
     );
   },
@@ -56,11 +56,11 @@ export const whyCommand: Command = {
 async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
   const members = await fetchMembers(agent);
   const responses = await withErrorPrefixAsync("Error sending query", () =>
-    collectWhyReports(agent, getAliveNames(members), node, since),
+    collectWhyReports(agent, getAliveMemberNames(members), node, since),
   );
   const member = members.find(({ name }) => name === node);
   if (member === undefined && !responses.reports.some((report) => mentionsNode(report, node))) {
-    const suggestion = await suggestName(node, members);
+    const suggestion = await suggestClosestName(node, members);
     const hint = suggestion === undefined ? "" : ` Did you mean ${escapeField(suggestion)}?`;
     throw new OperatorError(
       `Unknown member ${escapeField(node)}: it is not in the member list or in any event history.${hint}`,
@@ -70,6 +70,6 @@ async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Pr
   return { node, status: member?.status, address, since, now: Date.now(), collected: responses };
 }
 
-function mentionsNode({ events: facts }: MemberReport, node: string): boolean {
-  return facts.some(({ deed }) => "node" in deed && deed.node === node);
+function mentionsNode({ events }: MemberReport, node: string): boolean {
+  return events.some(({ deed: event }) => "node" in event && event.node === node);
 }

@@ -1,5 +1,5 @@
 import { shellQuote } from "../../base/shell-words.js";
-import type { Command, OptionSpec } from "../command.js";
+import type { CliCommand, FlagSpec } from "../command.js";
 import { type CommandTree, flattenCommandTree } from "./command-tree.js";
 
 /**
@@ -15,7 +15,7 @@ export function generateBashCompletion(program: string, tree: CommandTree): stri
   const commandsWithTail = commands
     .filter(({ tail }) => tail !== undefined)
     .map((entry) => ` ${entry.name} `);
-  const renderEchoCases = (format: (options: readonly OptionSpec[]) => string): string =>
+  const renderEchoCases = (format: (options: readonly FlagSpec[]) => string): string =>
     commands
       .map((entry) => renderCase(entry.name, `echo ${shellQuote(format(entry.options))}`))
       .join("\n");
@@ -131,11 +131,11 @@ function renderCase(pattern: string, action: string): string {
   return `    ${shellQuote(pattern)}) ${action} ;;`;
 }
 
-function formatFlagNames(options: readonly OptionSpec[]): string {
+function formatFlagNames(options: readonly FlagSpec[]): string {
   return ["-h", ...options.map(({ flag }) => `-${flag}`)].join(" ");
 }
 
-function renderSubcommandCase(name: string, command: Command): string | undefined {
+function renderSubcommandCase(name: string, command: CliCommand): string | undefined {
   if (command.subcommands === undefined) return undefined;
   return `    ${command.name})
       if ((last == 1)); then
@@ -147,7 +147,7 @@ function renderSubcommandCase(name: string, command: Command): string | undefine
       ;;`;
 }
 
-function renderValueCases(name: string, command: Command): string[] {
+function renderValueCases(name: string, command: CliCommand): string[] {
   const hints = command.options.map(({ flag, value }) => ({ after: `-${flag}`, value }));
   return [...hints, { after: "", value: command.positionals }].flatMap(({ after, value }) => {
     if (value === undefined || value === "address") return [];

@@ -1,5 +1,5 @@
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command } from "../command.js";
+import type { CliCommand } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
 /**
@@ -43,7 +43,7 @@ ${[...renderCommandNames(program, `${name}_after`, tree), ...sections].join("\n"
 `;
 }
 
-function renderCommandCompletions(program: string, name: string, command: Command): string {
+function renderCommandCompletions(program: string, name: string, command: CliCommand): string {
   const { name: path, subcommands = [] } = command;
   const prefix = `complete -c ${program} -n '${name}_in ${path}'`;
   const lines = [`${prefix} -s h -d 'Show help'`];

@@ -1,6 +1,6 @@
 import { shellQuote } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command, OptionSpec } from "../command.js";
+import type { CliCommand, FlagSpec } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
 /**
@@ -46,7 +46,7 @@ fi
 `;
 }
 
-function renderCommandFunction(name: string, command: Command): string {
+function renderCommandFunction(name: string, command: CliCommand): string {
   const functionName = `${name}__${command.name.replace(" ", "__")}`;
   if (command.subcommands !== undefined)
     return renderDispatchFunction(functionName, command.subcommands);
@@ -95,7 +95,7 @@ ${commands.map(({ name, summary }) => `        ${shellQuote(`${name}:${summary}`
 }
 
 /** Renders an `_arguments` spec that accepts both `-flag VALUE` and `-flag=VALUE`. */
-function renderOptionSpec(name: string, option: OptionSpec): string {
+function renderOptionSpec(name: string, option: FlagSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable, value } = option;
   const star = repeatable === true ? "*" : "";
   const text = getFirstSentence(help).replace(/[[\]\\]/g, "\\$&");

@@ -11,7 +11,11 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { isExecutable, trySyscall } from "../../system/paths.js";
-import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./directory-snapshot.js";
+import {
+  maxComparedFileBytes,
+  maxWatchedFiles,
+  unwatchedDirectoryNames,
+} from "./directory-snapshot.js";
 
 /**
  * Copies the directory `source` into `root` and returns the path of the copy. The copy is private,
@@ -22,7 +26,7 @@ import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./directory-s
  * therefore symbolic links to the originals. `excluded` is the scratch directory, which may lie
  * inside `source`.
  */
-export function copyDirectory(source: string, root: string, excluded: string): string {
+export function createPrivateDirectoryCopy(source: string, root: string, excluded: string): string {
   const copy = join(root, source);
   mkdirSync(copy, { recursive: true });
   copyEntries(source, copy, excluded);
@@ -54,12 +58,12 @@ function copyEntry(from: string, to: string, name: string, excluded: string): bo
     symlinkSync(readlinkSync(from), to);
     return true;
   }
-  if (stats.isDirectory() && !skippedDirectories.has(name)) {
+  if (stats.isDirectory() && !unwatchedDirectoryNames.has(name)) {
     mkdirSync(to);
     copyEntries(from, to, excluded);
     return true;
   }
-  return stats.isFile() && stats.size <= maxFileBytes && copyFile(from, to, stats);
+  return stats.isFile() && stats.size <= maxComparedFileBytes && copyFile(from, to, stats);
 }
 
 /**

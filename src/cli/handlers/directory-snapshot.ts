@@ -12,10 +12,10 @@ export const maxWatchedFiles = 5_000;
  * Maximum size of a file whose content is compared. Larger files are compared by size and mtime
  * only.
  */
-export const maxFileBytes = 1_048_576;
+export const maxComparedFileBytes = 1_048_576;
 
 /** Directories that are not watched because they hold no configuration. */
-export const skippedDirectories: ReadonlySet<string> = new Set([".git", "node_modules"]);
+export const unwatchedDirectoryNames: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
 interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
   /** Undefined if the file is too large or unreadable. */
@@ -74,7 +74,7 @@ export function snapshotDirectories(
 }
 
 /** Returns the files that differ between two snapshots, sorted by path. */
-export function diffSnapshots(
+export function diffDirectorySnapshots(
   before: DirectorySnapshot,
   after: DirectorySnapshot,
 ): readonly ChangedFile[] {
@@ -87,7 +87,7 @@ function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Gene
     for (const entry of readdirSync(directory, { withFileTypes: true })) {
       const path = join(directory, entry.name);
       if (path === excluded) continue;
-      if (entry.isDirectory() && !skippedDirectories.has(entry.name))
+      if (entry.isDirectory() && !unwatchedDirectoryNames.has(entry.name))
         yield* walkFiles(path, false, excluded);
       if (entry.isFile()) yield path;
     }
@@ -106,7 +106,7 @@ function readFileState(path: string, withContent: boolean): FileState | undefine
   const stats = trySyscall(() => lstatSync(path));
   if (stats === undefined) return undefined;
   const { mode, mtimeMs, size } = stats;
-  const shouldRead = withContent && size <= maxFileBytes;
+  const shouldRead = withContent && size <= maxComparedFileBytes;
   const content = shouldRead ? trySyscall(() => readFileSync(path)) : undefined;
   return { mode, mtimeMs, size, content };
 }

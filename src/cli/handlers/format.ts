@@ -58,11 +58,11 @@ export function formatHandlerLog(
 }
 
 /** Renders the result of `handlers rerun`. */
-export function formatRerun(rerun: HandlerRerunResult): string {
-  const { leftOut, run, script } = rerun;
+export function formatRerunResult(rerun: HandlerRerunResult): string {
+  const { leftOut: skippedMembers, run, script } = rerun;
   let text = `Reran '${escapeControls(script)}' for ${formatEvent(rerun)}\n`;
-  if (leftOut.length > 0) {
-    text += `Skipped members whose status has changed: ${leftOut.map(escapeField).join(", ")}\n`;
+  if (skippedMembers.length > 0) {
+    text += `Skipped members whose status has changed: ${skippedMembers.map(escapeField).join(", ")}\n`;
   }
   if (run === null)
     return `${text}The handler is still running. Check the result with "gossipd handlers log".\n`;
@@ -80,8 +80,8 @@ export function formatScriptOutput(output: string): string {
 }
 
 function toHandlerRows(state: HandlerState, now: number): [string, string][] {
-  const { counts, lastRun, lastSuccessAt, seen } = state;
-  const { failures, givenUp, retries, runs, timeouts } = counts;
+  const { counts, lastRun, lastSuccessAt, seen: memberView } = state;
+  const { failures, givenUp: dropped, retries, runs, timeouts } = counts;
   const rows: [string, string][] = [["status", formatActivity(state, now)]];
   if (lastRun !== null) {
     const text = `${lastRun.id}: ${formatEvent(lastRun)}: ${formatResultWithDuration(lastRun)}, ${formatTimeAgo(lastRun.startedAt, now)}`;
@@ -92,10 +92,11 @@ function toHandlerRows(state: HandlerState, now: number): [string, string][] {
   const tally = [`${runs}`, `${failures} failed`];
   if (timeouts > 0) tally.push(`${timeouts} timed out`);
   if (retries > 0) tally.push(`${retries} retried`);
-  if (givenUp > 0) tally.push(`${givenUp} dropped`);
+  if (dropped > 0) tally.push(`${dropped} dropped`);
   rows.push(["runs", tally.join(", ")]);
   rows.push(["on failure", state.retries ? "retry" : "continue with the next event"]);
-  if (seen !== null) rows.push(["members", `${seen.present} known${formatMissedChanges(seen)}`]);
+  if (memberView !== null)
+    rows.push(["members", `${memberView.present} known${formatMissedChanges(memberView)}`]);
   return rows;
 }
 
@@ -105,17 +106,20 @@ function formatMissedChanges({ gone, unknown }: NonNullable<HandlerState["seen"]
   return `${lost}${missing}`;
 }
 
-function formatActivity({ resting, running, waiting }: HandlerState, now: number): string {
-  const queueNote = waiting === 0 ? "" : `; ${waiting} queued`;
+function formatActivity(
+  { resting: backoff, running, waiting: queued }: HandlerState,
+  now: number,
+): string {
+  const queueNote = queued === 0 ? "" : `; ${queued} queued`;
   if (running !== null) {
     const elapsed = formatDuration(Math.max(0, now - Date.parse(running.startedAt)));
     return `handling ${formatEvent(running)} (run ${running.id}, started ${elapsed} ago)${queueNote}`;
   }
-  if (resting !== null) {
-    const remaining = formatDuration(Math.max(0, Math.round(Date.parse(resting.until) - now)));
-    return `retrying in ${remaining} (attempt ${resting.attempt})${queueNote}`;
+  if (backoff !== null) {
+    const remaining = formatDuration(Math.max(0, Math.round(Date.parse(backoff.until) - now)));
+    return `retrying in ${remaining} (attempt ${backoff.attempt})${queueNote}`;
   }
-  return waiting === 0 ? "idle" : `${waiting} queued`;
+  return queued === 0 ? "idle" : `${queued} queued`;
 }
 
 function formatResult({ failure, result }: HandlerRun): string {

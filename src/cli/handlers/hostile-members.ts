@@ -6,7 +6,7 @@ import { getPathKind } from "../../system/paths.js";
 import { createSampleMember } from "./members-file.js";
 
 /** Whether a script executed, glob-expanded or word-split a tag value. */
-export type Mishandling = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
+export type TagHandlingFlaws = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
 
 /**
  * Generates the input for the hostile run of `handlers test`: members with a tag value that a shell
@@ -15,7 +15,7 @@ export type Mishandling = Readonly<Record<"executed" | "globbed" | "split", bool
  * The value contains a random marker, so that text from another program or an earlier run is never
  * mistaken for output of this run.
  */
-export class HostileMembers {
+export class HostileMemberFixture {
   readonly marker = randomBytes(4).toString("hex");
   readonly #firstWord = `x7a${this.marker}`;
   /** The name of the file that the value's glob pattern matches. */
@@ -49,7 +49,7 @@ export class HostileMembers {
    * Detects unsafe handling of the tag value in `traces`: the script's output, the files that
    * changed, and the arguments of the commands that it called.
    */
-  findMishandling(traces: readonly string[]): Mishandling {
+  findFlaws(traces: readonly string[]): TagHandlingFlaws {
     const remainders = traces.map((text) => text.replaceAll(this.#value, ""));
     // The first word counts as split only if a delimiter follows it. A script that removes or
     // encodes the spaces leaves another character there.

@@ -1,12 +1,12 @@
 import { readFileSync, statSync } from "node:fs";
 import { relative } from "node:path";
 import { trySyscall } from "../../system/paths.js";
-import { maxFileBytes } from "./directory-snapshot.js";
+import { maxComparedFileBytes } from "./directory-snapshot.js";
 
 /**
  * Files outside the watched directories that the script refers to and that changed while it ran.
  */
-export interface OutsideChanges {
+export interface UnwatchedFileChanges {
   /** Changed files that the script is known to have written. */
   readonly written: readonly string[];
   /**
@@ -16,7 +16,7 @@ export interface OutsideChanges {
   readonly unattributed: readonly string[];
 }
 
-export interface OutsideSearch {
+export interface UnwatchedFileSearchOptions {
   /** The command line and the source of the script. */
   readonly sources: readonly string[];
   /** The arguments of the commands that the script called. */
@@ -40,7 +40,7 @@ const outputTarget = /(?:>\|?|\btee(?:\s+-\S+)*\s)\s*["']?(\/[\w.+@/-]+)/g;
  * test. A change is attributed to the script if it redirects output to the file, or if the file
  * contains the hostile run's marker.
  */
-export function findOutsideChanges(search: OutsideSearch): OutsideChanges {
+export function findUnwatchedFileChanges(search: UnwatchedFileSearchOptions): UnwatchedFileChanges {
   const { commandArguments, marker, sources, startedAt, watched } = search;
   const named = [...sources, ...commandArguments].flatMap((text) => text.match(absolutePath) ?? []);
   const changed = [...new Set(named)].filter(
@@ -50,7 +50,7 @@ export function findOutsideChanges(search: OutsideSearch): OutsideChanges {
     sources.flatMap((text) => Array.from(text.matchAll(outputTarget), ([, path]) => path)),
   );
   const written = changed.filter(
-    (path) => targets.has(path) || (marker !== undefined && contains(path, marker)),
+    (path) => targets.has(path) || (marker !== undefined && fileContains(path, marker)),
   );
   return { written, unattributed: changed.filter((path) => !written.includes(path)) };
 }
@@ -65,9 +65,9 @@ function isModifiedSince(path: string, since: number): boolean {
   return stats?.isFile() === true && stats.mtimeMs >= since;
 }
 
-function contains(path: string, marker: string): boolean {
+function fileContains(path: string, marker: string): boolean {
   const hasMarker = trySyscall(
-    () => statSync(path).size <= maxFileBytes && readFileSync(path).includes(marker),
+    () => statSync(path).size <= maxComparedFileBytes && readFileSync(path).includes(marker),
   );
   return hasMarker === true;
 }

@@ -19,7 +19,7 @@ type TrialInput = Pick<ScriptRunOptions, "script" | "cwd" | "environment" | "tim
 };
 
 /** Result of one test run of a script. The field names are part of the JSON output. */
-export interface ScriptTrial {
+export interface ScriptTrialResult {
   readonly output: string;
   readonly exitStatus: number | null;
   readonly failure: string | null;
@@ -37,7 +37,7 @@ export interface ScriptTrial {
 }
 
 /** Runs a script to completion as the agent would, and records how it behaved. */
-export async function runScriptTrial(input: TrialInput): Promise<ScriptTrial> {
+export async function runScriptTrial(input: TrialInput): Promise<ScriptTrialResult> {
   const pipe = input.stdin.length <= pipeCapacityBytes ? openPipe(input.stdin) : undefined;
   try {
     const startedAt = performance.now();
@@ -48,10 +48,17 @@ export async function runScriptTrial(input: TrialInput): Promise<ScriptTrial> {
     const tookMillis = Math.round(endedAt - startedAt);
     const heldMillis = Math.round(endedAt - exitedAt);
     const unreadBytes = pipe === undefined ? null : countUnreadBytes(pipe.inspectFd);
-    const leftBehind = await terminateSession(run.child.pid);
+    const leakedProcesses = await terminateSession(run.child.pid);
     const text = Buffer.from(output).toString("utf8");
     const times = { tookMillis, isTimedOut: run.isTimedOut, heldMillis };
-    return { output: text, exitStatus, failure, ...times, unreadBytes, leftBehind };
+    return {
+      output: text,
+      exitStatus,
+      failure,
+      ...times,
+      unreadBytes,
+      leftBehind: leakedProcesses,
+    };
   } finally {
     if (pipe !== undefined) for (const fd of Object.values(pipe)) closeSync(fd);
   }
@@ -90,7 +97,9 @@ function countUnreadBytes(fd: number): number {
  * Terminates and returns the remaining processes in the script's session. Finds none on systems
  * without /proc.
  */
-async function terminateSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
+async function terminateSession(
+  leader: number | undefined,
+): Promise<ScriptTrialResult["leftBehind"]> {
   if (leader === undefined) return [];
   const remaining = (await listProcesses()).filter(({ session }) => session === leader);
   for (const { pid } of remaining) signalProcess(pid, "SIGTERM");

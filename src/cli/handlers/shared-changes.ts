@@ -5,7 +5,7 @@ import { trySyscall } from "../../system/paths.js";
 import type { ChangedFile, DirectorySnapshot } from "./directory-snapshot.js";
 
 /** A file in a watched directory that changed during the hostile run. */
-export interface SharedChange {
+export interface WatchedFileChange {
   readonly path: string;
   readonly reason: string;
   /** True if the file's name or content contains the run's marker. */
@@ -22,11 +22,11 @@ export interface SharedChange {
  * the run's `marker` may have been written by a program that the script called, together with data
  * of its own.
  */
-export function describeSharedChanges(
+export function describeAndBackUpChanges(
   changes: readonly ChangedFile[],
   before: DirectorySnapshot,
   marker: string,
-): readonly SharedChange[] {
+): readonly WatchedFileChange[] {
   let backupDirectory: string | undefined;
   return changes.map(({ after = "", change, path }, index) => {
     const backup = trySyscall(() => {

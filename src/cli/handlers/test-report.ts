@@ -7,11 +7,11 @@ import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
 import { formatScriptOutput } from "./format.js";
-import type { ScriptTrial } from "./script-trial.js";
-import type { HandlerTestReport, HostileChanges } from "./test-runner.js";
+import type { ScriptTrialResult } from "./script-trial.js";
+import type { HandlerTestReport, HostileRunChanges } from "./test-runner.js";
 
 /** A problem that `handlers test` found in a script. */
-export interface HandlerWarning {
+export interface HandlerTestWarning {
   readonly id: keyof ReturnType<typeof buildWarningMessages>;
   readonly text: string;
 }
@@ -23,10 +23,12 @@ export interface HandlerWarning {
 const heldOutputThreshold: Millis = 250;
 
 /** Returns the warnings for a tested script, most severe first. */
-export function collectHandlerTestWarnings(report: HandlerTestReport): readonly HandlerWarning[] {
+export function collectHandlerTestWarnings(
+  report: HandlerTestReport,
+): readonly HandlerTestWarning[] {
   return Object.entries(buildWarningMessages(report)).flatMap(([id, result]) => {
     const messages = result === false ? [] : [result].flat();
-    return messages.map((text) => ({ id: id as HandlerWarning["id"], text }));
+    return messages.map((text) => ({ id: id as HandlerTestWarning["id"], text }));
   });
 }
 
@@ -80,7 +82,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
 /** Renders the human-readable report of `handlers test`. */
 export async function formatHandlerTestReport(
   report: HandlerTestReport,
-  warnings: readonly HandlerWarning[],
+  warnings: readonly HandlerTestWarning[],
 ): Promise<string> {
   const { files, hostile, outsideUnattributed, trial } = report;
   const status = trial.exitStatus ?? "none";
@@ -114,9 +116,12 @@ export async function formatHandlerTestReport(
   return lines.join("");
 }
 
-function formatHostileChanges({ done, left }: HostileChanges): string {
-  const lines = done.map((path) => `changed in a private copy only: ${path}`);
-  for (const { backup, path, reason } of left) {
+function formatHostileChanges({
+  done: privateChanges,
+  left: realChanges,
+}: HostileRunChanges): string {
+  const lines = privateChanges.map((path) => `changed in a private copy only: ${path}`);
+  for (const { backup, path, reason } of realChanges) {
     lines.push(`not reverted: ${path} (${reason})`);
     if (backup !== null) lines.push(`  previous content: ${backup}`);
   }
@@ -134,7 +139,7 @@ export function formatHandlerInput(environment: Environment, stdin: Bytes): stri
   return `Environment (in addition to inherited variables):\n${variables.join("")}${input}`;
 }
 
-function explainFailure({ exitStatus, isTimedOut }: ScriptTrial): string {
+function explainFailure({ exitStatus, isTimedOut }: ScriptTrialResult): string {
   if (isTimedOut) return " (exceeded -timeout)";
   if (exitStatus === 126) return " (not executable; run chmod +x)";
   if (exitStatus === 127) return " (command not found)";

@@ -20,12 +20,16 @@ import {
 } from "../../handlers/script/handler-input.js";
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
-import { copyDirectory } from "./directory-copy.js";
-import { type ChangedFile, diffSnapshots, snapshotDirectories } from "./directory-snapshot.js";
-import { HostileMembers, type Mishandling } from "./hostile-members.js";
-import { findOutsideChanges } from "./outside-changes.js";
-import { runScriptTrial, type ScriptTrial } from "./script-trial.js";
-import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
+import { createPrivateDirectoryCopy } from "./directory-copy.js";
+import {
+  type ChangedFile,
+  diffDirectorySnapshots,
+  snapshotDirectories,
+} from "./directory-snapshot.js";
+import { HostileMemberFixture, type TagHandlingFlaws } from "./hostile-members.js";
+import { findUnwatchedFileChanges } from "./outside-changes.js";
+import { runScriptTrial, type ScriptTrialResult } from "./script-trial.js";
+import { describeAndBackUpChanges, type WatchedFileChange } from "./shared-changes.js";
 
 /** Inputs of a `handlers test` run. */
 export interface HandlerTestOptions {
@@ -45,7 +49,7 @@ export interface HandlerTestOptions {
 
 /** Result of `handlers test`. The field names are part of the JSON output. */
 export interface HandlerTestReport {
-  readonly trial: ScriptTrial;
+  readonly trial: ScriptTrialResult;
   /** The watched files that changed during the first run, whichever program changed them. */
   readonly files: readonly ChangedFile[];
   /** Files outside the watched directories that the script wrote. */
@@ -60,24 +64,24 @@ export interface HandlerTestReport {
 }
 
 interface HostileRun {
-  readonly trial: ScriptTrial;
+  readonly trial: ScriptTrialResult;
   /** The random string that identifies the test data of this run. */
   readonly marker: string;
-  readonly mishandling: Mishandling;
-  readonly putBack: HostileChanges;
+  readonly mishandling: TagHandlingFlaws;
+  readonly putBack: HostileRunChanges;
   /** The commands that the script called, each as an argv array. */
   readonly commands: readonly (readonly string[])[];
 }
 
 /** The files that changed during the hostile run. The field names are part of the JSON output. */
-export interface HostileChanges {
+export interface HostileRunChanges {
   /**
    * Files that the script changed only in its private copy of the working directory. They are
    * listed by their original paths.
    */
   readonly done: readonly string[];
   /** Real files in the watched directories that changed. These changes are not reverted. */
-  readonly left: readonly SharedChange[];
+  readonly left: readonly WatchedFileChange[];
   /** Always null. The field remains for compatibility with programs that read the JSON output. */
   readonly keptIn: string | null;
 }
@@ -104,7 +108,7 @@ export function buildScriptInput({ environment, self, event }: HandlerTestOption
  * Returns only the variables that the agent adds. Inherited variables are omitted because they may
  * contain secrets.
  */
-export function getAgentVariables(options: HandlerTestOptions): Environment {
+export function getAgentEnvVariables(options: HandlerTestOptions): Environment {
   const { SERF_RPC_ADDR } = buildScriptInput(options).environment;
   return { ...buildHandlerEnvironment(options.event, options.self, {}), SERF_RPC_ADDR };
 }
@@ -115,10 +119,10 @@ export async function runHandlerTest(options: HandlerTestOptions): Promise<Handl
   const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });
   const startedAt = Date.now();
   const trial = await runScriptTrial({ script, cwd, timeout, ...buildScriptInput(options) });
-  const files = diffSnapshots(before, snapshotDirectories(watchedDirectories));
+  const files = diffDirectorySnapshots(before, snapshotDirectories(watchedDirectories));
   const sources = readScriptSources(script, cwd);
   const hostile = options.hostile ? await runHostile(options, sources) : undefined;
-  const { unattributed, written } = findOutsideChanges({
+  const { unattributed, written } = findUnwatchedFileChanges({
     sources,
     commandArguments: hostile?.commands.flat() ?? [],
     watched: watchedDirectories,
@@ -140,14 +144,14 @@ async function runHostile(
   if (!("members" in event)) return undefined;
   const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
   try {
-    const hostile = new HostileMembers(join(scratch, "bait"));
+    const hostile = new HostileMemberFixture(join(scratch, "bait"));
     const members = hostile.addTo(event.members);
     const { environment, stdin } = buildScriptInput({ ...options, event: { ...event, members } });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
     const shimDirectory = join(scratch, "commands");
     createShims(shimDirectory, sources, path);
     const shimmedEnvironment = { ...environment, PATH: `${shimDirectory}${delimiter}${path}` };
-    const copy = copyDirectory(cwd, join(scratch, "copy"), scratch);
+    const copy = createPrivateDirectoryCopy(cwd, join(scratch, "copy"), scratch);
 
     const [copyBefore, sharedBefore] = [
       snapshotDirectories([copy]),
@@ -160,8 +164,8 @@ async function runHostile(
       stdin,
       environment: shimmedEnvironment,
     });
-    const copyChanges = diffSnapshots(copyBefore, snapshotDirectories([copy]));
-    const sharedChanges = diffSnapshots(
+    const copyChanges = diffDirectorySnapshots(copyBefore, snapshotDirectories([copy]));
+    const sharedChanges = diffDirectorySnapshots(
       sharedBefore,
       snapshotDirectories(watchedDirectories, { excluded: scratch }),
     );
@@ -171,11 +175,17 @@ async function runHostile(
       file.path,
       file.after ?? "",
     ]);
-    const mishandling = hostile.findMishandling([trial.output, ...written, ...commands.flat()]);
+    const mishandling = hostile.findFlaws([trial.output, ...written, ...commands.flat()]);
     const { marker } = hostile;
-    const done = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
-    const left = describeSharedChanges(sharedChanges, sharedBefore, marker);
-    return { trial, marker, mishandling, putBack: { done, left, keptIn: null }, commands };
+    const privateChanges = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
+    const realChanges = describeAndBackUpChanges(sharedChanges, sharedBefore, marker);
+    return {
+      trial,
+      marker,
+      mishandling,
+      putBack: { done: privateChanges, left: realChanges, keptIn: null },
+      commands,
+    };
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }

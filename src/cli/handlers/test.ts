@@ -6,14 +6,14 @@ import { type Member, memberEventKinds } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
-import { formatOption, parseOutputFormat, toJson } from "../output.js";
+import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
 import { readMembersFile, sampleMembers } from "./members-file.js";
 import type { HandlerTestOptions } from "./test-runner.js";
 
 const defaultTimeout: Millis = seconds(60);
 
-export const handlerTestCommand: Command = {
+export const handlerTestCommand: CliCommand = {
   name: "handlers test",
   usage: "[options] SCRIPT",
   description:
@@ -34,29 +34,29 @@ export const handlerTestCommand: Command = {
     "-timeout DURATION": "Time limit for the script, like handler_timeout (default 60s).",
     "-hostile": "Run the script a second time with hostile tags (default true).",
     "-show": "Print the script's environment and standard input without running it.",
-    "-format FORMAT": formatOption,
+    "-format FORMAT": outputFormatFlag,
   }),
   positionals: "path",
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
     const options = parseTestOptions(args, terminal);
     // Imported lazily because no other `handlers` subcommand runs scripts.
-    const { buildScriptInput, getAgentVariables, runHandlerTest } = await import(
+    const { buildScriptInput, getAgentEnvVariables, runHandlerTest } = await import(
       "./test-runner.js"
     );
     const { formatHandlerTestReport, formatHandlerInput, collectHandlerTestWarnings } =
       await import("./test-report.js");
     if (args.isEnabled("show")) {
-      const [environment, { stdin }] = [getAgentVariables(options), buildScriptInput(options)];
+      const [environment, { stdin }] = [getAgentEnvVariables(options), buildScriptInput(options)];
       const input = { environment, stdin: Buffer.from(stdin).toString("utf8") };
       terminal.out(
-        format === "json" ? `${toJson(input)}\n` : formatHandlerInput(environment, stdin),
+        format === "json" ? `${formatGoJson(input)}\n` : formatHandlerInput(environment, stdin),
       );
       return 0;
     }
     const report = await runHandlerTest(options);
     const warnings = collectHandlerTestWarnings(report);
-    if (format === "json") terminal.out(`${toJson({ ...report, warnings })}\n`);
+    if (format === "json") terminal.out(`${formatGoJson({ ...report, warnings })}\n`);
     else terminal.out(await formatHandlerTestReport(report, warnings));
     return warnings.length === 0 ? 0 : 1;
   },

@@ -4,22 +4,22 @@ import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import { commandErrorPrefix, isOverrideValue, type WireLbCommand } from "../../lb/queries.js";
 import { UsageError } from "../argv.js";
 import {
-  type Command,
+  type CliCommand,
   defineFlags,
   type ParsedArgs,
   type Subcommand,
   type Terminal,
 } from "../command.js";
-import { rpcOptions, withAgent } from "../rpc-options.js";
-import { balancerOptions, withErrorExitCode } from "./options.js";
-import { balancerQueryOptions, noResponseError, queryBalancers } from "./query-balancers.js";
+import { rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { balancerSelectionFlags, withErrorExitCode } from "./options.js";
+import { balancerQueryFlags, noBalancerResponseError, queryBalancers } from "./query-balancers.js";
 
 /** Declaration of an `lb` subcommand that sends a control command to the balancers. */
-interface ControlCommandSpec extends Pick<Command, "name" | "description"> {
+interface ControlCommandSpec extends Pick<CliCommand, "name" | "description"> {
   readonly summary: string;
   /** Positional arguments for the usage line. The first one is always a member name. */
   readonly operands?: string;
-  readonly options?: Command["options"];
+  readonly options?: CliCommand["options"];
   /**
    * Builds the command from the arguments. Throws `UsageError` or `OperatorError` if they are
    * invalid.
@@ -54,17 +54,17 @@ const controlCommands: readonly ControlCommandSpec[] = [
       "-for DURATION": "Remove the override after this time (default: never).",
     }),
     parse: (args) => {
-      const [node, admission] = args.positionals;
+      const [node, adminState] = args.positionals;
       const duration = args.duration("for");
       if (node === undefined || args.positionals.length !== 2) {
         throw new UsageError("Specify a member and a state: ready, drain, out or none.");
       }
-      if (!isOverrideValue(admission)) {
-        throw new UsageError(`Invalid state "${admission}": expected ready, drain, out or none.`);
+      if (!isOverrideValue(adminState)) {
+        throw new UsageError(`Invalid state "${adminState}": expected ready, drain, out or none.`);
       }
       if (duration !== undefined && duration <= 0)
         throw new OperatorError("-for must be greater than 0");
-      const command = { kind: "override", node, admission } as const;
+      const command = { kind: "override", node, admission: adminState } as const;
       return duration === undefined ? command : { ...command, for: formatDuration(duration) };
     },
   },
@@ -98,14 +98,14 @@ const controlCommands: readonly ControlCommandSpec[] = [
  * The `lb` subcommands that control running balancers. They are sent as cluster queries, so
  * balancers need no control port of their own.
  */
-export const controlSubcommands: readonly Subcommand[] = controlCommands.map((spec) => {
+export const lbControlSubcommands: readonly Subcommand[] = controlCommands.map((spec) => {
   const { name, summary, description, operands, options = [], parse } = spec;
-  const command: Command = {
+  const command: CliCommand = {
     name: `lb ${name}`,
     usage: operands === undefined ? "[options]" : `[options] ${operands}`,
     ...(operands !== undefined && { positionals: "member" }),
     description: `${description} The command is sent to every balancer in the cluster unless you specify -node or -balancer. Exits with 1 if a balancer does not respond or returns an error.`,
-    options: [...options, ...balancerOptions, ...balancerQueryOptions, ...rpcOptions],
+    options: [...options, ...balancerSelectionFlags, ...balancerQueryFlags, ...rpcFlags],
     run: async (args, terminal) => {
       const request = { ...parse(args), balancer: args.string("balancer") };
       return await withErrorExitCode(1, () => sendControlCommand(args, terminal, request))(
@@ -128,7 +128,7 @@ async function sendControlCommand(
   terminal: Terminal,
   request: WireLbCommand,
 ): Promise<number> {
-  const { responses, unresponsive } = await withAgent(args, terminal, (agent) =>
+  const { responses, unresponsive } = await withAgentConnection(args, terminal, (agent) =>
     queryBalancers(agent, args, "lb-order", JSON.stringify(request)),
   );
   let code = 0;
@@ -137,7 +137,7 @@ async function sendControlCommand(
     if (text.startsWith(commandErrorPrefix)) code = 1;
     terminal.out(`${escapeField(from)}: ${escapeControls(text.trimEnd())}\n`);
   }
-  if (responses.length === 0) throw noResponseError;
+  if (responses.length === 0) throw noBalancerResponseError;
   // With `-balancer`, members that do not run that balancer are not expected to respond.
   if (request.balancer === undefined) {
     for (const member of unresponsive) terminal.out(`${escapeField(member)} did not respond\n`);

@@ -24,7 +24,7 @@ export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
  * Opens a load balancer, importing its module lazily. In `keep` mode it manages the proxies; in
  * `look` mode it is read-only. See {@link LoadBalancer.open}.
  */
-export async function openBalancer(
+export async function openLoadBalancer(
   config: LbConfig,
   log: StructuredLogger,
   mode: "keep" | "look",
@@ -39,7 +39,7 @@ export async function openBalancer(
 export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
   const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
   return {
-    self: getNodeName(stats),
+    self: getNodeNameFromStats(stats),
     members: members.map(toLbMember),
     health: { isolated: false, awareness: 0 },
     joined: true,
@@ -47,26 +47,26 @@ export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
 }
 
 /** Returns the node name from the agent's stats, where both Serf and gossipd report it. */
-export function getNodeName(stats: RpcStats): string {
+export function getNodeNameFromStats(stats: RpcStats): string {
   const name = stats.get("agent")?.get("name");
   if (name === undefined) throw new OperatorError("the agent did not report its node name");
   return name;
 }
 
-export const logLevels = ["trace", "debug", "info", "warn", "err"] as const;
+export const lbLogLevels = ["trace", "debug", "info", "warn", "err"] as const;
 
-export type LogLevel = (typeof logLevels)[number];
+export type LbLogLevel = (typeof lbLogLevels)[number];
 
 /**
  * Creates a logger that uses the agent's line format, in local time: `2024/01/31 12:00:00 [INFO]
  * lb: message key=value`.
  */
 export function createLineLogger(
-  minLevel: LogLevel,
+  minLevel: LbLogLevel,
   write: (line: string) => void,
 ): StructuredLogger {
-  const createMethod = (level: LogLevel) => (fields: LogFields, message: string) => {
-    if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return;
+  const createMethod = (level: LbLogLevel) => (fields: LogFields, message: string) => {
+    if (lbLogLevels.indexOf(level) < lbLogLevels.indexOf(minLevel)) return;
     let line = `${formatLocalTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {
       if (value !== undefined) line += ` ${key}=${formatField(value)}`;

@@ -8,31 +8,31 @@ import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
-import { defineClientFlags, rpcOptions, withAgent } from "../rpc-options.js";
-import { createLineLogger, fetchClusterView, openBalancer } from "./host.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { defineClientFlags, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { createLineLogger, fetchClusterView, openLoadBalancer } from "./host.js";
 import {
-  balancerOptions,
+  balancerSelectionFlags,
   getLbConfigPath,
-  lbOptions,
-  loadLbConfig,
-  noBalancerError,
+  lbConfigFlags,
+  loadLbConfigFromFlags,
+  noBalancerRunningError,
   withErrorExitCode,
 } from "./options.js";
-import { formatCondition } from "./status-format.js";
+import { formatBalancerCondition } from "./status-format.js";
 
 // Commands that reconcile the proxies once (`lb apply`) or preview the result (`lb render` and `lb
 // diff`).
 
 const defaultTimeout = seconds(30);
 
-export const applyCommand: Command = {
+export const lbApplyCommand: CliCommand = {
   name: "lb apply",
   usage: "[options]",
   description:
     "Sync the proxies with the agent's member list once and print the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs wait for each other. Exits with 0 if every proxy is confirmed to be in sync.",
   options: [
-    ...lbOptions,
+    ...lbConfigFlags,
     ...defineClientFlags({
       "-timeout DURATION": `Maximum time to run, including waiting for concurrent runs (default ${formatDuration(defaultTimeout)}).`,
       "-q": "Print only warnings and errors.",
@@ -42,16 +42,16 @@ export const applyCommand: Command = {
 
   -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb/lb.json'`,
   run: withErrorExitCode(1, async (args, terminal) => {
-    const config = await loadLbConfig(args, terminal);
+    const config = await loadLbConfigFromFlags(args, terminal);
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const deadline = performance.now() + timeout;
     const isQuiet = args.isEnabled("q");
     const log = createLineLogger("warn", (line) => terminal.err(line));
-    const balancer = await openBalancer(config, log, "keep", timeout);
+    const balancer = await openLoadBalancer(config, log, "keep", timeout);
     try {
       // Read the members only after acquiring the lock, because a concurrent run may have applied a
       // newer list in the meantime.
-      const view = await withAgent(args, terminal, fetchClusterView);
+      const view = await withAgentConnection(args, terminal, fetchClusterView);
       const { ok, balancers } = await balancer.reconcileOnce(
         view,
         Math.max(0, deadline - performance.now()),
@@ -67,12 +67,12 @@ export const applyCommand: Command = {
   }),
 };
 
-export const renderCommand: Command = {
+export const lbRenderCommand: CliCommand = {
   name: "lb render",
   usage: "[options]",
   description:
     "Print the proxy config file for the current member list without writing it. If several balancers are configured, select one with -balancer.",
-  options: [...lbOptions, ...balancerOptions, ...rpcOptions],
+  options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(1, async (args, terminal) => {
     const [preview, ...extra] = await loadPreviews(args, terminal);
     if (extra.length > 0)
@@ -82,12 +82,12 @@ export const renderCommand: Command = {
   }),
 };
 
-export const diffCommand: Command = {
+export const lbDiffCommand: CliCommand = {
   name: "lb diff",
   usage: "[options]",
   description:
     "Show what a sync would change without applying it: a unified diff of the config file, followed by runtime API steps, reloads, held servers and rejected members. Exits with 0 if there are no changes, 1 if there are changes, and 2 on error.",
-  options: [...lbOptions, ...balancerOptions, ...rpcOptions],
+  options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(2, async (args, terminal) => {
     const previews = await loadPreviews(args, terminal);
     for (const preview of previews) terminal.out(await formatPreview(preview));
@@ -101,11 +101,12 @@ async function loadPreviews(
   terminal: Terminal,
 ): Promise<readonly ReconcilePreview[]> {
   const file =
-    getLbConfigPath(args, terminal) ?? (await withAgent(args, terminal, fetchAgentLbFile));
-  const config = await loadLbConfig(args, terminal, file);
+    getLbConfigPath(args, terminal) ??
+    (await withAgentConnection(args, terminal, fetchAgentLbFile));
+  const config = await loadLbConfigFromFlags(args, terminal, file);
   const log = createLineLogger("warn", (line) => terminal.err(line));
-  const view = await withAgent(args, terminal, fetchClusterView);
-  const balancer = await openBalancer(config, log, "look");
+  const view = await withAgentConnection(args, terminal, fetchClusterView);
+  const balancer = await openLoadBalancer(config, log, "look");
   try {
     return await balancer.preview(view);
   } finally {
@@ -118,7 +119,7 @@ async function loadPreviews(
  * it has none.
  */
 async function fetchAgentLbFile(agent: RpcClient): Promise<string> {
-  if (readAgentLbStatus(await agent.stats()) === undefined) throw noBalancerError;
+  if (readAgentLbStatus(await agent.stats()) === undefined) throw noBalancerRunningError;
   const { lbFile: file } = await agent.ask("setup", {});
   if (file !== null) return file;
   throw new OperatorError(
@@ -174,7 +175,9 @@ function formatApplyResult(status: BalancerStatus): string {
   const outcome =
     last &&
     `${last.result}, ${applyMethodDescriptions[last.way]}, ${formatDuration(last.tookMillis)}`;
-  const lines = [`${outcome ?? formatCondition(condition)}, version ${version ?? "unknown"}`];
+  const lines = [
+    `${outcome ?? formatBalancerCondition(condition)}, version ${version ?? "unknown"}`,
+  ];
   if (reason !== null) lines.push(`failed: ${reason}`);
   return formatWithUnresolved(name, lines, status);
 }

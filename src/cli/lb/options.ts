@@ -1,19 +1,19 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
-import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { getErrorHint } from "../rpc-options.js";
 
-export const lbOptions = defineFlags({
+export const lbConfigFlags = defineFlags({
   "-lb FILE":
     "Load balancer config file, or an agent config file with a load_balancer section (default: $GOSSIPD_LB). If neither is set, status, diff and render use the running agent's configuration.",
 });
 
-export const balancerOptions = defineFlags({
+export const balancerSelectionFlags = defineFlags({
   "-balancer NAME": "Select a single balancer by name.",
 });
 
-export const noBalancerError = new OperatorError(
+export const noBalancerRunningError = new OperatorError(
   "The agent is not running a load balancer. For a standalone balancer, specify its config with -lb FILE.",
 );
 
@@ -26,7 +26,7 @@ export function getLbConfigPath(args: ParsedArgs, { env }: Terminal): string | u
  * Loads the load balancer configuration from `file` and applies `-balancer`. Throws `UsageError` if
  * no file is specified.
  */
-export async function loadLbConfig(
+export async function loadLbConfigFromFlags(
   args: ParsedArgs,
   terminal: Terminal,
   file = getLbConfigPath(args, terminal),
@@ -47,7 +47,7 @@ export async function loadLbConfig(
  * Wraps a command so that an `OperatorError` is printed to stderr, where it cannot corrupt piped
  * output, and results in the exit code `code`.
  */
-export function withErrorExitCode(code: number, run: Command["run"]): Command["run"] {
+export function withErrorExitCode(code: number, run: CliCommand["run"]): CliCommand["run"] {
   return async (args, terminal) => {
     try {
       return await run(args, terminal);

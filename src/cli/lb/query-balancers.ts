@@ -6,9 +6,9 @@ import type { lbQueryNames } from "../../lb/queries.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses } from "../../rpc/query-members.js";
 import { defineFlags, type ParsedArgs } from "../command.js";
-import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 
-export const balancerQueryOptions = defineFlags({
+export const balancerQueryFlags = defineFlags({
   "-node NAME...": { value: "member", help: "Query only the balancers on this member." },
   "-timeout DURATION": "Maximum time to wait for responses (default: based on the cluster size).",
 });
@@ -33,7 +33,7 @@ export async function queryBalancers(
 ): Promise<BalancerResponses> {
   const nodes = args.strings("node");
   const balancers = (await fetchMembers(agent)).filter(({ tags }) => tags.has(balancerTag));
-  const expected = getAliveNames(balancers).filter(
+  const expected = getAliveMemberNames(balancers).filter(
     (node) => nodes.length === 0 || nodes.includes(node),
   );
   const responses = await withErrorPrefixAsync("Error sending query", () =>
@@ -51,6 +51,6 @@ export async function queryBalancers(
   return { responses: sortEntriesByKey(responses), unresponsive };
 }
 
-export const noResponseError = new OperatorError(
+export const noBalancerResponseError = new OperatorError(
   "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".",
 );

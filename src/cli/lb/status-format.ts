@@ -12,7 +12,7 @@ import type {
   ServerStatus,
   VirtualIpStatus,
 } from "../../lb/report/status.js";
-import { type Column, renderTable } from "../live/table.js";
+import { renderTable, type TableColumn } from "../live/table.js";
 import { sortUnhealthyFirst } from "../output.js";
 
 /**
@@ -34,7 +34,7 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
  * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
  * compatibility, is shown as "in sync".
  */
-export function formatCondition(condition: BalancerStatus["condition"]): string {
+export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
   return condition === "in step" ? "in sync" : condition;
 }
 
@@ -51,14 +51,27 @@ export function formatVirtualIpState(state: string): string {
 }
 
 function formatVirtualIp(status: VirtualIpStatus, now: string): string {
-  const { address, interface: name, state, holder, rivals, term, since, reason, trouble } = status;
+  const {
+    address,
+    interface: name,
+    state,
+    holder,
+    rivals: conflictingHolders,
+    term,
+    since,
+    reason,
+    trouble: problem,
+  } = status;
   const termNote = term === null ? "" : `, term ${term}`;
   const lines = [
     `virtual IP ${address} on ${name ?? "no interface"}: ${formatVirtualIpState(state)} for ${formatTimeSpan(since, now)}`,
     ...formatFields({
-      problem: trouble,
+      problem,
       holder: holder === null ? "none" : `${truncateNodeName(holder)}${termNote}`,
-      conflict: rivals.length === 0 ? null : `also held by ${formatNodeNames(rivals)}`,
+      conflict:
+        conflictingHolders.length === 0
+          ? null
+          : `also held by ${formatNodeNames(conflictingHolders)}`,
       reason,
     }),
   ];
@@ -67,7 +80,7 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
 
 function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
-  const title = `${name} (${kind}): ${formatCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
+  const title = `${name} (${kind}): ${formatBalancerCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const fields = formatFields({
     problem: reason,
     version: formatVersion(balancer, now),
@@ -135,9 +148,9 @@ function formatNextAction(next: NextBalancerAction, now: string): string {
 }
 
 function formatCounters({ counters }: BalancerStatus): string {
-  const { passes, changes, reloads, failures, rollbacks, drift } = counters;
+  const { passes: reconciliations, changes, reloads, failures, rollbacks, drift } = counters;
   return [
-    pluralize(passes, "sync"),
+    pluralize(reconciliations, "sync"),
     pluralize(changes, "change"),
     pluralize(reloads, "reload"),
     pluralize(failures, "failure"),
@@ -146,7 +159,7 @@ function formatCounters({ counters }: BalancerStatus): string {
   ].join(", ");
 }
 
-interface ServerColumn extends Column {
+interface ServerColumn extends TableColumn {
   readonly render: (server: ServerStatus, now: string) => string;
   /** The column is hidden if every cell has this value. */
   readonly defaultText?: string;
@@ -166,14 +179,14 @@ const columns: readonly ServerColumn[] = [
     title: "SERVED",
     shrinkable: true,
     defaultText: "-",
-    render: ({ served }) =>
-      served === null ? "-" : `${served.state}${served.up ? "" : " down"} ${served.name}`,
+    render: ({ served: live }) =>
+      live === null ? "-" : `${live.state}${live.up ? "" : " down"} ${live.name}`,
   },
   {
     title: "IN USE",
     alignRight: true,
     defaultText: "-",
-    render: ({ served }) => (served === null ? "-" : String(served.inUse)),
+    render: ({ served: live }) => (live === null ? "-" : String(live.inUse)),
   },
   { title: "FOR", render: ({ since }, now) => formatTimeSpan(since, now) },
 ];
@@ -194,8 +207,8 @@ function formatPool({ name, servers, free }: PoolStatus, now: string, width: num
   return [title, ...lines.map((line) => `${indent}${line}`)];
 }
 
-function isServerHealthy({ desired, inFile, served }: ServerStatus): boolean {
-  const isUp = served === null || (served.state === "ready" && served.up);
+function isServerHealthy({ desired, inFile, served: live }: ServerStatus): boolean {
+  const isUp = live === null || (live.state === "ready" && live.up);
   return desired?.admission === "ready" && inFile && isUp;
 }
 

@@ -16,43 +16,43 @@ import {
   readLbStatus,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import {
-  createPrinter,
+  createResultPrinter,
   formatColumns,
-  formatOption,
+  formatGoJson,
+  outputFormatFlag,
   parseOutputFormat,
-  toJson,
 } from "../output.js";
-import { callAgent, rpcOptions, withAgent } from "../rpc-options.js";
+import { callAgent, rpcFlags, withAgentConnection } from "../rpc-options.js";
 import {
   getLbConfigPath,
-  lbOptions,
-  loadLbConfig,
-  noBalancerError,
+  lbConfigFlags,
+  loadLbConfigFromFlags,
+  noBalancerRunningError,
   withErrorExitCode,
 } from "./options.js";
 import {
   type BalancerResponses,
-  balancerQueryOptions,
-  noResponseError,
+  balancerQueryFlags,
+  noBalancerResponseError,
   queryBalancers,
 } from "./query-balancers.js";
 import { formatLbStatus, formatVirtualIpState } from "./status-format.js";
 
-export const statusCommand: Command = {
+export const lbStatusCommand: CliCommand = {
   name: "lb status",
   usage: "[options]",
   description:
     "Show each balancer's desired, on-disk and live state, its last sync and its next action. Exits with 0 if every balancer is in sync or converging, 1 if one has failed, is paused or is holding servers, and 2 if the status is unavailable or stale.",
   options: [
-    ...lbOptions,
+    ...lbConfigFlags,
     ...defineFlags({
       "-all": "Summarise every balancer in the cluster and report whether they agree.",
     }),
-    formatOption,
-    ...balancerQueryOptions,
-    ...rpcOptions,
+    outputFormatFlag,
+    ...balancerQueryFlags,
+    ...rpcFlags,
   ],
   run: withErrorExitCode(2, (args, terminal) =>
     args.isEnabled("all") ? showClusterStatus(args, terminal) : showLocalStatus(args, terminal),
@@ -64,7 +64,7 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
   const status = await loadStatus(args, terminal);
   const now = new Date();
   const stale = describeStaleness(status, now, isPidRunning);
-  if (format === "json") terminal.out(`${toJson({ ...status, stale: stale ?? null })}\n`);
+  if (format === "json") terminal.out(`${formatGoJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Truncate only on a TTY. Files and pipes get full names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
@@ -83,13 +83,13 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
 
 async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LbStatus> {
   if (getLbConfigPath(args, terminal) !== undefined) {
-    const { stateDir } = await loadLbConfig(args, terminal);
+    const { stateDir } = await loadLbConfigFromFlags(args, terminal);
     return readLbStatus(getStatusFilePath(stateDir));
   }
   const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
   const status = readAgentLbStatus(stats);
   if (status !== undefined) return status;
-  throw noBalancerError;
+  throw noBalancerRunningError;
 }
 
 /** The status that one member reported for one of its balancers. */
@@ -98,14 +98,14 @@ interface BalancerRow extends LbStatusResponse {
 }
 
 async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<number> {
-  const print = createPrinter(args, terminal);
-  const { responses, unresponsive } = await withAgent(args, terminal, (agent) =>
+  const print = createResultPrinter(args, terminal);
+  const { responses, unresponsive } = await withAgentConnection(args, terminal, (agent) =>
     queryBalancers(agent, args, "lb-status", ""),
   );
   const rows = responses.flatMap(([from, payload]) =>
-    parseStatusResponses(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
+    parseStatusResponses(payload).map((response): BalancerRow => ({ member: from, ...response })),
   );
-  if (rows.length === 0) throw noResponseError;
+  if (rows.length === 0) throw noBalancerResponseError;
   const groups = summarizeByName(rows);
   const addresses = summarizeVirtualIps(responses);
   const isConsistent =

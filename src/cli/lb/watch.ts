@@ -10,35 +10,35 @@ import { vipClaimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { raceTimeout } from "../../system/timers.js";
-import type { Command, ParsedArgs, Terminal } from "../command.js";
-import { connectAgent, defineClientFlags } from "../rpc-options.js";
+import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { connectAgentFromFlags, defineClientFlags } from "../rpc-options.js";
 import {
   createLineLogger,
-  getNodeName,
-  type LogLevel,
-  logLevels,
-  openBalancer,
+  getNodeNameFromStats,
+  type LbLogLevel,
+  lbLogLevels,
+  openLoadBalancer,
   processClock,
 } from "./host.js";
-import { lbOptions, loadLbConfig, withErrorExitCode } from "./options.js";
+import { lbConfigFlags, loadLbConfigFromFlags, withErrorExitCode } from "./options.js";
 
 const defaultPollInterval = seconds(1);
 
 /** How long to wait at startup for another `lb watch` or `lb apply` to release the lock. */
 const lockTimeout = seconds(10);
 
-export const watchCommand: Command = {
+export const lbWatchCommand: CliCommand = {
   name: "lb watch",
   usage: "[options]",
   description:
     'Keep the proxies in sync with the member list of a running gossipd or Serf agent, using only its RPC interface. The proxies keep running when this command is stopped. If the agent becomes unreachable, all servers are kept while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
   options: [
-    ...lbOptions,
+    ...lbConfigFlags,
     ...defineClientFlags({
       "-poll DURATION":
         "Interval for polling the member list (default 1s). Agents can delay events by up to 3s.",
       "-log-level LEVEL": {
-        value: logLevels,
+        value: lbLogLevels,
         help: "Minimum level to log to stdout: trace, debug, info, warn or err (default info).",
       },
     }),
@@ -47,7 +47,7 @@ export const watchCommand: Command = {
 };
 
 async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
-  const config = await loadLbConfig(args, terminal);
+  const config = await loadLbConfigFromFlags(args, terminal);
   const log = createLineLogger(parseLogLevel(args), (line) => terminal.out(line));
   const poll = args.duration("poll") ?? defaultPollInterval;
   if (poll < 50) throw new OperatorError("-poll must be at least 50ms");
@@ -59,9 +59,11 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   // `sidecar` is declared below. It is initialised before this callback runs, because the balancer
   // claims the virtual IP only after the sidecar has supplied a member list.
   const claim = (text: string): void => void sidecar.claim(text);
-  const balancer = await openBalancer(config, log, "keep", lockTimeout, { publishClaim: claim });
-  const connect = () => connectAgent(args, terminal);
-  const sidecar = new Sidecar({
+  const balancer = await openLoadBalancer(config, log, "keep", lockTimeout, {
+    publishClaim: claim,
+  });
+  const connect = () => connectAgentFromFlags(args, terminal);
+  const sidecar = new LbSidecar({
     ...config,
     ...processClock,
     balancer,
@@ -77,12 +79,12 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   return 0;
 }
 
-function parseLogLevel(args: ParsedArgs): LogLevel {
+function parseLogLevel(args: ParsedArgs): LbLogLevel {
   const value = args.string("log-level") ?? "info";
-  const level = logLevels.find((candidate) => candidate === value.toLowerCase());
+  const level = lbLogLevels.find((candidate) => candidate === value.toLowerCase());
   if (level === undefined)
     throw new OperatorError(
-      `Invalid log level "${value}": expected one of ${logLevels.join(", ")}`,
+      `Invalid log level "${value}": expected one of ${lbLogLevels.join(", ")}`,
     );
   return level;
 }
@@ -99,7 +101,7 @@ const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const shutdownTimeout: Millis = 1_000;
 
-export interface SidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log" | "now"> {
+export interface LbSidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log" | "now"> {
   readonly connect: () => Promise<RpcClient>;
   readonly balancer: Pick<
     LoadBalancer,
@@ -121,8 +123,8 @@ export interface SidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log" 
  * it is stable and contains other members. On first start, the load balancer performs that wait
  * itself.
  */
-export class Sidecar {
-  readonly #deps: SidecarDeps;
+export class LbSidecar {
+  readonly #deps: LbSidecarDeps;
   #agent: RpcClient | undefined;
   #self = "";
   /** The balancer's current claim on the virtual IP, or an empty string if it has none. */
@@ -136,7 +138,7 @@ export class Sidecar {
   #hasWarnedAlone = false;
   #isStopped = false;
 
-  constructor(deps: SidecarDeps) {
+  constructor(deps: LbSidecarDeps) {
     this.#deps = deps;
   }
 
@@ -179,7 +181,7 @@ export class Sidecar {
       // Subscribe before the first read so that no change is missed in between.
       await agent.stream(eventFilter, (event) => void this.#handleEvent(agent, event));
       const stats = await agent.stats();
-      this.#self = getNodeName(stats);
+      this.#self = getNodeNameFromStats(stats);
       this.#agent = agent;
       this.#warmUp = this.#accepted && new WarmUpGate(this.#deps);
       log.info({ member: this.#self }, "connected to agent");

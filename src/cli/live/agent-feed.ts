@@ -6,7 +6,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { resolvesWithin } from "../../system/timers.js";
 
 /** The connection state of a feed and its latest value. */
-export type FeedState<T> =
+export type AgentFeedState<T> =
   /** `reason` explains why the agent is unreachable, and `value` is the last one that was read. */
   | { readonly kind: "disconnected"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "connected"; readonly value: T };
@@ -15,14 +15,14 @@ export type FeedState<T> =
  * Options of {@link followAgent}: how to connect to an agent, what to read from it, and where to
  * report the result.
  */
-export interface AgentFeed<T> {
+export interface AgentFeedOptions<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;
   /** Interval at which to poll in the absence of events. */
   readonly interval: Millis;
   /** Whether to keep retrying if the first connection fails. Otherwise the feed rejects. */
   readonly waitForAgent?: boolean;
-  readonly onState: (state: FeedState<T>) => void;
+  readonly onState: (state: AgentFeedState<T>) => void;
 }
 
 /** Errors that retrying cannot fix. */
@@ -44,7 +44,7 @@ const reconnectDelay: Millis = 500;
  * Rejects with `OperatorError` on a permanent error.
  */
 export async function followAgent<T, Result>(
-  feed: AgentFeed<T>,
+  feed: AgentFeedOptions<T>,
   until: Promise<Result>,
 ): Promise<Result> {
   let value: T | undefined;

@@ -1,10 +1,10 @@
 import { countOccurrences } from "../../base/collections.js";
 import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/phrases.js";
-import type { Screen, Terminal } from "../command.js";
+import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControls } from "../output.js";
-import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
-import { type Cell, createColorizer, type Style, truncateToWidth } from "./table.js";
+import { type AgentFeedOptions, type AgentFeedState, followAgent } from "./agent-feed.js";
+import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
 export interface ScreenFrame {
@@ -17,7 +17,7 @@ export interface ScreenFrame {
 }
 
 /** A full-screen view that polls an agent and renders the result. */
-export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "interval"> {
+export interface LiveView<T> extends Pick<AgentFeedOptions<T>, "connect" | "read" | "interval"> {
   readonly render: (value: T, columns: number, rows: number) => ScreenFrame;
   /** Called with each new value before it is rendered. */
   readonly onValue?: (value: T) => void;
@@ -28,16 +28,20 @@ export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "in
 const quitKeys = ["q", "escape", "ctrl-c", "ctrl-d"];
 
 /** Displays `view` and keeps it up to date until the user quits or interrupts. */
-export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal: Terminal) {
-  const paint = createColorizer(terminal.useColours);
-  let state: FeedState<T> | undefined;
+export async function runLiveView<T>(
+  view: LiveView<T>,
+  screen: TerminalScreen,
+  terminal: Terminal,
+) {
+  const colorize = createColorizer(terminal.useColours);
+  let state: AgentFeedState<T> | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
   const { promise: quitRequested, resolve: quit } = createDeferred();
   terminal.onInterrupt(quit);
   await followAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
 
-  function onState(next: FeedState<T>): void {
+  function onState(next: AgentFeedState<T>): void {
     state = next;
     if (next.kind === "connected") view.onValue?.(next.value);
     // Enter full-screen mode only once there is data, so that a startup error remains visible.
@@ -67,11 +71,11 @@ export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal
       body.length > bodyHeight ? ` (${offset + 1}-${offset + bodyHeight} of ${body.length})` : "";
     const bottomLine =
       state.kind === "disconnected"
-        ? paint(
+        ? colorize(
             truncateToWidth(`agent unreachable: ${escapeControls(state.reason)}${range}`, columns),
             "red",
           )
-        : paint(truncateToWidth(footer + range, columns), "dim");
+        : colorize(truncateToWidth(footer + range, columns), "dim");
     const padding = new Array<string>(bodyHeight - visible.length).fill("");
     const lines = [...header, ...visible, ...padding, bottomLine].slice(-rows);
     // Overwrite line by line instead of clearing the screen, to avoid flicker.
@@ -90,7 +94,7 @@ function getScrollDelta(key: string, page: number): number | undefined {
 }
 
 /** The colour of each member status, ordered by decreasing severity. */
-const statusStyles = new Map<string, Style>([
+const statusStyles = new Map<string, TextStyle>([
   ["failed", "red"],
   ["suspected", "yellow"],
   ["leaving", "yellow"],
@@ -103,7 +107,7 @@ export function compareStatusSeverity(a: string, b: string): number {
   return statusesBySeverity.indexOf(a) - statusesBySeverity.indexOf(b);
 }
 
-export function createStatusCell(status: string): Cell {
+export function createStatusCell(status: string): TableCell {
   return { text: status, styles: [statusStyles.get(status) ?? "dim"] };
 }
 

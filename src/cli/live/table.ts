@@ -1,18 +1,18 @@
 import { countCodePoints, padCell } from "../output.js";
 
 const styleCodes = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33 };
-export type Style = keyof typeof styleCodes;
+export type TextStyle = keyof typeof styleCodes;
 
 /** Applies ANSI styles to `text`, or returns it unchanged if colours are disabled. */
-export type Colorize = (text: string, ...styles: readonly Style[]) => string;
+export type Colorizer = (text: string, ...styles: readonly TextStyle[]) => string;
 
-export interface Cell {
+export interface TableCell {
   /** The cell's text, which must not contain control characters. */
   readonly text: string;
-  readonly styles?: readonly Style[];
+  readonly styles?: readonly TextStyle[];
 }
 
-export interface Column {
+export interface TableColumn {
   readonly title: string;
   /** Whether to right-align the column, as for numbers. */
   readonly alignRight?: boolean;
@@ -28,7 +28,7 @@ const columnGap = "  ";
 /** Minimum width to which a column is shrunk. */
 const minColumnWidth = 12;
 
-export function createColorizer(enabled: boolean): Colorize {
+export function createColorizer(enabled: boolean): Colorizer {
   if (!enabled) return (text) => text;
   return (text, ...styles) =>
     styles.length === 0
@@ -42,12 +42,12 @@ export function createColorizer(enabled: boolean): Colorize {
  * characters.
  */
 export function renderTable(
-  columns: readonly Column[],
-  rows: readonly (readonly Cell[])[],
+  columns: readonly TableColumn[],
+  rows: readonly (readonly TableCell[])[],
   width: number,
-  colorize: Colorize,
+  colorize: Colorizer,
 ): string[] {
-  const titles = columns.map(({ title }): Cell => ({ text: title, styles: ["dim"] }));
+  const titles = columns.map(({ title }): TableCell => ({ text: title, styles: ["dim"] }));
   const allRows = [titles, ...rows];
   const columnTexts = columns.map((_, index) => allRows.map((row) => row[index]?.text ?? ""));
   const fullWidths = columnTexts.map((column) => Math.max(...column.map(countCodePoints)));
@@ -74,7 +74,7 @@ export function renderTable(
 
 /** Shrinks the widest shrinkable columns until the table fits into `width`. */
 function fitColumnWidths(
-  columns: readonly Column[],
+  columns: readonly TableColumn[],
   widths: readonly number[],
   width: number,
 ): number[] {

@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import type { Screen, ScreenListener } from "../command.js";
+import type { ScreenListener, TerminalScreen } from "../command.js";
 
 /**
  * Escape sequences that enter and leave the alternate screen, with the cursor hidden and line
@@ -36,7 +36,7 @@ const keyPattern = /\x1b\[[\x30-\x3f]*[\x20-\x2f]*[\x40-\x7e]|\x1bO[A-Z]|./gsu;
  * Returns the process's terminal, or undefined unless stdin and stdout are TTYs with cursor
  * control.
  */
-export function getTtyScreen(): Screen | undefined {
+export function getTtyScreen(): TerminalScreen | undefined {
   const { stdin, stdout } = process;
   if (!stdin.isTTY || !stdout.isTTY || process.env.TERM === "dumb") return undefined;
   return {
@@ -71,7 +71,7 @@ function openFullScreen({ onKey, onResize }: ScreenListener): () => void {
     onResize();
   };
   const onData = (text: string): void => {
-    for (const key of parseKeys(text)) onKey(key);
+    for (const key of parseKeyPresses(text)) onKey(key);
   };
   const onExitSignal = (signal: NodeJS.Signals): void => {
     close();
@@ -87,7 +87,7 @@ function openFullScreen({ onKey, onResize }: ScreenListener): () => void {
 }
 
 /** Splits a chunk of terminal input into key names. Unknown escape sequences are dropped. */
-export function parseKeys(text: string): string[] {
+export function parseKeyPresses(text: string): string[] {
   return (text.match(keyPattern) ?? []).flatMap((part) => {
     const [name] =
       Object.entries(keySequences).find(([, sequences]) => sequences.includes(part)) ?? [];

@@ -2,9 +2,9 @@ import { asOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
-import { escapeControls, escapeField, formatColumns, toJson } from "../output.js";
-import { getErrorHint, withAgent } from "../rpc-options.js";
-import { type Agreement, compareViews, type DivergentView } from "./agreement.js";
+import { escapeControls, escapeField, formatColumns, formatGoJson } from "../output.js";
+import { getErrorHint, withAgentConnection } from "../rpc-options.js";
+import { compareMemberViews, type DivergentView, type ViewComparison } from "./agreement.js";
 
 /** Maximum number of differences to print per view. The JSON output includes all of them. */
 const maxShownDifferences = 20;
@@ -13,14 +13,14 @@ const maxShownDifferences = 20;
  * Implements `members -agree`. The exit code is 2 if no other member responded or the agent is
  * unreachable.
  */
-export async function showAgreement(
+export async function showViewComparison(
   format: "text" | "json",
   args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
   try {
-    const agreement = await withAgent(args, terminal, compareViews);
-    terminal.out(format === "json" ? `${toJson(agreement)}\n` : formatAgreement(agreement));
+    const agreement = await withAgentConnection(args, terminal, compareMemberViews);
+    terminal.out(format === "json" ? `${formatGoJson(agreement)}\n` : formatAgreement(agreement));
     const isAlone = agreement.same.length === 1 && agreement.others.length === 0;
     if (isAlone && agreement.silent.length > 0) return 2;
     return agreement.agree ? 0 : 1;
@@ -32,20 +32,31 @@ export async function showAgreement(
 }
 
 /** Lists the members that agree, those that differ and how, and those that did not respond. */
-function formatAgreement(agreement: Agreement): string {
-  const { agree, digest, members, node, others, same, silent } = agreement;
-  const responded = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
+function formatAgreement(agreement: ViewComparison): string {
+  const {
+    agree,
+    digest,
+    members,
+    node,
+    others: divergentViews,
+    same: agreeingMembers,
+    silent: unresponsive,
+  } = agreement;
+  const responded =
+    agreeingMembers.length + divergentViews.reduce((sum, { nodes }) => sum + nodes.length, 0);
   const summary = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
   const verdict = agree ? "views agree" : "views differ";
-  const isLargestGroup = others.every(({ nodes }) => nodes.length <= same.length);
+  const isLargestGroup = divergentViews.every(
+    ({ nodes }) => nodes.length <= agreeingMembers.length,
+  );
   const minorityNote = agree || isLargestGroup ? "" : ` (${escapeField(node)} is in the minority)`;
   return [
-    `${summary}\n${responded} of ${responded + silent.length} responded; ${verdict}${minorityNote}\n`,
-    `same view:  ${formatNames(same)}\n`,
-    ...others.map(formatDivergentView),
-    silent.length === 0
+    `${summary}\n${responded} of ${responded + unresponsive.length} responded; ${verdict}${minorityNote}\n`,
+    `same view:  ${formatNames(agreeingMembers)}\n`,
+    ...divergentViews.map(formatDivergentView),
+    unresponsive.length === 0
       ? ""
-      : `no reply:   ${formatNames(silent)} (Serf agents do not support this query)\n`,
+      : `no reply:   ${formatNames(unresponsive)} (Serf agents do not support this query)\n`,
   ].join("");
 }
 
@@ -54,7 +65,8 @@ function formatDivergentView({ nodes, differences, partial }: DivergentView): st
   if (differences === undefined) return `differs:    ${names} (details unavailable)\n`;
   if (differences.length === 0 && !partial)
     return `changing:   ${names} (converged during the comparison)\n`;
-  const isHarmless = !partial && differences.every(({ remembered }) => remembered);
+  const isHarmless =
+    !partial && differences.every(({ remembered: isTombstoneOnly }) => isTombstoneOnly);
   const heading = isHarmless
     ? `harmless:   ${names} (only failed or left members differ)`
     : `differs:    ${names}`;
@@ -72,10 +84,10 @@ function formatDivergentView({ nodes, differences, partial }: DivergentView): st
   return `${heading}\n${formatColumns(rows)}\n${rest}`;
 }
 
-function describeDifference({ what, here, there }: ViewDifference): string {
-  if (what === "status") return `remote: ${there ?? "unknown"}, local: ${here ?? "unknown"}`;
-  if (here === null || there === null) return `${what} differ`;
-  return `remote ${what}: ${there || "none"}, local: ${here || "none"}`;
+function describeDifference({ what: field, here: local, there: remote }: ViewDifference): string {
+  if (field === "status") return `remote: ${remote ?? "unknown"}, local: ${local ?? "unknown"}`;
+  if (local === null || remote === null) return `${field} differ`;
+  return `remote ${field}: ${remote || "none"}, local: ${local || "none"}`;
 }
 
 function formatNames(names: readonly string[]): string {

@@ -17,13 +17,18 @@ import {
 } from "../../observe/view/view-query.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
-import { fetchMembers, fetchNodeName, getAliveNames, queryPeers } from "../rpc-requests.js";
+import {
+  fetchMembers,
+  fetchNodeName,
+  getAliveMemberNames,
+  queryGossipdMembers,
+} from "../rpc-requests.js";
 
 /**
  * The result of comparing every member's view of the cluster with the local agent's. The field
  * names are part of the JSON output.
  */
-export interface Agreement {
+export interface ViewComparison {
   /** Node name of the local agent. */
   readonly node: string;
   readonly digest: string;
@@ -65,7 +70,7 @@ const maxPages = 12;
 const maxRounds = 3;
 
 /** Queries every member for its view of the cluster and compares it with the local one. */
-export async function compareViews(agent: RpcClient): Promise<Agreement> {
+export async function compareMemberViews(agent: RpcClient): Promise<ViewComparison> {
   const node = await fetchNodeName(agent);
   for (let round = 1; ; round += 1) {
     const { agreement, viewChanged } = await compareOnce(agent, node);
@@ -80,13 +85,13 @@ export function createViewDigest(members: readonly Member[]): ViewDigest {
 }
 
 /** Queries members for the digest of their view, keyed by node name. Serf agents do not respond. */
-export async function queryDigests(
+export async function queryViewDigests(
   agent: RpcClient,
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,
 ): Promise<Map<string, ViewDigestResponse>> {
   const payload = encodeViewRequest({ ask: "digest" });
   const digests = new Map<string, ViewDigestResponse>();
-  for (const [name, bytes] of await queryPeers(agent, {
+  for (const [name, bytes] of await queryGossipdMembers(agent, {
     name: viewQueryName,
     payload,
     ...recipients,
@@ -101,8 +106,8 @@ export async function queryDigests(
 async function compareOnce(agent: RpcClient, node: string) {
   const members = await fetchMembers(agent);
   const view = createViewDigest(members);
-  const alive = getAliveNames(members);
-  const responses = await queryDigests(agent, { awaited: alive });
+  const alive = getAliveMemberNames(members);
+  const responses = await queryViewDigests(agent, { awaited: alive });
   const digests = new Map(Array.from(responses, ([name, { digest }]) => [name, digest]));
   // The local agent may be a Serf agent, which does not answer the view query, so its digest is
   // computed here.
@@ -115,7 +120,7 @@ async function compareOnce(agent: RpcClient, node: string) {
       divergent.length < maxViews ? await findDifferences(agent, nodes, view) : undefined;
     divergent.push({ digest, nodes, differences: undefined, partial: true, ...details });
   }
-  const agreement: Agreement = {
+  const agreement: ViewComparison = {
     node,
     digest: view.digest,
     members: view.members,
@@ -174,7 +179,11 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
 /** Sends a view query to one node. Returns an empty string if it does not respond. */
 async function queryNode(agent: RpcClient, node: string, request: ViewRequest): Promise<string> {
   const query = { name: viewQueryName, payload: encodeViewRequest(request) };
-  const responses = await queryPeers(agent, { ...query, filterNodes: [node], awaited: [node] });
+  const responses = await queryGossipdMembers(agent, {
+    ...query,
+    filterNodes: [node],
+    awaited: [node],
+  });
   return new TextDecoder().decode(responses.get(node));
 }
 

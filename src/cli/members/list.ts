@@ -9,8 +9,8 @@ import {
   escapeControls,
   escapeField,
   formatColumns,
+  formatGoJson,
   formatTimestamp,
-  toJson,
   toSortedObject,
 } from "../output.js";
 import { fetchMembers } from "../rpc-requests.js";
@@ -78,7 +78,7 @@ export function toMemberRow(member: Member): string[] {
 /** Renders members in Serf's JSON format. */
 export function formatMembersJson(listing: MemberListing): string {
   const list = listing.members.map((member) => toMemberJson(member, listing));
-  return `${toJson({ members: list.length === 0 ? null : list })}\n`;
+  return `${formatGoJson({ members: list.length === 0 ? null : list })}\n`;
 }
 
 export function toMemberJson(member: Member, { held }: Pick<MemberListing, "held">) {

@@ -1,8 +1,8 @@
 import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
-import type { ParsedArgs, Screen, Terminal } from "../command.js";
-import { type AgentFeed, type FeedState, followAgent } from "../live/agent-feed.js";
+import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";
+import { type AgentFeedOptions, type AgentFeedState, followAgent } from "../live/agent-feed.js";
 import {
   compareStatusSeverity,
   createStatusCell,
@@ -10,9 +10,9 @@ import {
   runLiveView,
   type ScreenFrame,
 } from "../live/live-view.js";
-import { type Cell, createColorizer, renderTable, truncateToWidth } from "../live/table.js";
+import { createColorizer, renderTable, type TableCell, truncateToWidth } from "../live/table.js";
 import { escapeControls, escapeField, formatTimestamp } from "../output.js";
-import { connectAgent, waitForInterrupt } from "../rpc-options.js";
+import { connectAgentFromFlags, waitForInterrupt } from "../rpc-options.js";
 import { diffMemberLists } from "./changes.js";
 import {
   fetchMemberListing,
@@ -36,7 +36,7 @@ const tableColumns = [
   ...["ADDRESS", "STATUS", "CHANGED", "TAGS"].map((title) => ({ title })),
 ];
 
-type MemberFeed = Omit<AgentFeed<MemberListing>, "onState">;
+type MemberFeed = Omit<AgentFeedOptions<MemberListing>, "onState">;
 
 /** Implements `members -watch`, which shows the members and their changes until interrupted. */
 export async function watchMembers(
@@ -47,7 +47,7 @@ export async function watchMembers(
 ): Promise<number> {
   const screen = format === "text" ? await terminal.screen() : undefined;
   const feed: MemberFeed = {
-    connect: () => connectAgent(args, terminal),
+    connect: () => connectAgentFromFlags(args, terminal),
     read: (agent) => fetchMemberListing(agent, filter),
     interval: pollInterval,
   };
@@ -63,8 +63,8 @@ export async function watchMembers(
  * line per change.
  */
 function createLinePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
-  let last: FeedState<MemberListing> | undefined;
-  return (state: FeedState<MemberListing>): void => {
+  let last: AgentFeedState<MemberListing> | undefined;
+  return (state: AgentFeedState<MemberListing>): void => {
     if (state.kind === "disconnected") {
       if (last?.kind !== "disconnected") terminal.err(`${state.reason}; reconnecting\n`);
     } else if (last === undefined && format === "text") {
@@ -90,7 +90,11 @@ function formatChanges(format: string, before: MemberListing | undefined, after:
 }
 
 /** Shows a full-screen member table and highlights recent changes. */
-async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): Promise<void> {
+async function showTable(
+  feed: MemberFeed,
+  screen: TerminalScreen,
+  terminal: Terminal,
+): Promise<void> {
   const colorize = createColorizer(terminal.useColours);
   let last: MemberListing | undefined;
   /** Recent changes by node name. Entries expire after {@link highlightDuration}. */
@@ -126,7 +130,7 @@ async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): 
   }
 }
 
-function toMemberCells(member: Member, change: string | undefined): Cell[] {
+function toMemberCells(member: Member, change: string | undefined): TableCell[] {
   const [name = "", address = "", status = "", tags = ""] = toMemberRow(member);
   return [
     { text: name, styles: change === undefined ? [] : ["bold"] },

@@ -11,18 +11,18 @@ import {
   type ScreenFrame,
 } from "../live/live-view.js";
 import {
-  type Cell,
-  type Colorize,
-  type Column,
+  type Colorizer,
   renderTable,
+  type TableCell,
+  type TableColumn,
   truncateToWidth,
 } from "../live/table.js";
 import { escapeControls, escapeField, sortUnhealthyFirst } from "../output.js";
 import type { TopMember, TopSnapshot } from "./snapshot.js";
 
 /** Sort orders of the member table. Ties are broken by name. */
-export const sortOrders = ["trouble", "name", "rtt"] as const;
-export type SortOrder = (typeof sortOrders)[number];
+export const memberSortOrders = ["trouble", "name", "rtt"] as const;
+export type MemberSortOrder = (typeof memberSortOrders)[number];
 
 const mebibyte = 1024 * 1024;
 
@@ -32,9 +32,9 @@ const mebibyte = 1024 * 1024;
  */
 export function renderTopFrame(
   snapshot: TopSnapshot,
-  order: SortOrder,
+  order: MemberSortOrder,
   width: number,
-  colorize: Colorize,
+  colorize: Colorizer,
   maxComponents: number,
 ): ScreenFrame {
   const now = new Date();
@@ -71,13 +71,13 @@ const componentColumns = ["", "", "", ""].map((title) => ({ title }));
 /** Renders the member table, including its header. */
 export function renderMemberTable(
   members: readonly TopMember[],
-  order: SortOrder,
+  order: MemberSortOrder,
   now: Date,
   width: number,
-  colorize: Colorize,
+  colorize: Colorizer,
 ): string[] {
   const hasSuspects = members.some(({ suspectedBy }) => suspectedBy.length > 0);
-  const rows = members.toSorted(comparators[order]).map((member): Cell[] => {
+  const rows = members.toSorted(comparators[order]).map((member): TableCell[] => {
     const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
     return [
       { text: escapeField(member.name) },
@@ -97,9 +97,9 @@ export function renderMemberTable(
 }
 
 /** Shown only while at least one member is suspect. */
-const suspicionColumn: Column = { title: "SUSPECTED BY" };
+const suspicionColumn: TableColumn = { title: "SUSPECTED BY" };
 
-const columns: readonly Column[] = [
+const columns: readonly TableColumn[] = [
   { title: "NAME", shrinkable: true },
   { title: "ADDRESS" },
   { title: "STATUS" },
@@ -110,7 +110,7 @@ const columns: readonly Column[] = [
   { title: "TAGS" },
 ];
 
-function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Date): Cell {
+function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Date): TableCell {
   if (suspectedBy.length === 0) return { text: "" };
   const [first = "", ...rest] = suspectedBy.map(escapeField);
   const more = rest.length === 0 ? "" : ` +${rest.length}`;
@@ -146,15 +146,15 @@ function formatHealthLine({ health, members, self }: TopSnapshot): string {
   return line.join("  ");
 }
 
-function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus): Cell[] {
+function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus): TableCell[] {
   const desiredServers = pools
     .flatMap((pool) => pool.servers)
     .filter(({ desired }) => desired?.admission === "ready");
   // A proxy without a runtime socket confirms the config as a whole and reports no per-server
   // state.
   const lacksServerState =
-    condition === "in step" && desiredServers.every(({ served }) => served === null);
-  const up = desiredServers.filter(({ served }) => served?.state === "ready" && served.up).length;
+    condition === "in step" && desiredServers.every(({ served: live }) => live === null);
+  const up = desiredServers.filter(({ served: live }) => live?.state === "ready" && live.up).length;
   return [
     { text: `balancer ${escapeField(name)}` },
     { text: condition === "in step" ? "in sync" : condition, styles: ok ? ["green"] : ["red"] },
@@ -167,22 +167,22 @@ function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus)
   ];
 }
 
-function toHandlerCells(state: HandlerState, now: Date): Cell[] {
-  const { counts, lastRun, resting, running, script, waiting } = state;
-  const idleState = resting === null ? "idle" : `retry ${resting.attempt}`;
+function toHandlerCells(state: HandlerState, now: Date): TableCell[] {
+  const { counts, lastRun, resting: backoff, running, script, waiting: queued } = state;
+  const idleState = backoff === null ? "idle" : `retry ${backoff.attempt}`;
   const activity =
     running === null ? idleState : `running for ${formatStatusAge(running.startedAt, now)}`;
-  const queue = waiting === 0 ? "" : `, ${waiting} queued`;
+  const queue = queued === 0 ? "" : `, ${queued} queued`;
   const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
   return [
     { text: `handler ${escapeControls(script)}` },
-    { text: `${activity}${queue}`, styles: resting === null ? [] : ["yellow"] },
+    { text: `${activity}${queue}`, styles: backoff === null ? [] : ["yellow"] },
     { text: `${pluralize(counts.runs, "run")}${failed}` },
     createLastRunCell(lastRun, now),
   ];
 }
 
-function createLastRunCell(run: HandlerRun | null, now: Date): Cell {
+function createLastRunCell(run: HandlerRun | null, now: Date): TableCell {
   if (run === null) return { text: "" };
   const summary = `last run ${formatStatusAge(run.startedAt, now)} ago: ${run.result}`;
   if (run.failure === null) return { text: summary };
@@ -203,7 +203,7 @@ function getDisplayStatus({ status, suspectedBy }: TopMember): string {
  * The comparator for each sort order. Members arrive sorted by name and the sort is stable, so the
  * `name` order needs no comparison.
  */
-const comparators: Record<SortOrder, (a: TopMember, b: TopMember) => number> = {
+const comparators: Record<MemberSortOrder, (a: TopMember, b: TopMember) => number> = {
   trouble: (a, b) =>
     compareStatusSeverity(getDisplayStatus(a), getDisplayStatus(b)) ||
     (b.lostProbes ?? 0) - (a.lostProbes ?? 0),
@@ -211,6 +211,8 @@ const comparators: Record<SortOrder, (a: TopMember, b: TopMember) => number> = {
   rtt: (a, b) => (b.rttMillis ?? -1) - (a.rttMillis ?? -1),
 };
 
-export function getNextSortOrder(order: SortOrder): SortOrder {
-  return sortOrders[(sortOrders.indexOf(order) + 1) % sortOrders.length] ?? "trouble";
+export function getNextSortOrder(order: MemberSortOrder): MemberSortOrder {
+  return (
+    memberSortOrders[(memberSortOrders.indexOf(order) + 1) % memberSortOrders.length] ?? "trouble"
+  );
 }

@@ -15,7 +15,7 @@ import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { toSortedObject } from "../output.js";
-import { fetchMembers, getAliveNames } from "../rpc-requests.js";
+import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 
 /**
  * The state that `top` displays at one point in time. Fields that a Serf agent cannot provide are
@@ -56,7 +56,9 @@ const maxCoordinates = 200;
 const coordinateCacheTtl: Millis = seconds(10);
 
 /** Returns a function that fetches a new snapshot on each call. */
-export function createTopReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopSnapshot> {
+export function createTopSnapshotFetcher(
+  filter: MemberFilter,
+): (agent: RpcClient) => Promise<TopSnapshot> {
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
@@ -122,7 +124,7 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
   if (members.length > maxCoordinates) return rtts;
   const local = await agent.coordinate(node).catch(ignoreOperatorError);
   if (local === undefined) return rtts;
-  for (const name of getAliveNames(members).filter((candidate) => candidate !== node)) {
+  for (const name of getAliveMemberNames(members).filter((candidate) => candidate !== node)) {
     const remote = await agent.coordinate(name).catch(ignoreOperatorError);
     if (remote === undefined || remote.vec.length !== local.vec.length) continue;
     rtts.set(name, estimateRttNanos(local, remote) / nanosPerMilli);

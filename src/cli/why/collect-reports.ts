@@ -13,7 +13,7 @@ import { decompressJson } from "../../rpc/compressed-json.js";
 import { queryMembers } from "../../rpc/query-members.js";
 
 /** The reports that members returned, and the members that returned none. */
-export interface CollectedReports {
+export interface CollectedWhyReports {
   readonly reports: readonly MemberReport[];
   /** Members that acked the query but keep no event history, such as Serf agents. */
   readonly recordless: readonly string[];
@@ -58,7 +58,7 @@ export async function collectWhyReports(
   expected: readonly string[],
   node: string,
   since: Millis,
-): Promise<CollectedReports> {
+): Promise<CollectedWhyReports> {
   const startedAt = Date.now();
   /**
    * The pages received from each member, keyed by node name. The map is bounded by the cluster
@@ -83,10 +83,10 @@ export async function collectWhyReports(
   /** Requests the first page from all members, or a later page from only those in `awaited`. */
   async function requestPage(page: number, awaited: readonly string[]): Promise<void> {
     // Keep the start of the time window fixed across requests, or the page boundaries would shift.
-    const within = since + (Date.now() - startedAt);
+    const maxAge = since + (Date.now() - startedAt);
     const request = {
       name: whyQueryName,
-      payload: JSON.stringify({ node, within, page }),
+      payload: JSON.stringify({ node, within: maxAge, page }),
       filterNodes: page === 0 ? [] : awaited,
       relayFactor: awaited.length > 2 && awaited.length <= maxRelayedClusterSize ? 2 : 0,
       awaited,
@@ -102,14 +102,18 @@ export async function collectWhyReports(
     const now = Date.now();
     const response = parseWhyResponse(decompressJson(payload, dictionary), node, now);
     if (response === undefined) return;
-    const { items, more, reach } = response;
+    const { items, more: hasMorePages, reach: historyAge } = response;
     const partial = partials.get(from);
     if (partial === undefined) {
       if (page === 0)
-        partials.set(from, { items: [...items], historyStart: now - reach, hasMore: more });
+        partials.set(from, {
+          items: [...items],
+          historyStart: now - historyAge,
+          hasMore: hasMorePages,
+        });
     } else if (page > 0) {
       partial.items.push(...items);
-      partial.hasMore = more && items.length > 0;
+      partial.hasMore = hasMorePages && items.length > 0;
     }
   }
 }

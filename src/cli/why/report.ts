@@ -10,8 +10,14 @@ import {
   type MemberExplanation,
 } from "../../observe/why/explain.js";
 import { formatTimelineRow } from "../../observe/why/timeline.js";
-import { escapeControls, escapeField, formatColumns, formatTimestamp, toJson } from "../output.js";
-import type { CollectedReports } from "./collect-reports.js";
+import {
+  escapeControls,
+  escapeField,
+  formatColumns,
+  formatGoJson,
+  formatTimestamp,
+} from "../output.js";
+import type { CollectedWhyReports } from "./collect-reports.js";
 
 export interface WhyReport {
   readonly node: string;
@@ -20,7 +26,7 @@ export interface WhyReport {
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
-  readonly collected: CollectedReports;
+  readonly collected: CollectedWhyReports;
 }
 
 /** Number of most recent timeline rows to show without `-all`. */
@@ -71,7 +77,7 @@ function formatJsonReport(
   formatter: ExplanationFormatter,
 ): string {
   const { address, collected, node, now, since, status } = report;
-  const { reports, recordless, silent } = collected;
+  const { reports, recordless: withoutHistory, silent: unresponsive } = collected;
   const json = {
     node,
     status: status ?? null,
@@ -92,15 +98,15 @@ function formatJsonReport(
       text: formatTimelineRow(row, formatter),
       deed: row.deed,
     })),
-    answered: reports.map(({ from, historyStart: reach, isComplete: whole }) => ({
+    answered: reports.map(({ from, historyStart, isComplete }) => ({
       name: from,
-      reach: formatIsoTime(reach),
-      whole,
+      reach: formatIsoTime(historyStart),
+      whole: isComplete,
     })),
-    recordless,
-    silent,
+    recordless: withoutHistory,
+    silent: unresponsive,
   };
-  return `${toJson(json)}\n`;
+  return `${formatGoJson(json)}\n`;
 }
 
 function formatHeadline(
@@ -119,11 +125,11 @@ function formatCauses(
 ): string {
   const [newest, ...earlier] = incidents;
   if (newest === undefined) return formatNoIncidents(report);
-  const { advice, because, confidence, summary } = newest.diagnosis;
+  const { advice, because: reasons, confidence, summary } = newest.diagnosis;
   const lines = [
     `Cause: ${summary} (${confidence})`,
     `  ${formatIncidentPeriod(newest, formatter)}`,
-    ...because.map((reason) => `  - ${reason}`),
+    ...reasons.map((reason) => `  - ${reason}`),
     ...(advice === undefined ? [] : [`  Next step: ${advice}`]),
   ];
   if (earlier.length > 0) {
@@ -191,15 +197,15 @@ function formatResponders(
   { collected, since }: WhyReport,
   formatter: ExplanationFormatter,
 ): string {
-  const { reports, recordless, silent } = collected;
+  const { reports, recordless: withoutHistory, silent: unresponsive } = collected;
   const formatNames = (names: readonly string[]): string => formatter.names(names);
   const responders = formatNames(reports.map(({ from }) => from));
   const lines = [`Searched the last ${formatDuration(since)}. Reports from: ${responders}.`];
-  if (recordless.length > 0) {
-    lines.push(`No event history (Serf or an older gossipd): ${formatNames(recordless)}.`);
+  if (withoutHistory.length > 0) {
+    lines.push(`No event history (Serf or an older gossipd): ${formatNames(withoutHistory)}.`);
   }
-  if (silent.length > 0) lines.push(`No response from: ${formatNames(silent)}.`);
-  const partial = reports.filter(({ isComplete: whole }) => !whole).map(({ from }) => from);
+  if (unresponsive.length > 0) lines.push(`No response from: ${formatNames(unresponsive)}.`);
+  const partial = reports.filter(({ isComplete }) => !isComplete).map(({ from }) => from);
   if (partial.length > 0) lines.push(`Truncated reports from: ${formatNames(partial)}.`);
   return lines.join("\n");
 }
