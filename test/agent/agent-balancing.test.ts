@@ -119,7 +119,7 @@ test("leaves the proxy config unchanged after a restart until the agent has rejo
   ];
   const first = await start([...args, `-join=${web.ip}`], { name: "lb" });
   await waitForServers(proxy, `server web1 ${web.ip}:80`);
-  await eventually("it will remember", () =>
+  await eventually("the agent has saved its state", () =>
     readFileSync(join(directory, "snapshot"), "utf8").includes("alive: web1"),
   );
   first.signal("SIGKILL");
@@ -127,7 +127,7 @@ test("leaves the proxy config unchanged after a restart until the agent has rejo
   web.signal("SIGSTOP");
   const restarted = await start(args, { name: "lb", ip: first.ip });
   const settled = performance.now() + 1_000;
-  await eventually("it would have settled long ago", () => {
+  await eventually("the settle time has passed", () => {
     expect(proxy.servers()).toEqual([`server web1 ${web.ip}:80`]);
     return performance.now() > settled;
   });

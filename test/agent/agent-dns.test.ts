@@ -21,13 +21,13 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
   const addresses = async (): Promise<string> =>
     (await resolver.resolve4("web.gossipd").catch(() => [])).sort().join(" ");
   const both = [web1.ip, web2.ip].sort().join(" ");
-  await eventually("both are found", async () => (await addresses()) === both);
+  await eventually("both members resolve", async () => (await addresses()) === both);
   expect(await resolver.resolveSrv("_web._tcp.gossipd")).toEqual([
     { name: "web1.node.gossipd", port: 8_080, priority: 1, weight: 25_600 },
   ]);
 
   await web1.cli(["drain", "web1"]);
-  await eventually("it is out", async () => (await addresses()) === web2.ip);
+  await eventually("the drained member is removed", async () => (await addresses()) === web2.ip);
   const { code, stdout } = await web1.cli(["resolve", "web"]);
   expect({ code, lines: stdout.split("\n") }).toEqual({
     code: 0,
@@ -39,12 +39,12 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
     ],
   });
   await web1.cli(["ready", "web1"]);
-  await eventually("it is back", async () => (await addresses()) === both);
+  await eventually("the restored member resolves again", async () => (await addresses()) === both);
 
   web2.signal("SIGKILL");
-  await eventually("the dead one is out", async () => (await addresses()) === web1.ip);
+  await eventually("the failed member is removed", async () => (await addresses()) === web1.ip);
   await web1.cli(["maint", "web1"]);
-  const empty = await eventually("none is left", async () => {
+  const empty = await eventually("no member resolves", async () => {
     const { answers, rcode } = await queryUdp(getDnsAddress(web1), "A web.gossipd");
     return answers.length === 0 && rcode;
   });

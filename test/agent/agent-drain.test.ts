@@ -49,7 +49,7 @@ test.for(["a signal", "leave"])(
     const left = trigger === "leave" ? agent.cli(["leave"]) : agent.signal("SIGTERM");
     await waitForOutput(agent, "waiting for load balancers to drain this member");
     await eventually(
-      "the balancer knows",
+      "the balancer sees the member",
       async () => (await cluster.getStateTag()) === "draining",
     );
     await waitForOutput(cluster.balancer, "Received event: query: lb-drained");
@@ -87,12 +87,15 @@ test("aborts the drain on a second signal", async ({ cluster }) => {
 
 test.for([
   { what: "a drain_timeout of 0", flags: ["-drain-timeout=0"] },
-  { what: "a balancer that failed", flags: [] },
+  { what: "a failed balancer", flags: [] },
 ])("leaves without draining given $what", async ({ flags }, { cluster }) => {
   const agent = await cluster.join(flags);
   if (flags.length === 0) {
     cluster.balancer.signal("SIGKILL");
-    await eventually("it is known", async () => (await agent.statuses()).lb === "failed");
+    await eventually(
+      "the balancer is marked as failed",
+      async () => (await agent.statuses()).lb === "failed",
+    );
   }
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);

@@ -95,7 +95,10 @@ test.for([
     child.stdout.on("data", (chunk) => {
       output += chunk;
     });
-    await eventually("it joined one", async () => (await peer.statuses()).a === "alive");
+    await eventually(
+      "the agent has joined the peer",
+      async () => (await peer.statuses()).a === "alive",
+    );
     child.kill("SIGTERM");
     expect(await once(child, "close")).toEqual([row.code, null]);
     unresponsive.close();

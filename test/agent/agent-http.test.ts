@@ -132,7 +132,7 @@ test("reports load balancer status and accepts commands over HTTP", async ({
     const response = await fetch(`${httpUrl(a)}/v1/lb`, init);
     return [response.status, await response.json()];
   };
-  await eventually("it is in step", async () => {
+  await eventually("the balancer is in sync", async () => {
     const status = await getJson(a, "/v1/lb");
     expect(validateAgainstSchema("LbStatus", status)).toEqual([]);
     return JSON.stringify(status).includes('"condition":"in step"');

@@ -38,7 +38,7 @@ test("replays a member-leave event that was interrupted when the agent was kille
     runCli("gossipd", ["handlers", ...commandArgs], { env: { SERF_RPC_ADDR: second.rpc } });
   const log = async (): Promise<IntrospectionTopics["handlers-log"]["answer"]["runs"]> =>
     JSON.parse((await runHandlersCommand("log", "-format", "json")).stdout).runs;
-  const runs = await eventually("it is told again", async () => {
+  const runs = await eventually("the event is replayed", async () => {
     const all = await log();
     return all.some(({ cause, result }) => cause === "recovery" && result === "ok") && all;
   });
@@ -100,7 +100,7 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   agent.signal("SIGHUP");
   await waitForOutput(agent, "event handler added");
   await agent.cli(["event", "go"]);
-  await eventually("the new one ran", async () => {
+  await eventually("the new handler has run", async () => {
     const { stdout } = await agent.cli(["handlers"]);
     return (
       stdout.includes("last run    ") &&

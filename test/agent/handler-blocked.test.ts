@@ -28,7 +28,9 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
 
   const b = await start(["-profile=local", `-join=${a.gossip}`], { name: "b" });
   await client.setTags(new Map([["n", "1"]]), []);
-  await eventually("they wait", () => a.output.includes("Received event: member-update"));
+  await eventually("the events are queued", () =>
+    a.output.includes("Received event: member-update"),
+  );
   const sent: Promise<void>[] = [];
   for (let count = 1; count <= 5_000; count += 1) {
     sent.push(client.userEvent(`e${count}`, Buffer.from("x"), false));
@@ -39,13 +41,19 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   await Promise.all(sent);
   const c = await start(["-profile=local"], { name: "c" });
   expect(await c.cli(["join", a.gossip])).toMatchObject({ code: 0 });
-  await eventually("all are there", async () => Object.keys(await b.statuses()).join() === "a,b,c");
-  await eventually("the handler heard of c", () => a.output.split("event: member-join").length > 3);
-  await eventually("the stream goes on", () => streamed >= 500, { last: () => streamed });
+  await eventually(
+    "all members have joined",
+    async () => Object.keys(await b.statuses()).join() === "a,b,c",
+  );
+  await eventually(
+    "the handler has received the join of c",
+    () => a.output.split("event: member-join").length > 3,
+  );
+  await eventually("the event stream continues", () => streamed >= 500, { last: () => streamed });
   expect(readDelivered()).toBe("");
 
   writeFileSync(join(directory, "open"), "");
-  await eventually("user events are told", () => readDelivered().includes("event user"));
+  await eventually("the user events are delivered", () => readDelivered().includes("event user"));
   const [before = ""] = readDelivered().split("event user");
   expect(before.split("\n")).toEqual([
     "event member-join ",

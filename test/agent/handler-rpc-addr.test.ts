@@ -12,7 +12,7 @@ test("points a handler's CLI commands at the agent that runs it", async ({ direc
   const agent = await start([`-event-handler=member-join=${script}`], {
     env: { SERF_RPC_ADDR: "" },
   });
-  await eventually("the handler was answered", () => existsSync(outputFile));
+  await eventually("the handler has written its output", () => existsSync(outputFile));
   expect(readFileSync(outputFile, "utf8")).toBe(`a  ${agent.gossip}  alive\n`);
 });
 

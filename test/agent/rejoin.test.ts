@@ -20,7 +20,10 @@ test("rejoins the cluster from its snapshot after being killed", async ({ direct
   const after = await start([`-snapshot=${file}`], { ip });
   await waitForOutput(after, `Re-joined to previously known node: b b: ${peer.gossip}`);
   expect(await after.statuses()).toEqual({ a: "alive", "b b": "alive" });
-  await eventually("the other sees it", async () => (await peer.statuses()).a === "alive");
+  await eventually(
+    "the peer sees the agent as alive",
+    async () => (await peer.statuses()).a === "alive",
+  );
   expect(getOutputLines(after)).toContain(
     `    TIME [INFO] serf: Attempting re-join to previously known node: b b: ${peer.gossip}`,
   );
@@ -39,7 +42,7 @@ test("retries the rejoin until a member from the snapshot is reachable", async (
   await waitForOutput(agent, "[WARN] serf: Failed to re-join any previously known node");
   const peer = await start([], { name: "b", ip });
   await waitForOutput(agent, "Re-joined to previously known node: b:");
-  await eventually("both are one", async () => (await peer.statuses()).a === "alive");
+  await eventually("the agent has rejoined", async () => (await peer.statuses()).a === "alive");
 });
 
 test.for([
@@ -57,7 +60,7 @@ test.for([
     expect(readFileSync(file, "utf8")).toMatch(/^leave$/m);
 
     const after = await start([`-snapshot=${file}`, ...row.rejoin], { ip });
-    await eventually("its members are those", async () => {
+    await eventually("the member list matches", async () => {
       const seen = Object.keys(await after.statuses());
       return seen.join() === row.members.join();
     });

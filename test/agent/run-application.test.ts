@@ -82,7 +82,10 @@ test("leaves the cluster without draining when the application exits", async ({
   const proc = script(`until test -e ${go}; do sleep 0.05; done; exit 4`, {
     flags: [`-retry-join=${peerAgent.ip}`],
   });
-  await eventually("it is seen", async () => (await peerAgent.statuses()).app === "alive");
+  await eventually(
+    "the peer sees the member",
+    async () => (await peerAgent.statuses()).app === "alive",
+  );
   writeFileSync(go, "");
   expect(await proc.exited).toBe(4);
   // There is nothing to drain once the application has exited.
@@ -103,7 +106,7 @@ test("advertises starting from the first join and ready once the checks pass", a
   });
   const waitForHandler = (state: string) =>
     eventually(
-      `the other's handler knows that it is ${state}`,
+      `the peer's handler sees the state ${state}`,
       () => existsSync(eventsFile) && readFileSync(eventsFile, "utf8").includes(`state=${state}`),
     );
   await proc.waitForOutput("application is not ready yet");
@@ -249,13 +252,16 @@ test.for(["TERM", "leave"])(
       { flags: [`-retry-join=${balancer.ip}`, "-drain-timeout=60s", "-stop-timeout=60s"] },
     );
     await proc.waitForOutput("up");
-    await eventually("it is seen", async () => (await balancer.statuses()).app === "alive");
+    await eventually(
+      "the balancer sees the member",
+      async () => (await balancer.statuses()).app === "alive",
+    );
     const left = trigger === "TERM" ? proc.signal("SIGTERM") : proc.cli("leave");
     await eventually("the balancer sees it draining", async () =>
       (await balancer.members()).some(({ tags }) => tags.state === "draining"),
     );
     await eventually(
-      "it asks again",
+      "the agent repeats the drain query",
       () => existsSync(queriesFile) && readFileSync(queriesFile).length > 1,
     );
     expect(proc.stdout).toBe("up\n");
@@ -302,9 +308,12 @@ test("advertises draining on shutdown even without a balancer", async ({
     flags: [`-retry-join=${peerAgent.ip}`, "-stop-timeout=60s"],
   });
   await proc.waitForOutput("up");
-  await eventually("it is seen", async () => (await peerAgent.statuses()).app === "alive");
+  await eventually(
+    "the peer sees the member",
+    async () => (await peerAgent.statuses()).app === "alive",
+  );
   proc.signal("SIGTERM");
-  await eventually("it is seen draining", async () =>
+  await eventually("the peer sees the member draining", async () =>
     (await peerAgent.members()).some(({ tags }) => tags.state === "draining"),
   );
   writeFileSync(go, "");

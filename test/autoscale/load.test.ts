@@ -13,10 +13,10 @@ test("reads backend statistics by column name", () => {
 });
 
 test.for([
-  { what: "another backend", text: csv, backend: "db" },
+  { what: "a CSV without the backend", text: csv, backend: "db" },
   { what: "an error page", text: "<html><body>503</body></html>", backend: "web" },
-  { what: "nothing", text: "", backend: "web" },
-  { what: "no numbers", text: csv.replace("11,20", "x,20"), backend: "web" },
+  { what: "an empty response", text: "", backend: "web" },
+  { what: "a non-numeric column", text: csv.replace("11,20", "x,20"), backend: "web" },
   { what: "an empty column", text: csv.replace("11,20", ",20"), backend: "web" },
 ])("returns undefined instead of zero load for $what", ({ text, backend }) => {
   expect(parseBackendStats(text, backend)).toBeUndefined();

@@ -16,7 +16,7 @@ test.for([
   { at: "2026-07-17T06:00:00Z", within: true },
   // A Saturday, which is not a business day.
   { at: "2026-11-21T10:00:00Z", within: false },
-])("$at is within Berlin business hours: $within", ({ at, within }) => {
+])("the Berlin business hours check at $at returns $within", ({ at, within }) => {
   expect(isWithinBusinessHours(day, Date.parse(at))).toBe(within);
 });
 
@@ -26,6 +26,9 @@ test.for([
   { at: "2026-11-21T05:59:00Z", within: true },
   { at: "2026-11-21T06:00:00Z", within: false },
   { at: "2026-11-20T05:00:00Z", within: false },
-])("$at is within a Friday period that ends on Saturday: $within", ({ at, within }) => {
-  expect(isWithinBusinessHours(night, Date.parse(at))).toBe(within);
-});
+])(
+  "the check for an overnight period from Friday to Saturday at $at returns $within",
+  ({ at, within }) => {
+    expect(isWithinBusinessHours(night, Date.parse(at))).toBe(within);
+  },
+);

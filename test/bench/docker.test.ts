@@ -15,11 +15,11 @@ test.for([
     cells: "5.0 s | 5 s, missed | –",
   },
   {
-    name: "losses without a time",
+    name: "lost requests for a result without a duration",
     result: { requests: { lost: 2, total: 300 } },
     cells: "– | – | 2 of 300",
   },
-])("renders $name", ({ result, cells }) => {
+])("renders the table cells for $name", ({ result, cells }) => {
   const [, , row] = renderResults([{ ...labels, ...result }]).split("\n");
   expect(row).toBe(`| lab | HAProxy killed | outage | ${cells} |`);
 });

@@ -80,10 +80,10 @@ describe.for(shells)("backends.sh in $name", (shell) => {
   });
 
   test.for([
-    { what: "nobody is known", members: [], status: 3 },
+    { what: "the member list is empty", members: [], status: 3 },
     { what: "all failed", members: [{ name: "a", status: "failed" }], status: 3 },
     {
-      what: "one failed, the others left",
+      what: "one failed and the others left",
       members: [
         { name: "a", status: "left" },
         { name: "b", status: "failed" },
@@ -99,7 +99,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
       ],
       status: 0,
     },
-  ])("when no member is alive because $what, exits with $status", async ({ members, status }) => {
+  ])("exits with $status when no member is alive because $what", async ({ members, status }) => {
     const sandbox = new Sandbox(shell);
     sandbox.setMembers(members);
     expect(await sandbox.run("backends.sh")).toEqual({ status, stdout: "", stderr: "" });

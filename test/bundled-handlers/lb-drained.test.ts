@@ -26,12 +26,12 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
 
   test.for([
     {
-      what: "gets requests",
+      what: "is serving requests",
       stats: [header, statRow("web1", 2, "UP")],
       is: expectedLine("serving", 2),
     },
     {
-      what: "may get some",
+      what: "is up but idle",
       stats: [header, statRow("web1", 0, "no check")],
       is: expectedLine("serving", 0),
     },
@@ -41,7 +41,7 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
       is: expectedLine("serving", 2),
     },
     {
-      what: "drains",
+      what: "is draining",
       stats: [header, statRow("web1", 3, "DRAIN")],
       is: expectedLine("draining", 3),
     },
@@ -51,17 +51,17 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
       is: expectedLine("out", 0),
     },
     {
-      what: "is not there",
+      what: "is not in the pool",
       stats: [header, statRow("web10", 5, "UP")],
       is: expectedLine("out", 0),
     },
     {
-      what: "is still served by a process of before the reload",
+      what: "is still served by an old worker",
       stats: [header],
       proc: "# workers\n12 worker 1 0 2d 2.6\n# old workers\n11 worker 2 1 3d 2.6\n",
       is: expectedLine("draining", 1),
     },
-    { what: "is at a proxy that cannot be asked", stats: [], is: expectedLine("unknown", 0) },
+    { what: "is behind an unreachable proxy", stats: [], is: expectedLine("unknown", 0) },
   ])("reports a node that $what as $is", async ({ is, proc, stats }) => {
     expect(await queryDrained("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
   });

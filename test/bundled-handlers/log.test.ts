@@ -6,31 +6,31 @@ const timestampPattern = "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\dZ";
 describe.for(shells)("log.sh in $name", (shell) => {
   test.for([
     {
-      what: "a line per member",
+      what: "one line per member",
       event: { SERF_EVENT: "member-join" },
       stdin: "a\t10.0.0.1\tweb\trole=web\nb\t10.0.0.2\t\t\n",
       lines: ["member-join a\t10.0.0.1\tweb\trole=web", "member-join b\t10.0.0.2\t\t"],
     },
     {
-      what: "a line per line of payload",
+      what: "one line per payload line",
       event: { SERF_EVENT: "user", SERF_USER_EVENT: "deploy" },
       stdin: "v1\n\nv2\n",
       lines: ["user deploy v1", "user deploy v2"],
     },
     {
-      what: "a line for no payload",
+      what: "one line for an empty payload",
       event: { SERF_EVENT: "query", SERF_QUERY_NAME: "load" },
       stdin: "",
       lines: ["query load "],
     },
     {
-      what: "no control characters",
+      what: "control characters as question marks",
       event: { SERF_EVENT: "user", SERF_USER_EVENT: "a\n2026-01-01T00:00:00Z forged\u001b[31m" },
       stdin: "x\u0000\u0007\u001b[2Jy\r\u007f\n",
       lines: ["user a?2026-01-01T00:00:00Z forged?[31m x???[2Jy??"],
     },
     {
-      what: "no endless lines",
+      what: "a truncated line for oversized input",
       event: { SERF_EVENT: "user", SERF_USER_EVENT: "e".repeat(9_000) },
       stdin: "y".repeat(9_000),
       lines: [`user ${"e".repeat(300 - 26)} ${"y".repeat(1_000)}`],

@@ -193,8 +193,8 @@ describe("error handling", () => {
   });
 
   test.for([
-    { what: "the agent cannot be asked", file: "unable", text: "" },
-    { what: "the answer is not a list", file: "members", text: "junk\n" },
+    { what: "the agent is unreachable", file: "unable", text: "" },
+    { what: "the agent returns a malformed member list", file: "members", text: "junk\n" },
   ])("keeps the old config when $what", async ({ file, text }) => {
     const sandbox = new FakeProxySandbox();
     sandbox.setMembers([web1]);
@@ -217,14 +217,14 @@ describe("error handling", () => {
   });
 
   test.for([
-    { what: "none", text: "backend web\n" },
-    { what: "no end", text: "# gossipd begin\n" },
-    { what: "no begin", text: "# gossipd end\n" },
-    { what: "the wrong order", text: "# gossipd end\n# gossipd begin\n" },
+    { what: "no markers", text: "backend web\n" },
+    { what: "no end marker", text: "# gossipd begin\n" },
+    { what: "no begin marker", text: "# gossipd end\n" },
+    { what: "end marker before begin marker", text: "# gossipd end\n# gossipd begin\n" },
     { what: "two blocks", text: "# gossipd begin\n# gossipd end\n".repeat(2) },
-    { what: "begin twice", text: "# gossipd begin\n# gossipd begin\n# gossipd end\n" },
-    { what: "end twice", text: "# gossipd begin\n# gossipd end\n# gossipd end\n" },
-    { what: "words beside", text: "# gossipd begin here\n# gossipd end here\n" },
+    { what: "duplicate begin marker", text: "# gossipd begin\n# gossipd begin\n# gossipd end\n" },
+    { what: "duplicate end marker", text: "# gossipd begin\n# gossipd end\n# gossipd end\n" },
+    { what: "extra text on the marker lines", text: "# gossipd begin here\n# gossipd end here\n" },
   ])("keeps the config and fails when the markers are invalid: $what", async ({ text }) => {
     const sandbox = new FakeProxySandbox();
     sandbox.setMembers([web1]);

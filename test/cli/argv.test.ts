@@ -78,7 +78,7 @@ test.for([
   },
 );
 
-test("throws HelpWanted for -h in a flag position but not as a flag's value", () => {
+test("throws a help request for -h in a flag position but not as a flag's value", () => {
   expect(() => parse("-name a -h app", "application")).toThrow(HelpRequestedError);
   expect(parse("-name -h app", "application").flags).toEqual(["name:-h"]);
 });

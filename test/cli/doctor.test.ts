@@ -31,14 +31,17 @@ test("doctor prints an IPv6 agent address in brackets", async () => {
 test.for([
   { flags: [], result: "fail", verdict: "faults", code: 1 },
   { flags: ["-service=/bin/sh"], result: "warn", verdict: "well", code: 0 },
-])("doctor treats an invalid SERF_RPC_ADDR like a missing agent: $result", async (row) => {
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
-  expect(await runCommandLine(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
-  const { findings, verdict } = JSON.parse(terminal.stdout);
-  expect(verdict).toBe(row.verdict);
-  expect(findings[0]).toMatchObject({
-    about: "SERF_RPC_ADDR",
-    result: row.result,
-    found: "address 99999: invalid port",
-  });
-});
+])(
+  "doctor reports an invalid SERF_RPC_ADDR as $result with the flags $flags, like a missing agent",
+  async (row) => {
+    const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
+    expect(await runCommandLine(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
+    const { findings, verdict } = JSON.parse(terminal.stdout);
+    expect(verdict).toBe(row.verdict);
+    expect(findings[0]).toMatchObject({
+      about: "SERF_RPC_ADDR",
+      result: row.result,
+      found: "address 99999: invalid port",
+    });
+  },
+);

@@ -158,7 +158,7 @@ describe("balancer tag", () => {
   test("does not touch the tag when it manages no balancers", async () => {
     const agent = await startFakeAgent(lb, web1);
     const harness = new SidecarHarness(agent, {}, { names: [], includesSelf: false });
-    await eventually("it follows", () => harness.names.includes("web1"));
+    await eventually("the first view has arrived", () => harness.names.includes("web1"));
     harness.stop();
     await harness.finished;
     expect(agent.api.calls.filter((call) => call.startsWith("setTags"))).toEqual([]);
@@ -189,7 +189,7 @@ describe("balancer tag", () => {
     const agent = await startFakeAgent(lb, web1);
     agent.api.failure = "tags are too long";
     const harness = new SidecarHarness(agent, { pollInterval: 50 });
-    await eventually("it is told", () =>
+    await eventually("the warning is logged", () =>
       harness.log.messagesAt("warn").includes("failed to set tag"),
     );
     agent.api.memberList = [lb, web1, web2];
@@ -248,7 +248,9 @@ describe("sidecar with an unreachable agent", () => {
     harness.agent = second;
     await first.server.close();
     const warning = "agent has no peers; keeping current servers";
-    await eventually("it is told", () => harness.log.messagesAt("warn").includes(warning));
+    await eventually("the warning is logged", () =>
+      harness.log.messagesAt("warn").includes(warning),
+    );
     expect(harness.names).toEqual(["lb1", "web1", "web2"]);
     expect(harness.lastView?.health.isolated).toBe(true);
     second.api.memberList = [lb, web2];
@@ -264,7 +266,7 @@ describe("sidecar with an unreachable agent", () => {
     const second = await startFakeAgent(lb, web1);
     harness.agent = second;
     await first.server.close();
-    await eventually("it is followed again", () => second.api.subscriptions > 0);
+    await eventually("the sidecar has resubscribed", () => second.api.subscriptions > 0);
     second.api.memberList = [lb, web1, web2];
     await harness.waitForView("the cluster", ({ health }) => !health.isolated);
     const sizes = harness.views.map(({ members }) => members.length);
@@ -301,9 +303,9 @@ describe("sidecar with an unreachable agent", () => {
     await eventually("it polls", () => polls > 2);
     isCut = true;
     const losses = (): number => harness.log.messagesAt("warn").length;
-    await eventually("it is lost", () => losses() > 0);
+    await eventually("the connection is lost", () => losses() > 0);
     const before = polls;
-    await eventually("it is sought again", () => losses() > 1);
+    await eventually("the sidecar has retried the connection", () => losses() > 1);
     expect(polls).toBe(before);
   });
 
@@ -312,7 +314,7 @@ describe("sidecar with an unreachable agent", () => {
     await agent.server.close();
     const harness = new SidecarHarness(agent);
     const retries = (): number => harness.log.messagesAt("warn").length;
-    await eventually("it is sought again", () => retries() > 1);
+    await eventually("the sidecar has retried the connection", () => retries() > 1);
     expect(harness.views).toEqual([]);
     harness.stop();
     await harness.finished;

@@ -84,11 +84,11 @@ describe("lb status exit code", () => {
     ["0 when in sync", {}, 0],
     ["0 while requests are in flight", { condition: "waiting", applied: null }, 0],
     ["0 while a sync is running", { condition: "working" }, 0],
-    ["1 if the last round failed", { condition: "failed", ok: false, reason: "no" }, 1],
+    ["1 if the last reconciliation failed", { condition: "failed", ok: false, reason: "no" }, 1],
     ["1 if the proxy is unreachable", { ok: false, reason: "no socket" }, 1],
-    ["1 if something is held", { holds: [hold] }, 1],
-    ["1 while it is paused", { condition: "paused" }, 1],
-    ["1 before there is a view", { condition: "warming up" }, 1],
+    ["1 if servers are held", { holds: [hold] }, 1],
+    ["1 while the balancer is paused", { condition: "paused" }, 1],
+    ["1 during warm-up", { condition: "warming up" }, 1],
   ])("exits with %s", async ([, overrides, code]) => {
     const directory = createStatusDirectory(
       createStatus([createBalancer("edge"), createBalancer("api", overrides)]),
@@ -169,7 +169,7 @@ test.for([
     warning: "process 1, which wrote it 20s ago, is no longer running",
   },
 ])(
-  "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $warning",
+  "returns the staleness warning $warning for PID $pid (running: $runs) and a status valid until $renewedBy",
   ({ pid, renewedBy, runs, warning }) => {
     const status = createStatus([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
     expect(describeStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(warning);

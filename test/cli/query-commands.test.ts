@@ -182,7 +182,7 @@ describe("query command", () => {
       terminal.interrupt();
       expect(await result).toEqual(failureResult(stdout));
       await eventually(
-        "the agent to collect no more",
+        "the agent to cancel the query",
         () => fakeAgent.api.runningQueries.length === 0,
       );
     },

@@ -177,14 +177,17 @@ describe("wait -settled", () => {
       2,
       "Condition not met: not settled: the agent cannot reach any other member\n",
     ],
-  ] as const)("the self status %j exits with %i and prints %s", async ([self, code, stdout]) => {
-    const fakeAgent = await startFakeAgent(web("a"));
-    fakeAgent.api.topics = new Map([["self", self]]);
-    expect(await runCliCommand(fakeAgent, "wait", "-settled", "-timeout=0")).toMatchObject({
-      code,
-      stdout,
-    });
-  });
+  ] as const)(
+    "given the self status %j, exits with %i and prints %s",
+    async ([self, code, stdout]) => {
+      const fakeAgent = await startFakeAgent(web("a"));
+      fakeAgent.api.topics = new Map([["self", self]]);
+      expect(await runCliCommand(fakeAgent, "wait", "-settled", "-timeout=0")).toMatchObject({
+        code,
+        stdout,
+      });
+    },
+  );
 
   test("treats a Serf agent as settled after two seconds without changes", async () => {
     const fakeAgent = await startFakeAgent(web("a"));

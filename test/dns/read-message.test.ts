@@ -27,19 +27,28 @@ const txt = [0, 16, 0, 1, 0, 0, 0, 120];
 
 test.for([
   {
-    title: "a text that runs past the end of its record, with as many records as can be said",
+    title: "a TXT string that overruns its record and a record count of 65,535",
     bytes: buildMessage(65_535, "\x01a\0", txt, [0, 2], "\xffx", "\0".repeat(60)),
   },
-  { title: "fewer records than it says", bytes: buildMessage(2, "\0", txt, [0, 2], "\x01x") },
-  { title: "a name that points to itself", bytes: buildMessage(1, [0xc0, 12], txt, [0, 0]) },
-  { title: "a name that points into the header", bytes: buildMessage(1, [0xc0, 2], txt, [0, 0]) },
-  { title: "a name that points ahead", bytes: buildMessage(1, [0xc0, 24], txt, [0, 2], "\x01x\0") },
   {
-    title: "a name that does not end",
+    title: "fewer records than its header declares",
+    bytes: buildMessage(2, "\0", txt, [0, 2], "\x01x"),
+  },
+  { title: "a compression pointer to itself", bytes: buildMessage(1, [0xc0, 12], txt, [0, 0]) },
+  {
+    title: "a compression pointer into the header",
+    bytes: buildMessage(1, [0xc0, 2], txt, [0, 0]),
+  },
+  {
+    title: "a forward compression pointer",
+    bytes: buildMessage(1, [0xc0, 24], txt, [0, 2], "\x01x\0"),
+  },
+  {
+    title: "an overlong name",
     bytes: buildMessage(1, "\x01a".repeat(200), "\0", txt, [0, 0]),
   },
   {
-    title: "an address of three bytes",
+    title: "a three-byte A record",
     bytes: buildMessage(1, "\0", [0, 1], txt.slice(2), [0, 3, 1, 2, 3]),
   },
 ])("rejects a message with $title", ({ bytes }) => {

@@ -113,13 +113,13 @@ describe("member selection", () => {
   const queryWith = (...members: LbMember[]) => runDnsQuery("A web.gossipd", { members });
 
   test.for([
-    { title: "drains", tags: { state: "draining" } },
-    { title: "starts", tags: { state: "starting" } },
-    { title: "is in a state that nobody knows", tags: { state: "odd" } },
-    { title: "has no weight", tags: { weight: "0" } },
+    { title: "is draining", tags: { state: "draining" } },
+    { title: "is starting", tags: { state: "starting" } },
+    { title: "has an unknown state tag", tags: { state: "odd" } },
+    { title: "has weight 0", tags: { weight: "0" } },
     { title: "has an invalid port", tags: { port: "http" } },
-    { title: "serves at an invalid address", tags: { lb_addr: "here" } },
-    { title: "leaves", status: "leaving" },
+    { title: "has an invalid lb_addr", tags: { lb_addr: "here" } },
+    { title: "is leaving", status: "leaving" },
     { title: "has left", status: "left" },
     { title: "has failed", status: "failed" },
   ] as const)("excludes a member that $title", ({ title: _, ...options }) => {
@@ -350,8 +350,16 @@ describe("invalid and unsupported messages", () => {
   };
 
   test.for([
-    { title: "an answer", rcode: undefined, change: (bytes: Buffer) => bytes.writeUInt8(0x81, 2) },
-    { title: "an update", rcode: "NOTIMP", change: (bytes: Buffer) => bytes.writeUInt8(0x28, 2) },
+    {
+      title: "the response flag",
+      rcode: undefined,
+      change: (bytes: Buffer) => bytes.writeUInt8(0x81, 2),
+    },
+    {
+      title: "the UPDATE opcode",
+      rcode: "NOTIMP",
+      change: (bytes: Buffer) => bytes.writeUInt8(0x28, 2),
+    },
     {
       title: "two questions",
       rcode: "FORMERR",
@@ -363,11 +371,11 @@ describe("invalid and unsupported messages", () => {
       change: (bytes: Buffer) => bytes.writeUInt16BE(0, 4),
     },
     {
-      title: "another class",
+      title: "a class other than IN",
       rcode: "REFUSED",
       change: (bytes: Buffer) => bytes.writeUInt8(3, bytes.length - 1),
     },
-  ])("a message that is $title gets rcode $rcode", ({ change, rcode }) => {
+  ])("returns rcode $rcode for a message with $title", ({ change, rcode }) => {
     const response = respondTo(mutateQuery(change));
     expect(response?.rcode).toBe(rcode);
     if (response !== undefined)

@@ -249,7 +249,7 @@ describe("one-way UDP filtering", () => {
   test.for([
     ["in", "INPUT", "no UDP packets are arriving from a member"],
     ["out", "OUTPUT", "outbound UDP to a member is blocked"],
-  ] as const)("warns once when UDP cannot get %s", async ([, chain, warning]) => {
+  ] as const)("warns once when %sbound UDP is blocked", async ([, chain, warning]) => {
     const network = await hosts.network("udp");
     const lb = await hosts.start("lb", { networks: [network] });
     const web = await hosts.start("web", {

@@ -51,7 +51,7 @@ test("trusts an in-sync agent about a proxy that doctor cannot access", async ()
 });
 
 test.for([
-  { reported: "nothing", answers: [], hasAgentAccess: false },
+  { reported: "no status", answers: [], hasAgentAccess: false },
   {
     reported: "a pending change",
     answers: [{ ...inSyncStatus, applied: null }],

@@ -66,13 +66,13 @@ test.for([
   { name: "not executable", mode: 0o644, text: "#!/bin/sh\necho\n", expectedText: "chmod +x" },
   { name: "with Windows line endings", mode: 0o755, text: "#!/bin/sh\r\n", expectedText: "CRLF" },
   {
-    name: "without its interpreter",
+    name: "lacks its interpreter",
     mode: 0o755,
     text: "#!/opt/none/python3\n",
     expectedText: "was not found",
   },
   { name: "empty", mode: 0o755, text: "", expectedText: "is empty" },
-])("reports a program that is $name", async ({ mode, expectedText, text }) => {
+])("reports a program that $name", async ({ mode, expectedText, text }) => {
   const dir = new TestDirectory();
   expect(formatProblems(await runCheck(dir.writeFile("server", text, mode), dir))).toContain(
     expectedText,

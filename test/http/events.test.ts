@@ -17,7 +17,9 @@ class SseClient {
   static async open({ address }: HttpFixture, query = "", headers = ""): Promise<SseClient> {
     const client = await RawHttpClient.open(address);
     client.send(formatGetRequest(`/v1/events${query}`, headers));
-    await eventually("it is answered", () => client.text.includes("retry: "), { interval: 5 });
+    await eventually("the stream has opened", () => client.text.includes("retry: "), {
+      interval: 5,
+    });
     return new SseClient(client);
   }
 
@@ -43,10 +45,14 @@ class SseClient {
   }
 
   async expectUserEvents(...names: string[]): Promise<void> {
-    await eventually(`it is told ${names}`, () => this.userEventNames.length >= names.length, {
-      interval: 5,
-      last: () => this.text,
-    });
+    await eventually(
+      `the client has received ${names}`,
+      () => this.userEventNames.length >= names.length,
+      {
+        interval: 5,
+        last: () => this.text,
+      },
+    );
     expect(this.userEventNames).toEqual(names);
   }
 }
@@ -100,7 +106,7 @@ test("since with a timestamp starts the stream at that time", async () => {
 });
 
 test.for([
-  { of: "another run", id: "0123456789ab-1", why: "restarted" },
+  { of: "an earlier agent run", id: "0123456789ab-1", why: "restarted" },
   { of: "another server", id: "17", why: "restarted" },
 ])("sends a reset to a client that resumes with an ID from $of", async ({ id, why }) => {
   const fixture = await startHttpFixture();
@@ -124,7 +130,9 @@ test("sends a reset to a client whose resume point has been evicted", async () =
 test("sends keep-alive comments on an idle stream", async () => {
   const fixture = await startHttpFixture({ heartbeat: 10 });
   const reader = await SseClient.open(fixture);
-  await eventually("a comment comes", () => reader.text.includes("\n:\n\n"), { interval: 5 });
+  await eventually("a keep-alive comment arrives", () => reader.text.includes("\n:\n\n"), {
+    interval: 5,
+  });
 });
 
 test("disconnects a stalled client without affecting the others", async () => {
@@ -138,7 +146,7 @@ test("disconnects a stalled client without affecting the others", async () => {
   const closed = once(slow.socket, "close");
   let sent = 0;
   await eventually(
-    "it is cut off",
+    "the stalled client is disconnected",
     () => {
       sent += 1;
       emitUserEvent(fixture, `${sent}`, 50_000);
@@ -146,9 +154,13 @@ test("disconnects a stalled client without affecting the others", async () => {
     },
     { interval: 1 },
   );
-  await eventually("the quick one has all", () => fast.userEventNames.at(-1) === `${sent}`, {
-    interval: 20,
-  });
+  await eventually(
+    "the fast client has received all events",
+    () => fast.userEventNames.at(-1) === `${sent}`,
+    {
+      interval: 20,
+    },
+  );
   expect(fast.userEventNames).toHaveLength(sent);
   expect(fixture.server.stats).toMatchObject({ streams: 1, streamsCut: 1 });
   slow.socket.resume();
@@ -159,7 +171,7 @@ test("sends a reset when a burst of events overflows the buffer", async () => {
   const fixture = await startHttpFixture({ eventBytes: 2_000 });
   const reader = await SseClient.open(fixture);
   for (let count = 0; count < 20; count += 1) emitUserEvent(fixture, "missed", 100);
-  await eventually("it is told so", () => reader.text.includes('{"why":"forgotten"}'), {
+  await eventually("the reset is received", () => reader.text.includes('{"why":"forgotten"}'), {
     interval: 5,
   });
   emitUserEvent(fixture, "one");
@@ -175,7 +187,7 @@ test("sends a reset to a slow client whose position has been evicted", async () 
     await new Promise((resolve) => setImmediate(resolve));
   }
   slow.socket.resume();
-  await eventually("it is told so", () => slow.text.includes('{"why":"forgotten"}'), {
+  await eventually("the reset is received", () => slow.text.includes('{"why":"forgotten"}'), {
     interval: 5,
   });
   expect(fixture.server.stats.streamsCut).toBe(0);

@@ -33,9 +33,13 @@ test.for([
   const fixture = await startHttpFixture();
   const client = await RawHttpClient.open(fixture.address);
   client.send(sent);
-  await eventually("it is refused", () => client.socket.closed || client.statuses.length > 0, {
-    interval: 5,
-  });
+  await eventually(
+    "the request is rejected",
+    () => client.socket.closed || client.statuses.length > 0,
+    {
+      interval: 5,
+    },
+  );
   for (const status of client.statuses) expect([400, 403]).toContain(status);
   await expectServerHealthy(fixture);
   expect(fixture.host.log.messagesAt("error")).toEqual([]);
@@ -143,7 +147,7 @@ test("cancels a query and releases the connection when the client disconnects", 
   await eventually("the query starts", () => api.runningQueries.length === 1, { interval: 5 });
   client.socket.destroy();
   await eventually("the query ends", () => api.runningQueries.length === 0, { interval: 5 });
-  await eventually("it is forgotten", () => fixture.server.stats.connections === 0, {
+  await eventually("the connection is released", () => fixture.server.stats.connections === 0, {
     interval: 5,
   });
   expect(fixture.host.log.messagesAt("error")).toEqual([]);
@@ -164,10 +168,12 @@ test("disconnects a client that does not read its response", async () => {
   const client = await RawHttpClient.open(fixture.address);
   client.send(formatGetRequest("/v1/chronicle"));
   client.socket.pause();
-  await eventually("it is being answered", () => fixture.server.stats.connections === 1, {
+  await eventually("the connection is open", () => fixture.server.stats.connections === 1, {
     interval: 5,
   });
-  await eventually("it is cut off", () => fixture.server.stats.connections === 0, { interval: 5 });
+  await eventually("the client is disconnected", () => fixture.server.stats.connections === 0, {
+    interval: 5,
+  });
 });
 
 test("serves only health checks while unread responses exceed the limit", async () => {
@@ -187,7 +193,10 @@ test("serves only health checks while unread responses exceed the limit", async 
   );
   expect([await status("/healthz"), await status("/readyz")]).toEqual([200, 200]);
   for (const { socket } of clients) socket.destroy();
-  await eventually("they are forgotten", async () => (await status("/v1/members")) === 200);
+  await eventually(
+    "the unread responses are released",
+    async () => (await status("/v1/members")) === 200,
+  );
 });
 
 test("does not count the response to a disconnected client as unsent", async () => {
@@ -210,11 +219,13 @@ test("evicts an idle connection at the limit, and rejects the new one if none is
   const [idle, ...readers] = clients as [RawHttpClient, RawHttpClient, RawHttpClient];
   for (const reader of readers) {
     reader.send(formatGetRequest("/v1/events"));
-    await eventually("it reads", () => reader.text.includes("retry: "), { interval: 5 });
+    await eventually("the stream has opened", () => reader.text.includes("retry: "), {
+      interval: 5,
+    });
   }
   const third = await RawHttpClient.open(fixture.address);
   third.send(formatGetRequest("/v1/events"));
-  await eventually("it reads", () => third.text.includes("retry: "), { interval: 5 });
+  await eventually("the stream has opened", () => third.text.includes("retry: "), { interval: 5 });
   await idle.closed;
   const rejected = await RawHttpClient.open(fixture.address);
   rejected.send(formatGetRequest("/healthz"));

@@ -125,11 +125,11 @@ describe("waitForBalancerAcks: draining", () => {
   });
 
   test.for([
-    ["nothing", ""],
-    ["no JSON", "out"],
-    ["another node", line("edge", "out", 0, "web2")],
-    ["a state that there is not", '{"balancer":"edge","node":"web1","state":"gone"}'],
-    ["no object", "[]\nnull\n1"],
+    ["empty payload", ""],
+    ["invalid JSON", "out"],
+    ["wrong node", line("edge", "out", 0, "web2")],
+    ["unknown state", '{"balancer":"edge","node":"web1","state":"gone"}'],
+    ["not an object", "[]\nnull\n1"],
   ])("ignores an invalid response (%s)", async ([, text]) => {
     const result = await runScenario({ members: singleBalancer, respond: () => text });
     expect(result.answers).toEqual(["edge@lb1:undefined"]);

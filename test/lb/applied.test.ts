@@ -7,7 +7,7 @@ const immediateDelay = 10;
 test("the first reconciliation emits an applied event with all served nodes", async () => {
   const harness = new VirtualBalancer();
   for (const name of ["web1", "web2"]) harness.setMember(name);
-  await harness.host.until("in step", () => harness.isInSync);
+  await harness.host.until("the balancer is in sync", () => harness.isInSync);
   expect(harness.appliedEvents.at(-1)).toMatchObject({
     kind: "applied",
     balancer: "edge",
@@ -61,7 +61,7 @@ test("a rejected file emits one failure event with the reason, then a recovery e
   expect(failed[0]?.version).toBeUndefined();
   expect(failed[0]?.failure).toContain(harness.status.reason ?? "nothing");
   harness.file.text = good;
-  await harness.host.until("it is well again", () => harness.isInSync);
+  await harness.host.until("the balancer has recovered", () => harness.isInSync);
   expect(harness.appliedEvents.at(-1)).toMatchObject({ version: harness.status.version });
   expect(harness.appliedEvents.at(-1)?.failure).toBeUndefined();
 });

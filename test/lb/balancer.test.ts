@@ -192,7 +192,7 @@ describe("Balancer: drain status", () => {
   });
 
   test.for([
-    { way: "a step", runtime: true },
+    { way: "a runtime API command", runtime: true },
     { way: "a reload", runtime: false },
   ])(
     "reports draining, not out, for a server that $way has added but that is not observed yet",
@@ -209,7 +209,7 @@ describe("Balancer: drain status", () => {
       await harness.host.until("web2 gets requests", () => harness.proxy.ready.includes("web2"));
       expect([first, state()]).toEqual(["draining", "draining"]);
       harness.setMember("web2", { tag: ["state", "draining"] });
-      await harness.host.until("web2 may stop", () => state() === "out");
+      await harness.host.until("web2 is reported as out", () => state() === "out");
       expect(harness.proxy.ready).toEqual(["web1"]);
     },
   );
@@ -254,7 +254,7 @@ describe("Balancer: error reporting and recovery", () => {
     });
     expect(harness.audit.at(-1)).toMatchObject({ result: "failed", wrote: false });
     harness.file.text = harness.file.text?.replace("bad line\n", "");
-    await harness.host.until("in step", () => harness.isInSync, 31_000);
+    await harness.host.until("the balancer is in sync", () => harness.isInSync, 31_000);
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
     expect(harness.status).toMatchObject({ ok: true, reason: null });
     expect(harness.status.last?.lastError).toBe("checker: unknown keyword 'bad line'");
@@ -267,7 +267,7 @@ describe("Balancer: error reporting and recovery", () => {
     await harness.host.advance(60_000);
     expect(harness.status).toMatchObject({ condition: "failed", reason: "the socket refuses" });
     harness.proxy.restart(harness.file.text ?? "");
-    const elapsed = await harness.host.until("in step", () => harness.isInSync);
+    const elapsed = await harness.host.until("the balancer is in sync", () => harness.isInSync);
     expect(elapsed).toBeLessThanOrEqual(2_100);
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
   });
@@ -406,7 +406,7 @@ describe("Balancer: one-shot mode", () => {
     void harness.balancer.reconcileOnce(view, harness.host.now() + 30_000).then(() => {
       isDone = true;
     });
-    const elapsed = await harness.host.until("the end", () => isDone);
+    const elapsed = await harness.host.until("the run has finished", () => isDone);
     expect(elapsed).toBeLessThan(100);
     expect(harness.proxy.ready).toEqual(["web1"]);
   });
@@ -425,7 +425,7 @@ describe("Balancer: one-shot mode", () => {
         text = method === "once" ? harness.file.text : (await harness.balancer.preview(view)).after;
       };
       void run();
-      await harness.host.until("the end", () => text !== undefined);
+      await harness.host.until("the run has finished", () => text !== undefined);
       expect(text).toContain("web2 10.0.0.2 80 100 ready");
     },
   );
@@ -439,7 +439,7 @@ describe("Balancer: one-shot mode", () => {
     void harness.balancer.reconcileOnce(view, harness.host.now() + 30_000).then(() => {
       isDone = true;
     });
-    expect(await harness.host.until("the end", () => isDone)).toBeLessThan(100);
+    expect(await harness.host.until("the run has finished", () => isDone)).toBeLessThan(100);
     expect(harness.status).toMatchObject({ ok: false, reason: "template: broken" });
   });
 });
@@ -460,9 +460,9 @@ test("makes no changes after a clean restart", async () => {
 test("restores its servers from saved state when killed shortly after a change", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"]);
   harness.setMember("web3");
-  await harness.host.until("in step", () => harness.isInSync);
+  await harness.host.until("the balancer is in sync", () => harness.isInSync);
   harness.setMember("web4");
-  await harness.host.until("in step", () => harness.isInSync);
+  await harness.host.until("the balancer is in sync", () => harness.isInSync);
   await harness.host.advance(500);
   const text = harness.file.text;
   await harness.crashAndRestart();

@@ -212,7 +212,7 @@ async function countDiskSteps(pinned: boolean): Promise<{ opening: number; all: 
 
 describe.for([
   // Each step needs a full run on a real disk, which may be under load.
-  { method: "by another file", pinned: false },
+  { method: "by rename", pinned: false },
   { method: "in place", pinned: true },
 ])("replacing a file $method", { timeout: 90_000 }, ({ pinned }) => {
   test.for(pinned ? ["new and longer\n", "n\n"] : ["new\n"])(

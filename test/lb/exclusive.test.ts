@@ -36,32 +36,32 @@ const primaryStates = (decision: PolicyDecision): readonly string[] =>
 
 describe("ExclusivePool", () => {
   test.for<[string, readonly LbMember[], readonly string[], boolean]>([
-    ["one claimant", [primary("db1"), replica("db2")], ["db1 ready alive"], false],
+    ["the only claimant", [primary("db1"), replica("db2")], ["db1 ready alive"], false],
     [
-      "the higher epoch",
+      "the claimant with the higher epoch",
       [primary("db1", "7"), primary("db2", "10")],
       ["db1 out rival", "db2 ready alive"],
       false,
     ],
     [
-      "nobody, if equal epochs decide nothing,",
+      "no member when the epochs are equal",
       [primary("db1", "7"), primary("db2", "7")],
       ["db1 out rival", "db2 out rival"],
       true,
     ],
     [
-      "nobody, if an epoch is missing,",
+      "no member when an epoch is missing",
       [primary("db1", "7"), primary("db2")],
       ["db1 out rival", "db2 out rival"],
       true,
     ],
     [
-      "nobody who drains",
+      "no member when the only claimant is draining",
       [primary("db1", "7", { tags: { state: "draining" } })],
       ["db1 drain draining"],
       false,
     ],
-  ])("elects %s as primary", ([_, members, expected, held]) => {
+  ])("primary election selects %s", ([_, members, expected, held]) => {
     const decision = new PolicyHarness(withPrimary(), members).decide();
     expect(primaryStates(decision)).toEqual(expected);
     expect(formatHolds(decision)).toEqual(held ? ["no single primary: db1 db2"] : []);

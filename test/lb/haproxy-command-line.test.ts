@@ -7,12 +7,12 @@ import {
 
 test.for([
   {
-    title: "the image's",
+    title: "from the Docker image",
     line: "-W -db -f /usr/local/etc/haproxy/haproxy.cfg",
     read: { configurations: ["/usr/local/etc/haproxy/haproxy.cfg"] },
   },
   {
-    title: "a unit's, after a reload",
+    title: "from a systemd unit after a reload",
     line: "-Ws -f /etc/haproxy/haproxy.cfg -f conf.d -p /run/haproxy.pid -S /run/master.sock,mode,600 -sf 12 -x sockpair@4",
     read: {
       configurations: ["/etc/haproxy/haproxy.cfg", "conf.d"],
@@ -21,7 +21,7 @@ test.for([
     },
   },
   {
-    title: "with files at its end",
+    title: "with config files after --",
     line: "-C /etc/haproxy -n 100 -S unix@m.sock -- one.cfg two.cfg",
     read: {
       configurations: ["one.cfg", "two.cfg"],
@@ -30,11 +30,11 @@ test.for([
     },
   },
   {
-    title: "with a master that is asked over TCP",
+    title: "with a TCP master socket",
     line: "-W -S 127.0.0.1:9999 -f a",
     read: { configurations: ["a"] },
   },
-  { title: "cut off", line: "-W -f", read: { configurations: [] } },
+  { title: "with a missing -f argument", line: "-W -f", read: { configurations: [] } },
 ])("parses an HAProxy command line ($title)", ({ line, read }) => {
   const defaults = { folder: undefined, masterSocket: undefined, pidFile: undefined };
   expect(parseHaproxyArgs(line.split(" "))).toEqual({ ...defaults, ...read });

@@ -78,10 +78,10 @@ describe("parseObservation: servers", () => {
   });
 
   test.for([
-    ["sessions", "web,s01,0,0,3,9,,0,0,", 3, 0],
-    ["sessions of which some wait", "web,s01,2,2,3,9,,0,3,", 5, 0],
-    ["connections in use whose session has just ended", "web,s01,0,0,0,9,,0,1,", 1, 0],
-    ["kept connections alone", "web,s01,0,0,0,9,,4,0,", 0, 4],
+    ["active sessions", "web,s01,0,0,3,9,,0,0,", 3, 0],
+    ["active and queued sessions", "web,s01,2,2,3,9,,0,3,", 5, 0],
+    ["an in-use connection whose session has just ended", "web,s01,0,0,0,9,,0,1,", 1, 0],
+    ["only idle connections", "web,s01,0,0,0,9,,4,0,", 0, 4],
     ["a description with commas", 'web,s01,0,0,3,9,"a,""b"",c",2,0,', 3, 2],
   ] as const)("derives the in-use and idle counts from a row with %s", ([, row, inUse, idle]) => {
     const [server] = observe([stateRow("s01", "10.0.0.1", 2, 0)], [row]).servers;
@@ -111,9 +111,9 @@ test("returns no servers for a backend that the running process lacks", () => {
 });
 
 test.for([
-  ["a process that is none of HAProxy's", ["hello", stateHeader, statHeader]],
-  ["a state of a later kind", [info, "2\n# a b", statHeader]],
-  ["a refusal", [info, "Permission denied", "Permission denied"]],
+  ["a response from a process that is not HAProxy", ["hello", stateHeader, statHeader]],
+  ["an unsupported server state version", [info, "2\n# a b", statHeader]],
+  ["a permission error", [info, "Permission denied", "Permission denied"]],
 ] as const)("throws OperatorError for %s", ([, responses]) => {
   expect(() => parseObservation([pool], responses)).toThrow(OperatorError);
 });

@@ -56,14 +56,14 @@ function renderFirstLine(
 }
 
 test.for([
-  { title: "nothing", others: [], options: "" },
+  { title: "none without existing servers", others: [], options: "" },
   {
-    title: "what its predecessors had",
+    title: "from the previous servers in the block",
     block: ["server a 10.0.0.9:443 ssl verify none check"],
     options: "ssl verify none check ",
   },
   {
-    title: "what the servers outside have",
+    title: "from the servers outside the block",
     others: [
       "server a b:1 send-proxy",
       "server b 10.0.0.9:443 ssl cookie b",
@@ -73,17 +73,17 @@ test.for([
     options: "ssl ",
   },
   {
-    title: "nothing that could be taken for a comment",
+    title: "none if they contain a comment character",
     block: ["server a 10.0.0.9:443 ssl sni str('a#b')"],
     options: "",
   },
   {
-    title: "nothing of others that differ",
+    title: "none if the other servers disagree",
     others: ["server b 10.0.0.9:443 ssl", "server c 10.0.0.8:1"],
     options: "",
   },
   {
-    title: "what it is given",
+    title: "configured options take precedence",
     others: ["server b 10.0.0.9:443 ssl"],
     given: "check",
     options: "check ",

@@ -87,12 +87,12 @@ const freeSlot1 = "server s01 127.0.0.1:1 disabled";
 describe("planSlots: server transitions", () => {
   test.for<[string, Scenario, readonly string[]]>([
     [
-      "joins by an address while in maintenance, then by being ready",
+      "sets the address of a joining server before making it ready",
       { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 127.0.0.1 maint"] },
       ["set server be/s01 addr 10.0.0.1 port 80", "set server be/s01 state ready"],
     ],
     [
-      "joins with its weight, absolute",
+      "sets the absolute weight of a joining server",
       { members: ["web1 10.0.0.1 ready alive 7"], lines: [web1], served: ["s01 127.0.0.1 maint"] },
       [
         "set server be/s01 addr 10.0.0.1 port 80",
@@ -100,44 +100,48 @@ describe("planSlots: server transitions", () => {
         "set server be/s01 state ready",
       ],
     ],
-    ["stays", { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] }, []],
     [
-      "changes its weight",
+      "sends nothing for an unchanged server",
+      { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] },
+      [],
+    ],
+    [
+      "updates a changed weight",
       { members: ["web1 10.0.0.1 ready alive 0"], lines: [web1], served: ["s01 10.0.0.1"] },
       ["set server be/s01 weight 0"],
     ],
     [
-      "comes back from a drain",
+      "makes a drained server ready again",
       { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1 drain 4"] },
       ["set server be/s01 state ready"],
     ],
     [
-      "comes back from maintenance at its address without a new one",
+      "restores a server from maintenance without resetting its address",
       { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1 maint 0 1"] },
       ["set server be/s01 state ready"],
     ],
     [
-      "leaves by a drain",
+      "drains a removed server",
       { lines: [disabledWeb1], served: ["s01 10.0.0.1 ready 3"] },
       ["set server be/s01 state drain"],
     ],
     [
-      "that is drained goes to maintenance",
+      "moves a drained server to maintenance",
       { lines: [disabledWeb1], served: ["s01 10.0.0.1 drain 0 1"] },
       ["set server be/s01 state maint"],
     ],
     [
-      "that is drained and in maintenance rests",
+      "sends nothing for a removed server that is already in maintenance",
       { lines: [disabledWeb1], served: ["s01 10.0.0.1 maint"] },
       [],
     ],
     [
-      "that has gone leaves a free slot",
+      "resets the address of a freed slot",
       { lines: [freeSlot1], served: ["s01 10.0.0.1 maint"] },
       ["set server be/s01 addr 127.0.0.1 port 1"],
     ],
     [
-      "that is to drain although it is in the pool drains",
+      "drains a server whose admin state is drain",
       {
         members: ["web1 10.0.0.1 drain draining"],
         lines: [disabledWeb1],
@@ -146,7 +150,7 @@ describe("planSlots: server transitions", () => {
       ["set server be/s01 state drain"],
     ],
     [
-      "that is out gets nothing at once and its sessions end",
+      "disables a server that is out and closes its sessions",
       {
         members: ["web1 10.0.0.1 out failed"],
         lines: [disabledWeb1],
@@ -155,7 +159,7 @@ describe("planSlots: server transitions", () => {
       ["set server be/s01 state maint", "shutdown sessions server be/s01"],
     ],
     [
-      "in a slot that the file gives to another is emptied first",
+      "drains a slot before reassigning it",
       {
         members: ["web1 10.0.0.1", "web2 10.0.0.2"],
         lines: [web1, web2],
@@ -164,16 +168,16 @@ describe("planSlots: server transitions", () => {
       ["set server be/s01 state drain"],
     ],
     [
-      "of a slot that the file does not have leaves as well",
+      "drains a slot that is missing from the file",
       { members: ["web2 10.0.0.2"], lines: [web2], served: ["s01 10.0.0.1", "s02 10.0.0.2"] },
       ["set server be/s01 state drain"],
     ],
     [
-      "that is none of ours is left alone",
+      "ignores an unmanaged server",
       { members: ["web2 10.0.0.2"], lines: [web2], served: ["sorry 10.0.0.1", "s02 10.0.0.2"] },
       [],
     ],
-  ])("plans the commands for a server (%s)", ([, scenario, expected]) => {
+  ])("%s", ([, scenario, expected]) => {
     expect(commands(scenario)).toEqual(expected);
     expect(plan(scenario).waits).toEqual([]);
   });
@@ -567,20 +571,24 @@ describe("planSlots: dynamic servers", () => {
   });
 
   test.for([
-    ["drains first", "web1-00aa 10.0.0.1 ready 0", ["set server be/web1-00aa state drain"]],
     [
-      "is in maintenance then",
+      "drains a ready server first",
+      "web1-00aa 10.0.0.1 ready 0",
+      ["set server be/web1-00aa state drain"],
+    ],
+    [
+      "moves a drained server to maintenance",
       "web1-00aa 10.0.0.1 drain 0",
       ["set server be/web1-00aa state maint"],
     ],
-    ["is deleted then", "web1-00aa 10.0.0.1 maint 0", ["del server be/web1-00aa"]],
-    ["is not deleted while anything is under way", "web1-00aa 10.0.0.1 maint 1", []],
+    ["deletes a server in maintenance", "web1-00aa 10.0.0.1 maint 0", ["del server be/web1-00aa"]],
+    ["waits for in-flight requests", "web1-00aa 10.0.0.1 maint 1", []],
     [
-      "loses forgotten connections before",
+      "closes idle connections first",
       "web1-00aa 10.0.0.1 maint 0 2",
       ["set server be/web1-00aa state drain", "set server be/web1-00aa state maint"],
     ],
-    ["is none of ours if it is not called so", "sorry 10.0.0.1 ready 0", []],
+    ["ignores a server with an unmanaged name", "sorry 10.0.0.1 ready 0", []],
   ] as const)("plans the removal of a dynamic server (%s)", ([, served, expected]) => {
     const { steps } = dynamicPlan({ served: [served] });
     expect(steps.flatMap((step) => step.commands)).toEqual(expected);

@@ -24,9 +24,9 @@ const web1: ServerLine = {
 };
 
 test.for<[string, Partial<ServerLine>, string]>([
-  ["of a server", {}, "server s01 10.0.0.1:80 weight 100 check inter 1s # web1"],
+  ["of an enabled server", {}, "server s01 10.0.0.1:80 weight 100 check inter 1s # web1"],
   [
-    "of one that a cold start must not use",
+    "of a disabled server",
     { disabled: true },
     "server s01 10.0.0.1:80 weight 100 check inter 1s disabled # web1",
   ],
@@ -41,7 +41,7 @@ test.for<[string, Partial<ServerLine>, string]>([
     "server s01 [2001:db8::1]:80 weight 100 # web1",
   ],
   [
-    "with an id for hashing",
+    "with an ID for hashing",
     { id: 77, options: "" },
     "server s01 10.0.0.1:80 id 77 weight 100 # web1",
   ],
@@ -53,22 +53,26 @@ test.for<[string, Partial<ServerLine>, string]>([
 
 test.for<[string, string, Partial<ServerLine> | undefined]>([
   ["with tabs and indentation", "\tserver  s01\t10.0.0.1:80   weight 5", { weight: 5 }],
-  ["with a remark after the name", "server s01 10.0.0.1:80 # web1 do not touch", { node: "web1" }],
+  [
+    "with extra text after the node name",
+    "server s01 10.0.0.1:80 # web1 do not touch",
+    { node: "web1" },
+  ],
   ["with a hostile comment", "server s01 10.0.0.1:80 # ;reboot", { node: undefined }],
-  ["with a comment close by", "server s01 10.0.0.1:80 check#web1", { node: "web1" }],
+  ["with no space before the comment", "server s01 10.0.0.1:80 check#web1", { node: "web1" }],
   ["with an escaped #", "server s01 10.0.0.1:80 a\\#b # web1", { node: "web1" }],
   ["with a quoted #", 'server s01 10.0.0.1:80 a "#b" # web1', { node: "web1" }],
-  ["with another spelling of IPv6", "server s01 [2001:DB8:0::1]:80", { ip: "2001:db8::1" }],
+  ["with a non-canonical IPv6 address", "server s01 [2001:DB8:0::1]:80", { ip: "2001:db8::1" }],
   ["with IPv6 without brackets", "server s01 2001:db8::1:80", { ip: "2001:db8::1", port: 80 }],
-  ["with a family", "server s01 ipv4@10.0.0.1:80", { ip: "10.0.0.1" }],
+  ["with an address family prefix", "server s01 ipv4@10.0.0.1:80", { ip: "10.0.0.1" }],
   ["with a weight out of range", "server s01 10.0.0.1:80 weight 900", { weight: undefined }],
-  ["that is enabled after all", "server s01 10.0.0.1:80 disabled enabled", { disabled: false }],
+  ["with enabled after disabled", "server s01 10.0.0.1:80 disabled enabled", { disabled: false }],
   ["without a port", "server s01 10.0.0.1", undefined],
-  ["with a name as its address", "server s01 web1.example:80", undefined],
+  ["with a host name as its address", "server s01 web1.example:80", undefined],
   ["with a port out of range", "server s01 10.0.0.1:99999", undefined],
-  ["of another kind", "server-template s 3 10.0.0.1:80", undefined],
+  ["that is a server-template", "server-template s 3 10.0.0.1:80", undefined],
   ["that is a comment", "# server s01 10.0.0.1:80", undefined],
-  ["that is cut off", "server s01", undefined],
+  ["that is truncated", "server s01", undefined],
   ["that is empty", "", undefined],
 ])("parses a server line %s as HAProxy would", ([, text, expected]) => {
   if (expected === undefined) expect(parseServerLine(text)).toBeUndefined();

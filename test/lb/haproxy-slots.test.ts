@@ -114,18 +114,22 @@ describe("assignSlots", () => {
   });
 
   test.for([
-    ["it is in maintenance with nothing under way", "s01 10.0.0.1 maint 0", freeSlot("s01")],
     [
-      "not while it drains",
+      "frees the slot of a removed server that is idle and in maintenance",
+      "s01 10.0.0.1 maint 0",
+      freeSlot("s01"),
+    ],
+    [
+      "keeps the slot of a removed server while it drains",
       "s01 10.0.0.1 drain 0",
       "server s01 10.0.0.1:80 weight 100 disabled # web1",
     ],
     [
-      "not while requests are under way",
+      "keeps the slot of a removed server while requests are in flight",
       "s01 10.0.0.1 maint 1",
       "server s01 10.0.0.1:80 weight 100 disabled # web1",
     ],
-  ])("frees the slot of a removed server only when idle (%s)", ([, state = "", line]) => {
+  ])("%s", ([, state = "", line]) => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1"];
     expect(renderLines(assign([], lines, [state]))[0]).toBe(line);
   });

@@ -36,24 +36,36 @@ const unchecked = "server s01 10.0.0.1:80 weight 100";
 
 describe("filterServerStates: managed servers", () => {
   test.for<[string, string, AdminState, State, State | undefined]>([
-    ["what is as it should be passes", ready, "ready", {}, {}],
-    ["what is down stays down", ready, "ready", { op: 0 }, { op: 0 }],
-    ["another address begins anew", ready, "ready", { addr: "10.0.0.2" }, undefined],
-    ["another port begins anew", ready, "ready", { port: 81 }, undefined],
-    ["a slot that was enabled at run time is enabled", ready, "ready", { admin: 4 }, {}],
-    ["a drain that was taken back is over", ready, "ready", { admin: 8 }, {}],
-    ["maintenance that was taken back is over", ready, "ready", { admin: 1, op: 0 }, undefined],
-    ["what nobody checks is not down for ever", unchecked, "ready", { op: 0 }, undefined],
-    ["what was ready and is drained by now drains", disabled, "drain", {}, { admin: 12 }],
+    ["keeps a row that matches the desired state", ready, "ready", {}, {}],
+    ["keeps a down server down", ready, "ready", { op: 0 }, { op: 0 }],
+    ["drops a row with a different address", ready, "ready", { addr: "10.0.0.2" }, undefined],
+    ["drops a row with a different port", ready, "ready", { port: 81 }, undefined],
+    ["keeps a slot that was enabled at runtime enabled", ready, "ready", { admin: 4 }, {}],
+    ["clears a cancelled drain", ready, "ready", { admin: 8 }, {}],
+    ["drops a row whose maintenance was cancelled", ready, "ready", { admin: 1, op: 0 }, undefined],
     [
-      "a drain goes on, though the file says disabled",
+      "drops the down state of a server without health checks",
+      unchecked,
+      "ready",
+      { op: 0 },
+      undefined,
+    ],
+    ["drains a ready server whose desired state is drain", disabled, "drain", {}, { admin: 12 }],
+    [
+      "preserves a drain although the file says disabled",
       disabled,
       "drain",
       { admin: 8 },
       { admin: 12 },
     ],
-    ["what is out does not come back by an old line", disabled, "out", { admin: 4 }, undefined],
-    ["the weight is that of the file", ready, "ready", { weights: "10 20" }, {}],
+    [
+      "drops a stale row that would re-enable a server that is out",
+      disabled,
+      "out",
+      { admin: 4 },
+      undefined,
+    ],
+    ["takes the weight from the file", ready, "ready", { weights: "10 20" }, {}],
   ])("filters the state of a managed server (%s)", ([_, line, admission, before, after]) => {
     expect(filterRows(line, admission, before)).toEqual(
       after === undefined ? undefined : [formatRow(after)],

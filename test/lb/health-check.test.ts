@@ -183,11 +183,14 @@ describe("runHealthCheck", () => {
     { path: "/health", status: 302, answers: true },
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
-  ])("path $path with status $status is healthy: $answers", async ({ path, status, answers }) => {
-    expect((await runHealthCheck(realTarget(await startService(status), path))) !== undefined).toBe(
-      answers,
-    );
-  });
+  ])(
+    "a health check of $path with status $status returns $answers",
+    async ({ path, status, answers }) => {
+      expect(
+        (await runHealthCheck(realTarget(await startService(status), path))) !== undefined,
+      ).toBe(answers);
+    },
+  );
 
   test("returns the HTTP status as the fingerprint, and an empty one for TCP checks", async () => {
     expect(await runHealthCheck(realTarget(await startService(404), "/"))).toBe("404");

@@ -386,14 +386,14 @@ describe("Policy: panic threshold", () => {
 
   test.for<[string, (harness: PolicyHarness) => void, number]>([
     [
-      "that left",
+      "their members leave",
       (harness) => harness.setMembers([...webMembers(5, { status: "left" }), ...members.slice(5)]),
       3,
     ],
-    ["members that the group forgot", (harness) => harness.setMembers(members.slice(5)), 3],
-    ["whose loss the operator accepts", (harness) => harness.execute({ kind: "accept" }), 3],
-    ["that are back", (harness) => harness.setMembers(members), 8],
-  ])("ends the hold on servers (%s)", ([_, endHold, count]) => {
+    ["their members are reaped", (harness) => harness.setMembers(members.slice(5)), 3],
+    ["the operator accepts the failures", (harness) => harness.execute({ kind: "accept" }), 3],
+    ["their members recover", (harness) => harness.setMembers(members), 8],
+  ])("releases held servers when %s", ([_, endHold, count]) => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     endHold(harness);

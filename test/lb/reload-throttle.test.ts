@@ -31,10 +31,10 @@ describe("ReloadThrottle: debounce", () => {
   });
 
   test.for([
-    { title: "one change waits for a quiet time", changes: [1_020], due: 1_070 },
-    { title: "each change starts the quiet time anew", changes: [1_020, 1_060, 1_100], due: 1_150 },
+    { title: "a single change waits for the quiet period", changes: [1_020], due: 1_070 },
+    { title: "each change restarts the quiet period", changes: [1_020, 1_060, 1_100], due: 1_150 },
     {
-      title: "but never longer than the maximum delay",
+      title: "continuous changes wait at most the maximum delay",
       changes: Array.from({ length: 30 }, (_, index) => 1_020 + index * 40),
       due: 1_520,
     },

@@ -13,12 +13,12 @@ const observed = (traits: Partial<LiveServer>): ProxyObservation =>
   }) as unknown as ProxyObservation;
 
 test.for<[string, AdminState, Partial<LiveServer>, boolean]>([
-  ["is out and gets requests", "out", {}, true],
-  ["is out already", "out", { state: "maint" }, false],
-  ["drains, which can wait", "drain", {}, false],
+  ["is out but still receives requests", "out", {}, true],
+  ["is out and already in maintenance", "out", { state: "maint" }, false],
+  ["is only draining", "drain", {}, false],
   ["is ready", "ready", {}, false],
-  ["is out, and another is served", "out", { port: 81 }, false],
-  ["is out, and served in another pool", "out", { pool: "api" }, false],
-])("routesToDeadServer for a server that %s", ([, admission, traits, expected]) => {
+  ["is out while the live server has another port", "out", { port: 81 }, false],
+  ["is out but live in another pool", "out", { pool: "api" }, false],
+])("routesToDeadServer evaluates a server that %s", ([, admission, traits, expected]) => {
   expect(isRoutingToDeadServer(desired(admission), observed(traits))).toBe(expected);
 });

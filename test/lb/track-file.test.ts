@@ -13,30 +13,38 @@ const balancer = (condition: BalancerStatus["condition"], process: string | null
   ({ condition, process }) as BalancerStatus;
 
 test.for([
-  { title: "a proxy in step", balancers: [balancer("in step", "1@2")], value: 0, preferred: 20 },
+  { title: "an in-sync proxy", balancers: [balancer("in step", "1@2")], value: 0, preferred: 20 },
   {
-    title: "a proxy with its last good state",
+    title: "a proxy that runs its last good config",
     balancers: [balancer("failed", "1@2")],
     value: 0,
     preferred: 20,
   },
   {
-    title: "a proxy that cannot be asked",
+    title: "an unreachable proxy",
     balancers: [balancer("failed", null)],
     value: -254,
     preferred: -254,
   },
   {
-    title: "one of two away",
+    title: "two proxies of which one is unreachable",
     balancers: [balancer("in step", "1@2"), balancer("waiting", null)],
     value: -254,
     preferred: -254,
   },
-  { title: "a start", balancers: [balancer("warming up", null)], value: 0, preferred: 20 },
-])("tracks $title as $value, or $preferred when preferred", ({ balancers, value, preferred }) => {
-  expect(computeKeepalivedTrackValue(balancers, false)).toBe(value);
-  expect(computeKeepalivedTrackValue(balancers, true)).toBe(preferred);
-});
+  {
+    title: "a balancer that is warming up",
+    balancers: [balancer("warming up", null)],
+    value: 0,
+    preferred: 20,
+  },
+])(
+  "writes the track value $value ($preferred if preferred) for $title",
+  ({ balancers, value, preferred }) => {
+    expect(computeKeepalivedTrackValue(balancers, false)).toBe(value);
+    expect(computeKeepalivedTrackValue(balancers, true)).toBe(preferred);
+  },
+);
 
 test("ranks a draining node below normal nodes and above unfit ones", () => {
   expect(computeKeepalivedTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);

@@ -12,7 +12,7 @@ async function createStableCluster(balancers = 2, witnesses = 3): Promise<VipClu
 
 test("the first balancer by name takes a vacant address and keeps it", async () => {
   const cluster = new VipCluster(3, 2);
-  const elapsed = await cluster.until("a member has it", () => cluster.isServing);
+  const elapsed = await cluster.until("a member holds the address", () => cluster.isServing);
   expect(elapsed).toBeLessThan(2_500);
   await cluster.advance(60_000);
   expect(cluster.history).toEqual(["lb1"]);
@@ -21,7 +21,9 @@ test("the first balancer by name takes a vacant address and keeps it", async () 
 test("fails over within a second when the holder crashes, before gossip declares it dead", async () => {
   const cluster = await createStableCluster();
   cluster.crash("lb1");
-  expect(await cluster.until("the other has it", () => cluster.isServing)).toBeLessThan(1_000);
+  expect(
+    await cluster.until("the standby holds the address", () => cluster.isServing),
+  ).toBeLessThan(1_000);
   expect(cluster.holders).toBe("lb2");
   expect(cluster.machine("lb2").moves.at(-1)?.nodes).toEqual(["lb1"]);
 });
@@ -30,8 +32,14 @@ test("fails over within a second when the holder's proxy dies, and does not fail
   const cluster = await createStableCluster();
   cluster.machine("lb1").proxyServes = false;
   cluster.machine("lb1").isProxyReachable = false;
-  expect(await cluster.until("the other has it", () => cluster.isServing)).toBeLessThan(1_000);
-  await cluster.until("the first has let go", () => cluster.holders === "lb2", 2_000);
+  expect(
+    await cluster.until("the standby holds the address", () => cluster.isServing),
+  ).toBeLessThan(1_000);
+  await cluster.until(
+    "the first holder has released the address",
+    () => cluster.holders === "lb2",
+    2_000,
+  );
   cluster.machine("lb1").proxyServes = true;
   cluster.machine("lb1").isProxyReachable = true;
   await cluster.advance(30_000);
@@ -59,7 +67,9 @@ test("a planned handover overlaps both holders and causes no downtime", async ()
     expect(cluster.machine(from).virtualIp?.status().state).toBe("ready");
   }
   cluster.crash("lb2");
-  expect(await cluster.until("the other has it", () => cluster.isServing)).toBeLessThan(1_000);
+  expect(
+    await cluster.until("the standby holds the address", () => cluster.isServing),
+  ).toBeLessThan(1_000);
 });
 
 test("a handover shortly after another causes no downtime, because the old holder stops announcing", async () => {
@@ -114,8 +124,14 @@ test("does not fail over when the holder's agent exits but the address is still 
 test("a partitioned holder releases the address and does not fail back", async () => {
   const cluster = await createStableCluster();
   cluster.isolate("lb1");
-  expect(await cluster.until("the majority has it", () => cluster.isServing)).toBeLessThan(1_000);
-  await cluster.until("the holder drops it", () => cluster.holders === "lb2", 3_000);
+  expect(
+    await cluster.until("the majority side holds the address", () => cluster.isServing),
+  ).toBeLessThan(1_000);
+  await cluster.until(
+    "the old holder has released the address",
+    () => cluster.holders === "lb2",
+    3_000,
+  );
   await cluster.advance(120_000);
   expect(cluster.machine("lb1").virtualIp?.status()).toMatchObject({
     state: "unfit",
@@ -150,7 +166,9 @@ test("the next balancer takes over when one cannot add the address, and the erro
   const cluster = await createStableCluster(3);
   cluster.machine("lb2").addError = "Operation not permitted";
   cluster.crash("lb1");
-  expect(await cluster.until("the third has it", () => cluster.isServing)).toBeLessThan(3_000);
+  expect(
+    await cluster.until("the third balancer holds the address", () => cluster.isServing),
+  ).toBeLessThan(3_000);
   expect(cluster.holders).toBe("lb3");
   expect(cluster.machine("lb2").virtualIp?.status().trouble).toBe("Operation not permitted");
 });

@@ -35,7 +35,7 @@ test("lists the local member and peers with name, address, tags and status", asy
   const { address, port } = second.self;
   const expected = { name: "two", address, port, tags: { role: "web" }, status: "alive" };
   expect(second.members()).toEqual([first.self, expected]);
-  await eventually("one knows two", () => first.members().length === 2);
+  await eventually("the first agent sees the second", () => first.members().length === 2);
   expect(first.members({ tags: { role: "w.b" } })).toEqual([expected]);
   expect(first.members({ name: "nobody" })).toEqual([]);
 });
@@ -143,7 +143,7 @@ test("rejoins the cluster from a snapshot after a restart", async () => {
   });
   await before.stop();
   const after = await startEmbeddedAgent({ name: "a", snapshotPath });
-  await eventually("it is back", () => after.members().length === 2);
+  await eventually("the agent has rejoined", () => after.members().length === 2);
 });
 
 test("sends metrics to statsdAddr", async () => {
@@ -256,7 +256,7 @@ test("releases its ports after a failed start", async () => {
 test("closes the statsd socket after a failed start", async () => {
   const countUdpSockets = (): number =>
     process.getActiveResourcesInfo().filter((name) => name === "UDPWrap").length;
-  await eventually("those of other tests are gone", () => countUdpSockets() === 0, {
+  await eventually("the sockets of other tests are closed", () => countUdpSockets() === 0, {
     interval: 10,
   });
   const start = Agent.start({
@@ -289,6 +289,6 @@ test("delivers events from startup to listeners added after start() resolves", a
   const agent = await startEmbeddedAgent({ join: [getGossipAddress(first)], replayOnJoin: true });
   const events: ClusterEvent[] = [];
   agent.on("user", (event) => events.push(event));
-  await eventually("the event is told", () => events.length > 0);
+  await eventually("the event is delivered", () => events.length > 0);
   expect(events).toMatchObject([{ name: "deploy", payload: new TextEncoder().encode("v1") }]);
 });

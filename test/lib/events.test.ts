@@ -100,7 +100,7 @@ test("emits a process warning for a failing listener and still calls the others"
   listeners.add("*", () => received.push("heard"));
   listeners.emit(createUserEvent("a"));
   expect(received).toEqual(["heard"]);
-  await eventually("both are warned of", () => warnings.length === 2);
+  await eventually("both warnings are emitted", () => warnings.length === 2);
   expect(warnings.map(({ message }) => message).sort()).toEqual([
     "listener for user failed: later",
     "listener for user:a failed: at once",
@@ -137,10 +137,12 @@ test("emits member-join, user and member-failed events as they occur", async () 
   const second = await startEmbeddedAgent({ name: "two", join: [getGossipAddress(first)] });
   const isJoinOfSecond = (event: ClusterEvent): boolean =>
     event.type === "member-join" && event.members.some(({ name }) => name === "two");
-  await eventually("one is told of two", () => events.some(isJoinOfSecond), { last: () => events });
+  await eventually("the join event is delivered", () => events.some(isJoinOfSecond), {
+    last: () => events,
+  });
   expect(warnings.length).toBeGreaterThan(0);
   await second.userEvent("deploy", Uint8Array.of(1, 2), { coalesce: false });
-  await eventually("one is told of deploy", () => events.some(({ type }) => type === "user"));
+  await eventually("the user event is delivered", () => events.some(({ type }) => type === "user"));
   expect(events.find(({ type }) => type === "user")).toMatchObject({
     name: "deploy",
     payload: Uint8Array.of(1, 2),
@@ -148,7 +150,9 @@ test("emits member-join, user and member-failed events as they occur", async () 
   });
   await second.stop();
   expect(await second.closed).toBe("stopped");
-  await eventually("two has failed", () => events.some(({ type }) => type === "member-failed"));
+  await eventually("the second member has failed", () =>
+    events.some(({ type }) => type === "member-failed"),
+  );
 });
 
 test("rejects a user event that exceeds the size limit", async () => {

@@ -33,7 +33,7 @@ async function startCluster(
     ...options,
   });
   remote.on("query:load", (query) => query.respond(`${new TextDecoder().decode(query.payload)}!`));
-  await eventually("one knows two", () => local.members().length === 2);
+  await eventually("the first agent sees the second", () => local.members().length === 2);
   const client = await RpcClient.connect({ address: local.rpcAddress });
   return { local, remote, client };
 }
@@ -70,7 +70,7 @@ test("rejects a running query when the agent stops", async () => {
   const agent = await startEmbeddedAgent();
   const waiting = collectReplies(agent.query("load", "", { timeout: 60_000 }));
   waiting.catch(() => {});
-  await eventually("it is asked", () => agent.stats().serf?.query_time !== "1");
+  await eventually("the query is sent", () => agent.stats().serf?.query_time !== "1");
   await agent.stop();
   const stoppedError = new OperatorError("agent is no longer running: stopped", {
     code: "GOSSIPD_ERR_AGENT_STOPPED",
@@ -135,7 +135,7 @@ test("estimates the RTT between members from their coordinates", async () => {
   const { local, client } = await startCluster();
   expect(local.coordinate("nobody")).toBeUndefined();
   expect(local.rtt("nobody")).toBeUndefined();
-  await eventually("one has measured two", () => local.rtt("two") !== undefined);
+  await eventually("an RTT estimate is available", () => local.rtt("two") !== undefined);
   expect(local.coordinate("two")).toMatchObject({
     vec: expect.any(Array),
     height: expect.any(Number),

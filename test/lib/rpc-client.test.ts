@@ -38,7 +38,7 @@ test("respond() rejects a payload of the wrong type", async () => {
   await client.on("query", (event) => received.push(event));
   const payload = Uint8Array.of();
   fakeAgent.api.emit({ kind: "query", id: 1, ltime: 1, name: "load", payload, expiresIn: 60_000 });
-  await eventually("the query is told", () => received.length > 0);
+  await eventually("the query is delivered", () => received.length > 0);
   await expect(received[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
 });
 
@@ -53,7 +53,7 @@ test("forwards join, tags, events, force-leave and monitor to the agent", async 
   const stop = await client.on("user:deploy", (event: UserEvent) => received.push(event.name));
   await client.userEvent("other", "v1", { coalesce: false });
   await client.userEvent("deploy", "v1", { coalesce: false });
-  await eventually("deploy is told", () => received.length > 0);
+  await eventually("the user event is delivered", () => received.length > 0);
   await stop();
   await stop();
   await client.userEvent("deploy", "v2", { coalesce: false });
@@ -63,7 +63,7 @@ test("forwards join, tags, events, force-leave and monitor to the agent", async 
   await expect(client.join([freshIp()])).rejects.toThrow(/^Failed to join .*refused$/);
   const lines: string[] = [];
   const stopLog = await client.monitor("info", (line) => lines.push(line));
-  await eventually("the log is told", () =>
+  await eventually("a log line is delivered", () =>
     lines.some((line) => line.includes("Gossipd agent starting")),
   );
   await stopLog();
@@ -78,7 +78,7 @@ test("subscribes to an event name that contains a comma", async () => {
   const received: string[] = [];
   await client.on("user:a,b", ({ name }) => received.push(name));
   for (const name of ["a", "b", "a,b"]) await agent.userEvent(name, "", { coalesce: false });
-  await eventually("one is told", () => received.length > 0);
+  await eventually("an event is delivered", () => received.length > 0);
   expect(received).toEqual(["a,b"]);
 });
 

@@ -94,12 +94,12 @@ const contested: AgentEvent = {
 
 const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
   [
-    "two agents with one name",
+    "two agents with the same name",
     [report("a", [moved("1", "2"), moved("2", "1"), moved("1", "2")]), emptyReport],
     { cause: "contested", confidence: "likely" },
   ],
   [
-    "two agents with one name that both answer",
+    "two responsive agents with the same name",
     [report("a", [contested]), report("b", [contested])],
     { cause: "contested", confidence: "certain" },
   ],
@@ -132,7 +132,7 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "moved", confidence: "likely" },
   ],
   [
-    "something else at its address",
+    "another process at the member's address",
     [report("a", [probe({ tcp: "closed" }), suspected("a")]), emptyReport],
     { cause: "stranger" },
   ],
@@ -209,11 +209,11 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
   ],
 ];
 
-test.for(cases)("%s", ([, reports, expected]) => {
+test.for(cases)("diagnoses the cause for %s", ([, reports, expected]) => {
   expect(diagnose(...reports)).toMatchObject(expected);
 });
 
-test("finds no incident without facts or with only two late acks", () => {
+test("finds no incident without events or with only two late acks", () => {
   expect(diagnose(emptyReport)).toBeUndefined();
   const late = [probe({ outcome: "late" }), probe({ outcome: "late" })];
   expect(diagnose(report("a", late), emptyReport)).toBeUndefined();

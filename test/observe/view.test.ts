@@ -39,7 +39,7 @@ test.for([
   ["a tag", [entry("a", { tags: new Map([["role", "db"]]) }), ...threeMembers.slice(1)]],
   ["a missing tag", [entry("a", { tags: new Map() }), ...threeMembers.slice(1)]],
   [
-    "where a key ends",
+    "the boundary between a tag key and its value",
     [entry("a", { tags: new Map([["rolew", "eb"]]) }), ...threeMembers.slice(1)],
   ],
   ["a missing member", threeMembers.slice(1)],

@@ -136,9 +136,9 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
   });
 
   const lossDirections: [string, (from: string, to: string) => boolean][] = [
-    ["both ways", (from, to) => [from, to].includes("a") && [from, to].includes("web")],
-    ["on the way there", (from, to) => from === "a" && to === "web"],
-    ["on the way back", (from, to) => from === "web" && to === "a"],
+    ["in both directions", (from, to) => [from, to].includes("a") && [from, to].includes("web")],
+    ["from the prober to the target", (from, to) => from === "a" && to === "web"],
+    ["from the target to the prober", (from, to) => from === "web" && to === "a"],
   ];
 
   test.for(lossDirections)(

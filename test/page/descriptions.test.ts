@@ -133,7 +133,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   ],
 ];
 
-test.for(cases)("case %# describes the event %o", ([event, expected]) => {
+test.for(cases)("describes the event in case %#: %o", ([event, expected]) => {
   const { summary, cause } = describeAgentEvent(event, "edge");
   expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(expected);
 });

@@ -83,7 +83,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     for (const peer of agents) {
       const last = (): unknown => readServerEntries(peer, name);
       await eventually(
-        `the recipes of ${peer.name} serve ${name}`,
+        `the bundled handlers of ${peer.name} serve ${name}`,
         () => readServerEntries(peer, name).file === ip,
         {
           last,
@@ -142,7 +142,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     await waitForMember(name, "alive", first.ip);
     // Member events are coalesced, so wait for the join to be dispatched before killing the node.
     for (const peer of peers) {
-      await eventually(`${peer.name} tells of ${name}`, () => handlerEvents(peer, name).length > 0);
+      await eventually(`${peer.name} reports ${name}`, () => handlerEvents(peer, name).length > 0);
     }
     first.signal("SIGKILL");
     await first.exited;
@@ -150,7 +150,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       await waitForMember(name, "failed", first.ip);
       for (const peer of peers) {
         const failed = `member-failed ${name} ${first.ip}`;
-        await eventually(`${peer.name} tells that ${name} failed`, () =>
+        await eventually(`${peer.name} reports that ${name} failed`, () =>
           handlerEvents(peer, name).includes(failed),
         );
       }
@@ -191,7 +191,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
         outcome: `shown by all after ${formatSeconds(time)}`,
       });
       for (const peer of peers) {
-        await eventually(`${peer.name} tells where ${name} is`, () =>
+        await eventually(`${peer.name} reports the new address of ${name}`, () =>
           handlerEvents(peer, name).at(-1)?.endsWith(` ${restarted.ip}`),
         );
         expect(handlerEvents(peer, name).map((line) => line.split(" ")[0])).toEqual([
@@ -259,7 +259,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
           handlerEvents(peer, name).filter((line) => line.endsWith(` ${restarted.ip}`));
         const gossipdPeers = peers.filter(({ kind }) => kind === "gossipd");
         for (const peer of gossipdPeers) {
-          await eventually(`${peer.name} tells where ${name} is`, () => arrivals(peer).length > 0);
+          await eventually(
+            `${peer.name} reports the new address of ${name}`,
+            () => arrivals(peer).length > 0,
+          );
         }
         await flushHandlers();
         // If a Serf agent learns of the restart within its coalescing window, it merges the join
@@ -288,7 +291,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
         await waitForMember(name, "alive", original.ip);
         for (const peer of peers) {
           await eventually(
-            `${peer.name} tells of ${name}`,
+            `${peer.name} reports ${name}`,
             () => handlerEvents(peer, name).length > 0,
           );
         }

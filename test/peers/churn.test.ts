@@ -196,7 +196,7 @@ test.skipIf(missingPrograms("serf").length > 0)(
     await restartNodes(true);
 
     await waitForAgreement("all agree in the end");
-    await eventually("every event came where it was due", () => ledger.missing().length === 0, {
+    await eventually("every event was delivered", () => ledger.missing().length === 0, {
       timeout: 90_000,
       interval: 1_000,
       last: () => ({ missing: ledger.missing(), history: history.slice(-60) }),

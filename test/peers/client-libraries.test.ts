@@ -139,7 +139,7 @@ async function runNodeSerf(agent: Agent): Promise<Outcomes> {
     const queries = await openStream((done) => serf.stream({ Type: "query:load" }, done));
     const query = { Name: "load", Payload: "now", RequestAck: true, Timeout: queryTimeoutNanos };
     const replies = await openStream((done) => serf.query(query, done));
-    const { ID } = (await eventually("the question", () => queries.seen[0])) as { ID: number };
+    const { ID } = (await eventually("the query", () => queries.seen[0])) as { ID: number };
     await send("respond", { ID, Payload: "answer" });
     await eventually("the end of the query", () =>
       replies.seen.some((record) => (record as { Type: string }).Type === "done"),
@@ -199,7 +199,7 @@ async function runSerfRpc(agent: Agent): Promise<Outcomes> {
   await send("event", { Name: "deploy", Payload: "v2", Coalesce: false });
   outcomes.event = normalize(await find("the event", ({ Event }) => Event === "user"));
   await send("query", { Name: "load", Payload: "now", Timeout: queryTimeoutNanos });
-  const query = await find("the question", ({ Event }) => Event === "query");
+  const query = await find("the query", ({ Event }) => Event === "query");
   outcomes.question = normalize(query);
   await send("respond", { ID: (query as { ID: number }).ID, Payload: "answer" });
   outcomes.done = normalize(await find("the end of the query", ({ Type }) => Type === "done"));

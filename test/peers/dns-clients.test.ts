@@ -215,7 +215,7 @@ remote-control:
     await agents[0]?.cli(["maint", "web2"]);
     try {
       await eventually(
-        "the agent knows",
+        "the agent sees the change",
         () => resolveAddresses("127.0.0.1:8600") === "10.77.0.11",
       );
       expect(servers.map((server) => resolveAddresses(server))).toEqual(

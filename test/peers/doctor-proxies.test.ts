@@ -95,9 +95,13 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     );
     expect(formatFindings(await diagnoseRunning())).toContain("gossipd tags -set port=PORT");
     await web1.cli(["tags", "-set", `port=${web.port}`]);
-    await eventually("all is well", async () => (await diagnoseRunning()).code === 0, {
-      last: () => lb.output.slice(-500),
-    });
+    await eventually(
+      "doctor reports no problems",
+      async () => (await diagnoseRunning()).code === 0,
+      {
+        last: () => lb.output.slice(-500),
+      },
+    );
   });
 
   test("reports a paused balancer and a stopped proxy", async () => {
@@ -114,7 +118,10 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     } finally {
       await runCli("gossipd", ["lb", "resume", `-rpc-addr=${lb.rpc}`]);
     }
-    await eventually("all is well", async () => (await diagnoseRunning()).code === 0);
+    await eventually(
+      "doctor reports no problems",
+      async () => (await diagnoseRunning()).code === 0,
+    );
     await haproxy.child.stop();
     try {
       const stopped = await diagnoseRunning();

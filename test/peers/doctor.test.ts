@@ -168,7 +168,7 @@ backend cache
 
     test("reports no failures when all services are healthy", async () => {
       const flags = await startServices(() => {});
-      await eventually("HAProxy takes them for up", async () =>
+      await eventually("HAProxy marks the servers as up", async () =>
         (await haproxy.servers()).every(({ up }) => up),
       );
       const result = await runDoctor([...rpcFlags(), ...flags]);
@@ -198,7 +198,7 @@ backend cache
         remedy: "config/node1.yaml",
       },
       {
-        name: "whose directory is missing",
+        name: "whose data directory is missing",
         breakService: (directory: string) => rmSync(`${directory}/data`, { recursive: true }),
         first: /^service: --data-dir .*data: directory does not exist$/,
         remedy: "mkdir -p",

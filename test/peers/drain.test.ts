@@ -221,7 +221,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     };
     let last: string[] = [];
     await eventually(
-      "both let it go",
+      "both balancers have drained the member",
       async () => {
         last = await queryDrainStates();
         return last.join() === "lb1 out,lb2 out";

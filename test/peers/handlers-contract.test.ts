@@ -114,7 +114,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     async function expectBothReceive(event: string, lines: readonly string[]): Promise<void> {
       for (const self of ["s", "g"]) {
         await eventually(
-          `${self} is told ${event}`,
+          `${self} receives ${event}`,
           () => memberLines(self, event).length >= lines.length,
           {
             last: () => readStdin(self, event),
@@ -146,7 +146,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         ["s", "g"],
         ["g", "s"],
       ]) {
-        await eventually(`${self} is told of ${peer}`, () =>
+        await eventually(`${self} receives an event about ${peer}`, () =>
           readStdin(self as string, "member-join").includes(`${peer}\t`),
         );
       }
@@ -185,7 +185,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       for (const [index, self] of ["s", "g"].entries()) {
         const expected = `${before[index]}${stdin}`;
         await eventually(
-          `${self} is told`,
+          `${self} receives the event`,
           () => readStdin(self, "user").length >= expected.length,
         );
         expect(readStdin(self, "user")).toBe(expected);

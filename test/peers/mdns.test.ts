@@ -85,10 +85,12 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
         args: ["-bind=10.77.0.1:7947"],
       },
     );
-    await eventually("those of one cluster meet", () =>
+    await eventually("the members of one cluster discover each other", () =>
       gossipdAgent.output.includes("Join: stock "),
     );
-    await eventually("those of one cluster meet", () => serfAgent.output.includes("Join: ours "));
+    await eventually("the members of one cluster discover each other", () =>
+      serfAgent.output.includes("Join: ours "),
+    );
     expect(gossipdAgent.output).not.toContain("Join: other ");
     expect(otherAgent.output).not.toContain("Join: ours ");
   });

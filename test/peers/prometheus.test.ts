@@ -123,7 +123,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     });
     const inStep = 'gossipd_balancer_in_step{balancer="edge"} == 1';
     await eventually(
-      "the balancer is in step",
+      "the balancer is in sync",
       async () => (await prometheus.query(inStep)).length > 0,
     );
     const scraped = "count by (instance) (scrape_samples_scraped)";
@@ -140,7 +140,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     };
     let remaining: readonly string[] = [];
     await eventually(
-      "all is answered",
+      "every query returns data",
       async () => {
         remaining = await findEmptyQueries();
         return remaining.length === 0;

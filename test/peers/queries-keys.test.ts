@@ -124,8 +124,8 @@ async function runKeyOperation(agent: Agent, ...args: string[]): Promise<CliResu
 }
 
 const compositions: { mixture: string; kinds: AgentKind[] }[] = [
-  { mixture: "two Serf agents and one of ours", kinds: ["gossipd", "serf", "serf"] },
-  { mixture: "one Serf agent and two of ours", kinds: ["serf", "gossipd", "gossipd"] },
+  { mixture: "two Serf agents and one gossipd agent", kinds: ["gossipd", "serf", "serf"] },
+  { mixture: "one Serf agent and two gossipd agents", kinds: ["serf", "gossipd", "gossipd"] },
 ];
 
 describe.skipIf(missingPrograms("serf").length > 0).each(compositions)(

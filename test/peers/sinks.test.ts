@@ -112,7 +112,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
     // Queue depths are sampled every 30 s.
     for (const kind of kinds) {
       await eventually(
-        `${kind} tells of its queues`,
+        `${kind} reports its queue depths`,
         () => server(kind).names.includes("serf.queue.Query|ms"),
         { last: () => server(kind).names },
       );
@@ -137,7 +137,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   });
 
   test.each(kinds)(
-    "%s sends well-formed statsd lines in packets of at most 1,400 bytes long",
+    "%s sends well-formed statsd lines in packets of at most 1,400 bytes",
     (kind) => {
       const { lines, packets } = server(kind);
       const format = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;
@@ -155,7 +155,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
     const line = metricServer.lines.findLast((text) =>
       text.includes("serf.queue.Query:"),
     ) as string;
-    await eventually("it is there as well", () => metricServer.stream.includes(`${line}\n`));
+    await eventually("statsite has received the line", () =>
+      metricServer.stream.includes(`${line}\n`),
+    );
   });
 
   test.each(kinds)("%s dumps its metrics in the go-metrics format on SIGUSR1", async (kind) => {
@@ -235,7 +237,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
       });
       agent.signal("SIGINT");
       expect(await agent.exited).toBe(0);
-      await eventually("all is told", () => text.includes("EventMemberLeave"));
+      await eventually("the leave is logged", () => text.includes("EventMemberLeave"));
       expect(text).toContain(` serf[${agent.pid}]: `);
       const lines = text
         .replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]: /g, ">TIME serf[PID]: ")

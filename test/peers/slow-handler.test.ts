@@ -128,7 +128,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
         return false;
       }
     });
-    await eventually("a run was told of the newcomer", () => lastRun("member-join").has("late"));
+    await eventually("a run has received the new member", () => lastRun("member-join").has("late"));
     expect(slow.output).toMatch(/dropped|merged/i);
   });
 });

@@ -112,7 +112,10 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       writeFileSync(join(directory, "broken"), "");
       const runs = readLines("web.runs").length;
       await web.get("web1")?.cli(["tags", "-set", "port=81"]);
-      await eventually("it was run twice in vain", () => readLines("web.runs").length >= runs + 2);
+      await eventually(
+        "the handler has failed twice",
+        () => readLines("web.runs").length >= runs + 2,
+      );
       await waitForLines("web", line("web1", 2));
       rmSync(join(directory, "broken"));
       await waitForLines("web", line("web1", 2, "port=81,role=web"));

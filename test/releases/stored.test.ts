@@ -62,7 +62,7 @@ agentTest.for(readdirSync(releases))(
       Number(readFixture("snapshot").split(`\n${name}: `).at(-1)?.split("\n")[0]);
     expect(Number(serf.query_time)).toBeGreaterThan(clock("query-clock"));
     expect(Number(serf.event_time)).toBeGreaterThan(clock("event-clock"));
-    await eventually("it looks for the members that it knew", () =>
+    await eventually("the agent contacts the members from its snapshot", () =>
       ["lb", "web2", "web3"].every((name) => agent.output.includes(`known node: ${name}:`)),
     );
     const { stdout: keys } = await runCli("gossipd", ["keys", "-list"], { env });
@@ -71,7 +71,7 @@ agentTest.for(readdirSync(releases))(
     await start([keyring, "-tag=role=web", `-join=${agent.gossip}`], { name: "web3" });
     let servers: readonly Pick<ServerStatus, "desired" | "node">[] = [];
     await eventually(
-      "the operator's word on a member still counts",
+      "the operator override is still applied",
       async () => {
         servers = (await runJson("lb status", env)).balancers[0].pools[0].servers;
         return servers.some(

@@ -290,7 +290,7 @@ test.for([
     open: false,
     error: /^dial tcp 127\.0\.0\.1:\d+: connect: connection refused$/,
   },
-  { failed: "the token", open: true, error: /^Invalid authentication token$/ },
+  { failed: "authentication", open: true, error: /^Invalid authentication token$/ },
 ])(
   "reports a failure of $failed with the same message as Serf's client",
   async ({ open, error }) => {
@@ -324,8 +324,8 @@ test("rejects with the agent's error message and keeps the connection open", asy
 });
 
 test.for([
-  { at: "the handshake", greeting: false },
-  { at: "an answer", greeting: true },
+  { at: "the handshake response", greeting: false },
+  { at: "a response", greeting: true },
 ])("times out if the agent never sends $at", async ({ greeting: answersHandshake }) => {
   const port = await fakeAgent(() => {}, answersHandshake);
   const attempt = connect(port, { timeouts: shortTimeouts }).then((client) => client.members());
@@ -383,29 +383,29 @@ test("closes the connection if the agent stalls in the middle of a record", asyn
 
 test.for([
   {
-    sent: "another's answer",
+    sent: "a response with an unknown sequence number",
     bytes: packValues({ Error: "", Seq: 9 }),
     error: "unexpected sequence number 9",
   },
-  { sent: "no map", bytes: packValues([1]), error: "expected a map" },
+  { sent: "a header that is not a map", bytes: packValues([1]), error: "expected a map" },
   {
-    sent: "an extension",
+    sent: "a MessagePack extension",
     bytes: Buffer.from("d40000", "hex"),
     error: "unsupported MessagePack type",
   },
   {
-    sent: "a length without end",
+    sent: "an oversized length prefix",
     bytes: Buffer.from("dbffffffff", "hex"),
     error: "exceeds the limit",
   },
   {
-    sent: "a body of another kind",
+    sent: "a body of the wrong type",
     bytes: packValues({ Error: "", Seq: 2 }, { Members: 5 }),
     error: "Members: expected a list",
   },
   { sent: "nothing before closing", bytes: undefined, error: "connection closed by the agent" },
   {
-    sent: "an error without its body and goes",
+    sent: "an error without a body and then disconnects",
     bytes: packValues({ Error: "Handshake required", Seq: 2 }),
     error: "Handshake required",
   },

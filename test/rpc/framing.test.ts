@@ -76,13 +76,13 @@ test("throws nothing but FramingError on arbitrary bytes", () => {
 
 test.for([
   ["a string of 4 GiB", "dbffffffff", "exceeds the limit of 1000 bytes"],
-  ["bytes of 64 KiB", "c5ffff", "exceeds the limit of 1000 bytes"],
+  ["a 64 KiB binary value", "c5ffff", "exceeds the limit of 1000 bytes"],
   ["a list of 2^32 values", "ddffffffff", "exceeds the limit of 1000 bytes"],
   ["a map of 600 pairs in 3 bytes", "de0258", "exceeds the limit of 1000 bytes"],
   ["a long list inside a list", "91dd00ffffff", "exceeds the limit of 1000 bytes"],
-  ["seventeen levels", "91".repeat(17), "nested too deeply"],
+  ["17 levels of nesting", "91".repeat(17), "nested too deeply"],
   ["an extension", "d40000", "unsupported MessagePack type 0xd4"],
-  ["a record of msgpackr", "d47240", "unsupported MessagePack type 0xd4"],
+  ["a msgpackr record", "d47240", "unsupported MessagePack type 0xd4"],
   ["a timestamp", "d6ff00000000", "unsupported MessagePack type 0xd6"],
   ["the reserved type", "c1", "unsupported MessagePack type 0xc1"],
 ] as const)("rejects %s from its header alone", ([_label, hex, reason]) => {

@@ -69,7 +69,7 @@ test.for([
   ["a string", "db7fffffff"],
   ["a list", "dd7fffffff"],
   ["a map", "df7fffffff"],
-  ["bytes", "c67fffffff"],
+  ["a binary value", "c67fffffff"],
 ] as const)("rejects %s of 2 GiB as soon as its length is read", async ([_label, hex]) => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();

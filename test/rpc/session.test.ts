@@ -75,15 +75,15 @@ test.for([
 );
 
 test.for([
-  ["a header that is no map", [[1, 2]]],
-  ["a header with a number for a command", [{ Command: 7, Seq: 2 }]],
-  ["a header with a fraction for a Seq", [{ Command: "members", Seq: 1.5 }]],
-  ["a body that is no map", [{ Command: "join", Seq: 2 }, "x"]],
-  ["a number for a name", [{ Command: "event", Seq: 2 }, { Name: 5 }]],
-  ["a list with a number in it", [{ Command: "join", Seq: 2 }, { Existing: ["a", 5] }]],
-  ["a fraction for an integer", [{ Command: "respond", Seq: 2 }, { ID: 0.5 }]],
-  ["a text for a flag", [{ Command: "event", Seq: 2 }, { Coalesce: "yes" }]],
-  ["bytes beyond a byte", [{ Command: "event", Seq: 2 }, { Payload: [1, 256] }]],
+  ["a header that is not a map", [[1, 2]]],
+  ["a header with a numeric Command", [{ Command: 7, Seq: 2 }]],
+  ["a header with a fractional Seq", [{ Command: "members", Seq: 1.5 }]],
+  ["a body that is not a map", [{ Command: "join", Seq: 2 }, "x"]],
+  ["a number in a string field", [{ Command: "event", Seq: 2 }, { Name: 5 }]],
+  ["a number in a string list", [{ Command: "join", Seq: 2 }, { Existing: ["a", 5] }]],
+  ["a fraction in an integer field", [{ Command: "respond", Seq: 2 }, { ID: 0.5 }]],
+  ["a string in a boolean field", [{ Command: "event", Seq: 2 }, { Coalesce: "yes" }]],
+  ["a byte value above 255", [{ Command: "event", Seq: 2 }, { Payload: [1, 256] }]],
 ] as const)("closes the connection without a response on %s", async ([_label, values]) => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();
@@ -303,7 +303,7 @@ test("rejects clients above the connection limit and warns once", async () => {
   ]);
   expect(fixture.server.counters).toMatchObject({ accepted: 2, refused: 3 });
   clients[0]?.destroy();
-  await eventually("there to be room again", async () => {
+  await eventually("a connection slot to become free", async () => {
     const next = await fixture.client();
     const [first] = await next
       .request("handshake", 1, { Version: 1 })

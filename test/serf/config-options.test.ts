@@ -41,6 +41,6 @@ test.for([
   { name: "a_b", valid: false },
   { name: "a b", valid: false },
   { name: "bär", valid: false },
-])("validateNodeName accepts $name: $valid", ({ name, valid }) => {
+])("the node name check for $name returns $valid", ({ name, valid }) => {
   expect(validateNodeName(name) === undefined).toBe(valid);
 });

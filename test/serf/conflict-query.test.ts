@@ -57,10 +57,10 @@ function runVerification(query: QueryMessage, responsive: readonly Address[], in
 }
 
 test.for<{ there: readonly Address[]; answer: string | undefined; where: string }>([
-  { where: "only where it asks from", there: [newAddress], answer: "10.0.0.2:7946" },
-  { where: "only where it is held", there: [oldAddress], answer: undefined },
-  { where: "at both", there: [oldAddress, newAddress], answer: undefined },
-  { where: "nowhere", there: [], answer: undefined },
+  { where: "only at its new address", there: [newAddress], answer: "10.0.0.2:7946" },
+  { where: "only at its recorded address", there: [oldAddress], answer: undefined },
+  { where: "at both addresses", there: [oldAddress, newAddress], answer: undefined },
+  { where: "at neither address", there: [], answer: undefined },
 ])("a claimant that responds $where is resolved to $answer", ({ there, answer }) => {
   expect(runVerification(conflictQuery(), there)).toEqual({
     asked: 2,
@@ -70,10 +70,10 @@ test.for<{ there: readonly Address[]; answer: string | undefined; where: string 
 });
 
 test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
-  { why: "of another member", query: conflictQuery({ sourceNode: "other" }) },
+  { why: "sent by another member", query: conflictQuery({ sourceNode: "other" }) },
   { why: "about an unknown member", query: conflictQuery({ payload: text("x"), sourceNode: "x" }) },
-  { why: "from where we hold the member", query: conflictQuery(oldAddress) },
-  { why: "if we do not inquire", query: conflictQuery(), inquires: false },
+  { why: "sent from the member's recorded address", query: conflictQuery(oldAddress) },
+  { why: "if address verification is disabled", query: conflictQuery(), inquires: false },
 ])("skips verification for a conflict query $why", ({ query, inquires = true }) => {
   expect(runVerification(query, [newAddress], inquires)).toEqual({
     asked: 0,

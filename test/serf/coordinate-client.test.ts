@@ -65,22 +65,22 @@ describe("invalid observations", () => {
   const withComponent = (component: number): number[] => [0, 0, component, 0, 0, 0, 0, 0];
 
   test.for<{ what: string; other: Coordinate }>([
-    { what: "no dimension", other: remoteCoordinate({ vec: [] }) },
-    { what: "a dimension less", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0] }) },
-    { what: "a dimension more", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0, 0, 0] }) },
+    { what: "no dimensions", other: remoteCoordinate({ vec: [] }) },
+    { what: "too few dimensions", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0] }) },
+    { what: "too many dimensions", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0, 0, 0] }) },
     { what: "NaN in the vector", other: remoteCoordinate({ vec: withComponent(Number.NaN) }) },
     {
       what: "infinity in the vector",
       other: remoteCoordinate({ vec: withComponent(Number.NEGATIVE_INFINITY) }),
     },
-    { what: "an absurd distance", other: remoteCoordinate({ vec: withComponent(1e9) }) },
+    { what: "an out-of-range distance", other: remoteCoordinate({ vec: withComponent(1e9) }) },
     { what: "a NaN height", other: remoteCoordinate({ height: Number.NaN }) },
     { what: "a negative height", other: remoteCoordinate({ height: -1 }) },
     { what: "a NaN error", other: remoteCoordinate({ error: Number.NaN }) },
     { what: "a negative error", other: remoteCoordinate({ error: -1 }) },
     { what: "an infinite error", other: remoteCoordinate({ error: Number.POSITIVE_INFINITY }) },
     { what: "a NaN adjustment", other: remoteCoordinate({ adjustment: Number.NaN }) },
-    { what: "an absurd adjustment", other: remoteCoordinate({ adjustment: -1e9 }) },
+    { what: "an out-of-range adjustment", other: remoteCoordinate({ adjustment: -1e9 }) },
   ])("rejects a coordinate with $what", ({ other }) => {
     const client = warmedUpClient();
     const before = client.coordinate;

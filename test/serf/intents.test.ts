@@ -23,7 +23,7 @@ test("removes an intent when it is taken", () => {
 test.for([
   { age: timeout, kept: true },
   { age: timeout + 1, kept: false },
-])("an intent that is $age ms old is still buffered: $kept", ({ age, kept }) => {
+])("the buffer lookup for an intent that is $age ms old returns $kept", ({ age, kept }) => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "leave", ltime: 1 });
   expect(intents.take(age, "a") !== undefined).toBe(kept);

@@ -249,8 +249,8 @@ describe("key responses", () => {
 
   test.for([
     { what: "empty", payload: "", message: "Failed to decode key query response" },
-    { what: "cut off", payload: "0884a44b6579", message: "Failed to decode key query response" },
-    { what: "of another type", payload: "06c0", message: "Invalid key query response type" },
+    { what: "truncated", payload: "0884a44b6579", message: "Failed to decode key query response" },
+    { what: "of the wrong type", payload: "06c0", message: "Invalid key query response type" },
   ])("counts a response that is $what as a failure", ({ payload, message }) => {
     const report = reportForResponse(Uint8Array.from(Buffer.from(payload, "hex")));
     expect(report.messages.get("peer")).toBe(message);

@@ -142,8 +142,8 @@ describe("handleListKeys", () => {
   });
 
   test.for([
-    { what: "more keys than it begins with", count: 60, size: 16 },
-    { what: "fewer keys, of which Serf 0.9.4 dies", count: 30, size: 32 },
+    { what: "more keys than the initial estimate", count: 60, size: 16 },
+    { what: "fewer keys than the initial estimate, which crashes Serf 0.9.4", count: 30, size: 32 },
   ])("truncates the list to fit and says so, given $what", ({ count, size }) => {
     const ring = Array.from({ length: count }, (_, index) => createKey(index, size));
     const { parts, log } = setupKeyring(ring);

@@ -252,7 +252,7 @@ test.for([
   { status: "left", after: hours(24) + 1, kept: false },
   { status: "alive", after: hours(24) + 1, kept: true },
   { status: "leaving", after: hours(24) + 1, kept: true },
-] as const)("after $after ms, reap keeps a member that is $status: $kept", (row) => {
+] as const)("reaping a member that has been $status for $after ms yields kept=$kept", (row) => {
   const fixture = new Fixture();
   fixture.setupMember(row.status);
   fixture.membership.reap(row.after);

@@ -131,9 +131,9 @@ test("refutes a leave intent at the status time that peers reported for the loca
 });
 
 test.for([
-  { what: "later than we said anything", snapshot: undefined, contradicted: 1 },
-  { what: "in a life that the snapshot knows of", snapshot: 5, contradicted: 0 },
-  { what: "later than the snapshot knows of", snapshot: 4, contradicted: 1 },
+  { what: "later than its last intent", snapshot: undefined, contradicted: 1 },
+  { what: "covered by the snapshot", snapshot: 5, contradicted: 0 },
+  { what: "later than the snapshot", snapshot: 4, contradicted: 1 },
 ])(
   "decides whether to refute a status time of the local node that is $what",
   ({ snapshot, contradicted }) => {
@@ -178,15 +178,14 @@ test("delivers past user events from a push/pull that a peer initiated", () => {
   expect(local.node.events).toMatchObject([{ kind: "user", name: "old" }]);
 });
 
-test.for([{ what: "another message", message: { kind: "join", ltime: 1, node: "x" } as const }])(
-  "rejects remote state that is $what",
-  ({ message }) => {
-    const local = new SerfHarness();
-    local.pushPull(message);
-    expect(local.node.log.messagesAt("error")).toEqual(["unexpected message type in remote state"]);
-    expect(local.serf.stats().memberTime).toBe(1);
-  },
-);
+test.for([
+  { what: "a message of the wrong type", message: { kind: "join", ltime: 1, node: "x" } as const },
+])("rejects remote state that is $what", ({ message }) => {
+  const local = new SerfHarness();
+  local.pushPull(message);
+  expect(local.node.log.messagesAt("error")).toEqual(["unexpected message type in remote state"]);
+  expect(local.serf.stats().memberTime).toBe(1);
+});
 
 test("delivers past events from a peer's push/pull even during a local join without replay", () => {
   const local = new SerfHarness();

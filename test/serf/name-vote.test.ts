@@ -26,7 +26,7 @@ describe("name conflict vote", () => {
     { younger: false, ours: 2, theirs: 2, other: 1, verdict: "tie" },
     { younger: false, ours: 2, theirs: 3, other: 0, verdict: "stop" },
   ])(
-    "with $ours votes for us, $theirs against, $other unknown and newcomer=$younger, decides $verdict",
+    "decides $verdict with $ours votes for the local node, $theirs against and $other unknown (newcomer: $younger)",
     (row) => {
       const responses = row.ours + row.theirs + row.other;
       expect(

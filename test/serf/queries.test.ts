@@ -83,26 +83,38 @@ describe("queries in a cluster", () => {
   });
 
   test.for<{ what: string; parts: Partial<QueryParams>; acks: string[] }>([
-    { what: "named members", parts: { filterNodes: ["a", "c", "nobody"] }, acks: ["a", "c"] },
-    { what: "a tag", parts: { filterTags: new Map([["role", "b"]]) }, acks: ["a", "b", "c"] },
-    { what: "a tag's end", parts: { filterTags: new Map([["role", "-b$"]]) }, acks: ["b"] },
     {
-      what: "a tag that is unset",
+      what: "a list of node names",
+      parts: { filterNodes: ["a", "c", "nobody"] },
+      acks: ["a", "c"],
+    },
+    {
+      what: "a tag pattern",
+      parts: { filterTags: new Map([["role", "b"]]) },
+      acks: ["a", "b", "c"],
+    },
+    {
+      what: "an anchored tag pattern",
+      parts: { filterTags: new Map([["role", "-b$"]]) },
+      acks: ["b"],
+    },
+    {
+      what: "a pattern for an unset tag",
       parts: { filterTags: new Map([["dc", "^$"]]) },
       acks: threeNames,
     },
     {
-      what: "names and tags together",
+      what: "both node names and tags",
       parts: { filterNodes: ["a", "b"], filterTags: new Map([["role", "[bc]$"]]) },
       acks: ["b"],
     },
     {
-      what: "an expression that is none",
+      what: "an invalid regular expression",
       parts: { filterTags: new Map([["role", "("]]) },
       acks: [],
     },
   ])(
-    "gets responses only from members that match a filter by $what",
+    "gets responses only from matching members when filtering by $what",
     ({ parts: overrides, acks }) => {
       const { cluster, nodes, first } = startCluster();
       const results = startRecordedQuery(cluster, first, overrides);
@@ -244,9 +256,9 @@ describe("query responses", () => {
   });
 
   test.for<{ what: string; change: (reply: QueryResponse) => Partial<QueryResponse> }>([
-    { what: "of another time", change: ({ ltime }) => ({ ltime: ltime + 1 }) },
-    { what: "with another id", change: ({ id }) => ({ id: id ^ 1 }) },
-    { what: "to nothing we asked", change: () => ({ ltime: 77, id: 88 }) },
+    { what: "with a different Lamport time", change: ({ ltime }) => ({ ltime: ltime + 1 }) },
+    { what: "with a different ID", change: ({ id }) => ({ id: id ^ 1 }) },
+    { what: "to an unknown query", change: () => ({ ltime: 77, id: 88 }) },
   ])("drops a response $what", ({ change }) => {
     const { lone: local, asked: results, reply } = startQuery();
     local.receiveSerf({ ...reply, ...change(reply) });

@@ -34,9 +34,12 @@ test.for<{ filters: QueryFilter[]; matched: boolean }>([
     ],
     matched: false,
   },
-])("filters $filters match a member with role web-frontend: $matched", ({ filters, matched }) => {
-  expect(match(filters.map(encodeQueryFilter))).toEqual({ matched, warned: [] });
-});
+])(
+  "matching the filters $filters against a member with role web-frontend returns $matched",
+  ({ filters, matched }) => {
+    expect(match(filters.map(encodeQueryFilter))).toEqual({ matched, warned: [] });
+  },
+);
 
 test("does not match an invalid expression and logs a warning", () => {
   expect(match([encodeQueryFilter({ kind: "tag", tag: "role", expr: "(" })])).toEqual({
@@ -48,7 +51,7 @@ test("does not match an invalid expression and logs a warning", () => {
 test.for([
   { what: "an empty filter", hex: "" },
   { what: "a filter of an unknown type", hex: "0590" },
-  { what: "a filter that breaks off", hex: "0092a573656c66" },
+  { what: "a truncated filter", hex: "0092a573656c66" },
 ])("does not match $what", ({ hex }) => {
   expect(match([Buffer.from(hex, "hex")]).matched).toBe(false);
 });

@@ -163,7 +163,7 @@ test.for([
   { bytes: 0, fine: false },
   { bytes: 1_405, fine: true },
   { bytes: 1_406, fine: false },
-])("checkPacket with $bytes bytes passes: $fine", ({ bytes, fine }) => {
+])("checkPacket on a packet of $bytes bytes yields valid=$fine", ({ bytes, fine }) => {
   const send = (): void => checkPacket("a", new Uint8Array(bytes));
   if (fine) expect(send).not.toThrow();
   else expect(send).toThrow(Violation);
@@ -228,7 +228,7 @@ test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved
   { kinds: ["member-join", "member-leave"], last: "member-join", fine: true },
   { kinds: ["member-join", "member-leave"], last: "member-reap", fine: true },
   { kinds: ["member-join", "member-failed", "member-reap"], last: "member-failed", fine: false },
-])("sequenceCheck accepts $last after $kinds: $fine", ({ kinds, last, fine, moved }) => {
+])("sequenceCheck on $last after $kinds yields valid=$fine", ({ kinds, last, fine, moved }) => {
   const check = sequenceCheck("a");
   for (const kind of kinds) check({ kind, members: [member()] });
   const deliver = (): void => check({ kind: last, members: [member(moved ? address2 : address1)] });

@@ -13,21 +13,21 @@ interface Row extends Omit<IsolationScenario, "seed"> {
 
 const scenarios: readonly Row[] = [
   // The in-flight probe fails after the host reconnects.
-  { title: "a server, 0.5 s", isolated: "server", profile: "local", duration: 500 },
+  { title: "a server for 0.5 s", isolated: "server", profile: "local", duration: 500 },
   // A push/pull that started during the isolation connects after the host reconnects.
-  { title: "a server, 7 s", isolated: "server", profile: "local", duration: seconds(7) },
+  { title: "a server for 7 s", isolated: "server", profile: "local", duration: seconds(7) },
   // The isolated member has declared some or all of its peers dead.
-  { title: "a server, 22 s", isolated: "server", profile: "lan", duration: seconds(22) },
-  { title: "the balancer, 45 s", isolated: "balancer", profile: "local", duration: seconds(45) },
+  { title: "a server for 22 s", isolated: "server", profile: "lan", duration: seconds(22) },
+  { title: "the balancer for 45 s", isolated: "balancer", profile: "local", duration: seconds(45) },
   {
-    title: "a server, 7 s, while another one dies",
+    title: "a server for 7 s while another one crashes",
     isolated: "server",
     profile: "local",
     duration: seconds(7),
     crash: true,
   },
   {
-    title: "the balancer, 45 s, while a server dies",
+    title: "the balancer for 45 s while a server crashes",
     isolated: "balancer",
     profile: "lan",
     duration: seconds(45),
@@ -36,7 +36,7 @@ const scenarios: readonly Row[] = [
   },
   // The balancer has cached failed service probes.
   {
-    title: "the balancer, 30 s, with links that return one at a time",
+    title: "the balancer for 30 s with links that recover one at a time",
     runs: 12,
     isolated: "balancer",
     profile: "local",

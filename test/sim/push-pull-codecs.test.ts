@@ -93,7 +93,7 @@ describe("nodes that share a roster behave identically with the roster's and the
       { name: "failures and a leave", disturb: failAndLeave },
       { name: "a join storm", disturb: joinStorm },
       { name: "an isolation", disturb: isolate },
-    ])("$name", ({ disturb }) => {
+    ])("produces the same trace for $name", ({ disturb }) => {
       const config = { compression, isolation: true };
       const withRosterCodecs = digestOf(disturb, config);
       useDefaultCodecs();

@@ -88,7 +88,7 @@ describe("TCP and HTTP checks", () => {
     { given: 302, isWell: true },
     { given: 404, isWell: false },
     { given: 503, isWell: false },
-  ])("treats HTTP status $given as passing: $isWell", async ({ given, isWell }) => {
+  ])("an HTTP check with status $given yields passing=$isWell", async ({ given, isWell }) => {
     status = given;
     const failure = isWell ? undefined : `GET ${url()}: status ${given}`;
     expect(await runCheck({ kind: "http", target: url() })).toBe(failure);

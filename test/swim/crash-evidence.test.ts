@@ -2,10 +2,20 @@ import { expect, test } from "vitest";
 import { isCrashConfirmed } from "../../src/swim/suspicion.js";
 
 test.for([
-  { what: "two others accuse it, and two rounds were in vain", rounds: 2, accusers: 2, dead: true },
-  { what: "only one round was in vain", rounds: 1, accusers: 2, dead: false },
-  { what: "only one other accuses it", rounds: 9, accusers: 1, dead: false },
-  { what: "nobody else accuses it, however long we look", rounds: 99, accusers: 0, dead: false },
+  {
+    what: "two other members accuse the suspect and two rounds failed",
+    rounds: 2,
+    accusers: 2,
+    dead: true,
+  },
+  { what: "only one round failed", rounds: 1, accusers: 2, dead: false },
+  { what: "only one other member accuses the suspect", rounds: 9, accusers: 1, dead: false },
+  {
+    what: "no other member accuses the suspect, even after 99 rounds",
+    rounds: 99,
+    accusers: 0,
+    dead: false,
+  },
 ])("isCrashConfirmed returns $dead in a ten-node cluster if $what", (row) => {
   const { accusers, dead, rounds } = row;
   expect(isCrashConfirmed({ accusers, rounds }, { expected: 2, available: 8 })).toBe(dead);

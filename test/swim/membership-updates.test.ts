@@ -112,15 +112,18 @@ describe("alive messages", () => {
   test.for([
     { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
     { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
-  ])("handles an old incarnation $gone ms after the member departed: $view", ({ gone, view }) => {
-    const bench = SwimHarness.started();
-    for (const name of ["m2", "m3"]) {
-      bench.receive(from, makeAliveMessage(name, { incarnation: 8 }), dead(name, "m2", 8));
-    }
-    bench.run(gone);
-    bench.receive(from, makeAliveMessage("m2"), makeAliveMessage("m3"));
-    expect(bench.view()).toMatchObject(view);
-  });
+  ])(
+    "has the view $view after an old incarnation arrives $gone ms after the members departed",
+    ({ gone, view }) => {
+      const bench = SwimHarness.started();
+      for (const name of ["m2", "m3"]) {
+        bench.receive(from, makeAliveMessage(name, { incarnation: 8 }), dead(name, "m2", 8));
+      }
+      bench.run(gone);
+      bench.receive(from, makeAliveMessage("m2"), makeAliveMessage("m3"));
+      expect(bench.view()).toMatchObject(view);
+    },
+  );
 
   test("moves a left member to a new address immediately, at any incarnation", () => {
     const bench = SwimHarness.started();

@@ -160,9 +160,13 @@ describe("probe observations", () => {
 
   const connections: [string, ProbeReport["tcp"], (bench: SwimHarness, stream: number) => void][] =
     [
-      ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.handleConnect(stream)],
       [
-        "stands and is reset",
+        "connects but gets no response",
+        "silent",
+        ({ swim }, stream) => swim.streams.handleConnect(stream),
+      ],
+      [
+        "connects and is reset",
         "closed",
         ({ now, swim }, stream) => {
           swim.streams.handleConnect(stream);
@@ -170,7 +174,7 @@ describe("probe observations", () => {
         },
       ],
       [
-        "stands and is ended, as by another member",
+        "connects and is closed by the peer",
         "closed",
         ({ now, swim }, stream) => {
           swim.streams.handleConnect(stream);
@@ -184,11 +188,11 @@ describe("probe observations", () => {
           swim.streams.handleClose(now, stream, "connection refused", true),
       ],
       [
-        "finds no way",
+        "has no route to the host",
         "unreachable",
         ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
       ],
-      ["does not come to be", "unreachable", () => {}],
+      ["never connects", "unreachable", () => {}],
     ];
 
   test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, simulate]) => {

@@ -110,18 +110,18 @@ describe("judgeAlive for an expired member", () => {
 
 describe("judgeAlive for the local node", () => {
   test.for<{ change: Partial<AliveMessage>; verdict: string; why: string }>([
-    { why: "an old one", change: { incarnation: 4, meta: text("x") }, verdict: "ignore" },
-    { why: "our own", change: { incarnation: 5 }, verdict: "ignore" },
-    { why: "other meta", change: { incarnation: 5, meta: text("x") }, verdict: "refute" },
-    { why: "no meta", change: { incarnation: 5, meta: undefined }, verdict: "refute" },
+    { why: "older incarnation", change: { incarnation: 4, meta: text("x") }, verdict: "ignore" },
+    { why: "identical to the local state", change: { incarnation: 5 }, verdict: "ignore" },
+    { why: "different metadata", change: { incarnation: 5, meta: text("x") }, verdict: "refute" },
+    { why: "missing metadata", change: { incarnation: 5, meta: undefined }, verdict: "refute" },
     {
-      why: "other versions",
+      why: "different versions",
       change: { incarnation: 5, versions: Uint8Array.of(1, 5, 2, 2, 5, 4) },
       verdict: "refute",
     },
-    { why: "a newer one", change: { incarnation: 6 }, verdict: "refute" },
+    { why: "newer incarnation", change: { incarnation: 6 }, verdict: "refute" },
     {
-      why: "another address",
+      why: "different address",
       change: { incarnation: 6, ip: Uint8Array.of(10, 0, 0, 6) },
       verdict: "rival",
     },
@@ -141,11 +141,11 @@ describe("judgeAlive for the local node", () => {
 });
 
 test.for<{ change: Partial<AliveMessage>; sound: boolean; why: string }>([
-  { why: "a stock agent's", change: {}, sound: true },
-  { why: "one of a 16-byte address", change: { ip: new Uint8Array(16) }, sound: true },
-  { why: "one without versions", change: { versions: noBytes }, sound: false },
+  { why: "message from a Serf agent", change: {}, sound: true },
+  { why: "16-byte address", change: { ip: new Uint8Array(16) }, sound: true },
+  { why: "no versions", change: { versions: noBytes }, sound: false },
   {
-    why: "one with five versions",
+    why: "five version bytes",
     change: { versions: Uint8Array.of(1, 5, 2, 2, 5) },
     sound: false,
   },
@@ -153,11 +153,11 @@ test.for<{ change: Partial<AliveMessage>; sound: boolean; why: string }>([
   { why: "PMax 0", change: { versions: Uint8Array.of(1, 0, 2, 2, 5, 5) }, sound: false },
   { why: "PMin above PMax", change: { versions: Uint8Array.of(3, 2, 2, 2, 5, 5) }, sound: false },
   { why: "no address", change: { ip: noBytes }, sound: false },
-  { why: "an address of 5 bytes", change: { ip: new Uint8Array(5) }, sound: false },
+  { why: "5-byte address", change: { ip: new Uint8Array(5) }, sound: false },
   { why: "no name", change: { node: "" }, sound: false },
-  { why: "a meta of 512 bytes", change: { meta: new Uint8Array(512) }, sound: true },
-  { why: "more than a packet carries", change: { meta: new Uint8Array(1_300) }, sound: false },
-  { why: "a name that no packet carries", change: { node: "n".repeat(2_000) }, sound: false },
+  { why: "512 bytes of metadata", change: { meta: new Uint8Array(512) }, sound: true },
+  { why: "metadata larger than a packet", change: { meta: new Uint8Array(1_300) }, sound: false },
+  { why: "name larger than a packet", change: { node: "n".repeat(2_000) }, sound: false },
 ])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
   expect(isValidAliveMessage({ ...alive, ...change })).toBe(sound);
 });

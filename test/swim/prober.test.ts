@@ -154,10 +154,10 @@ describe("ping timeout", () => {
 
 describe("local health", () => {
   test.for([
-    { others: 1, nacks: 0, health: 1, why: "failed to send mDNS query" },
-    { others: 6, nacks: 0, health: 3, why: "not even the helpers answered" },
-    { others: 6, nacks: 2, health: 1, why: "one of three helpers did not answer" },
-    { others: 6, nacks: 3, health: 0, why: "all helpers answered that they could not either" },
+    { others: 1, nacks: 0, health: 1, why: "there are no relays" },
+    { others: 6, nacks: 0, health: 3, why: "no relay sends a nack" },
+    { others: 6, nacks: 2, health: 1, why: "one of three relays sends no nack" },
+    { others: 6, nacks: 3, health: 0, why: "all relays send a nack" },
   ])(
     "has health score $health after a failed probe when $why",
     ({ others: peerCount, nacks, health }) => {

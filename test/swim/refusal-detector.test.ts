@@ -256,9 +256,9 @@ describe("receiving a suspect message", () => {
   });
 
   test.for([
-    { what: "is silent", world: { refusing: new Set<string>(), answering: healthy } },
+    { what: "does not respond", world: { refusing: new Set<string>(), answering: healthy } },
     {
-      what: "refuses and answers pings",
+      what: "refuses TCP but acks pings",
       world: { refusing: new Set(["m2"]), answering: new Set(memberRange(2, 10)) },
     },
   ])("does not confirm a suspect that $what", ({ world: peers }) => {

@@ -14,9 +14,9 @@ const utf16 = Buffer.from(text, "utf16le");
 describe("decodeFileText", () => {
   test.for([
     { saved: "UTF-8", bytes: Buffer.from(text) },
-    { saved: "UTF-8 with a mark", bytes: Buffer.from(`\ufeff${text}`) },
-    { saved: "UTF-16LE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
-    { saved: "UTF-16BE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le").swap16() },
+    { saved: "UTF-8 with a BOM", bytes: Buffer.from(`\ufeff${text}`) },
+    { saved: "UTF-16LE with a BOM", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
+    { saved: "UTF-16BE with a BOM", bytes: Buffer.from(`\ufeff${text}`, "utf16le").swap16() },
   ])("decodes a file saved as $saved", ({ bytes }) => {
     expect(decodeFileText(bytes)).toBe(text);
   });
@@ -28,16 +28,16 @@ describe("decodeFileText", () => {
       says: /^line 3 is not valid UTF-8 \(possibly Windows-1252 or Latin-1\); save the file as UTF-8$/,
     },
     {
-      saved: "UTF-16LE without a mark",
+      saved: "UTF-16LE without a BOM",
       bytes: utf16,
       says: /UTF-16 without a .* save it as UTF-8/,
     },
     {
-      saved: "UTF-16BE without a mark",
+      saved: "UTF-16BE without a BOM",
       bytes: Buffer.from(utf16).swap16(),
       says: /UTF-16 without a byte-order mark/,
     },
-    { saved: "a program", bytes: Buffer.from("\x7fELF\0\0\0"), says: /contains NUL bytes/ },
+    { saved: "a binary file", bytes: Buffer.from("\x7fELF\0\0\0"), says: /contains NUL bytes/ },
     {
       saved: "UTF-16 that ends in the middle of a character",
       bytes: Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1),

@@ -86,7 +86,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
       await fleet.join();
       const joinedAt = performance.now();
       await timeUntil(
-        "all have had a request",
+        "every new member has received a request",
         () => fleet.names.every((name) => load.responseCount(name) > 0),
         { interval: 5, last: () => fleet.names.filter((name) => load.responseCount(name) === 0) },
       );
@@ -127,7 +127,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
     try {
       fleet.flap(flapPeriod);
       await timeUntil(
-        "each has been held out, and the time is over",
+        "every flapping member was suppressed and the test period has ended",
         () => {
           const { balancers } = JSON.parse(readFileSync(testbed.statusFile, "utf8")) as Status;
           for (const { node, until } of balancers[0]?.damped ?? []) {

@@ -93,7 +93,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
       await load.waitForRequests(100);
       for (const { agent } of frozen) agent.freeze();
       const startedAt = performance.now();
-      await timeUntil("two seconds are over", async () => {
+      await timeUntil("two seconds have passed", async () => {
         const served = await testbed.liveServers();
         minReady = Math.min(minReady, served.filter((text) => !text.includes(" ")).length);
         return performance.now() - startedAt > 2_000;

@@ -210,11 +210,11 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
     test.for([
       { fault: "hangs", line: "sleep 60", error: "and was killed" },
       {
-        fault: "refuses",
+        fault: "fails",
         line: "echo '[emerg] not today' >&2; exit 1",
         error: "[emerg] not today",
       },
-      { fault: "is broken", line: "kill -9 $$", error: "was killed by SIGKILL" },
+      { fault: "crashes", line: "kill -9 $$", error: "was killed by SIGKILL" },
     ])(
       "keeps the last good pool while config validation $fault",
       async ({ fault: kind, line, error: expectedError }) => {
@@ -259,7 +259,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       const server = /\n {2}server .*/.exec(text)?.[0] ?? "";
       writeFileSync(file, `# by hand\r\n${text.replace(server, "")}\t# \u00fc`);
       await timeUntil(
-        "it is repaired",
+        "the managed block is restored",
         () => readFileSync(file, "utf8") === `# by hand\r\n${text}\t# \u00fc`,
         {
           last: () => readFileSync(file, "utf8"),

@@ -174,7 +174,7 @@ function editConfig(haproxy: Haproxy, change: (text: string) => string): void {
 
 const faults: readonly ConfigFault[] = [
   {
-    title: "lines of others that the checker refuses",
+    title: "invalid unmanaged lines",
     damage: (haproxy) =>
       editConfig(haproxy, (text) =>
         text.replace("\nbackend web\n", "\nbackend web\n    garbage\n"),
@@ -183,7 +183,7 @@ const faults: readonly ConfigFault[] = [
     repair: (haproxy) => editConfig(haproxy, (text) => text.replace("    garbage\n", "")),
   },
   {
-    title: "a bind line on a port that another process has",
+    title: "a bind directive for a port that is in use",
     damage: (haproxy, usedAddress) =>
       editConfig(haproxy, (text) =>
         text.replace("frontend users\n", `frontend users\n    bind ${usedAddress}\n`),
@@ -196,7 +196,7 @@ const faults: readonly ConfigFault[] = [
       ),
   },
   {
-    title: "a bind line unasked",
+    title: "a new bind directive without allow_bind_changes",
     damage: (haproxy) =>
       editConfig(haproxy, (text) =>
         text.replace("frontend users\n", `frontend users\n    bind ${haproxy.layout.ip}:1\n`),
@@ -206,7 +206,7 @@ const faults: readonly ConfigFault[] = [
       editConfig(haproxy, (text) => text.replace(`    bind ${haproxy.layout.ip}:1\n`, "")),
   },
   {
-    title: "more connections than file descriptors",
+    title: "a maxconn above the file descriptor limit",
     damage: (haproxy) =>
       editConfig(haproxy, (text) => text.replace("maxconn 2000", "maxconn 600000")),
     expectedError: /file descriptors/,
@@ -214,7 +214,7 @@ const faults: readonly ConfigFault[] = [
       editConfig(haproxy, (text) => text.replace("maxconn 600000", "maxconn 2000")),
   },
   {
-    title: "no markers",
+    title: "missing markers",
     damage: (haproxy) =>
       editConfig(haproxy, (text) => text.replace("# gossipd begin web", "# gone")),
     expectedError: /gossipd begin/,
@@ -224,7 +224,7 @@ const faults: readonly ConfigFault[] = [
 ];
 
 testWithHaproxy.for(faults)(
-  "$title: reports the error, still removes servers, loses no requests and recovers once fixed",
+  "given $title, reports the error, still removes servers, loses no requests and recovers once fixed",
   async ({ damage, expectedError, repair, balancer: balancerConfig = {} }) => {
     const [web1, web2, web3] = [
       await startWebServer("web1", 151),
@@ -283,7 +283,7 @@ testWithHaproxy("removes a dead server while config validation hangs", async () 
   editConfig(haproxy, (text) =>
     text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
   );
-  await timeUntil("the checker hangs", () => existsSync(gate));
+  await timeUntil("config validation hangs", () => existsSync(gate));
   await web2.child.kill();
   const startedAt = performance.now();
   balancer.setServer(web2, { status: "failed" });
@@ -317,7 +317,7 @@ testWithHaproxy(
     const badLine = `    stats socket ${haproxy.layout.directory}/none/stats.sock\n`;
     await expectNoLossDuring(haproxy, async (load) => {
       editConfig(haproxy, (text) => text.replace("global\n", `global\n${badLine}`));
-      await timeUntil("it failed", () => balancer.status.counters.reloadFailures > 0);
+      await timeUntil("a reload has failed", () => balancer.status.counters.reloadFailures > 0);
       await load.waitForRequests(50);
       expect(balancer.status.ok).toBe(false);
       print(`reason: ${balancer.status.reason}`);
@@ -378,7 +378,7 @@ testWithHaproxy(
         isDead = true;
       });
       await timeUntil(
-        "it is dead, or done",
+        "the process was killed or has finished",
         async () => isDead || /boundary \d+ edge: confirm/.test(first.combinedOutput),
       );
       checkpoints = Math.max(
@@ -474,7 +474,7 @@ testWithHaproxy(
 
 testWithHaproxy.for([
   {
-    title: "restarted with an old file by an operator",
+    title: "restarts the proxy with an old config",
     act: async (haproxy: Haproxy, old: string) => {
       await haproxy.child.stop(3_000);
       writeFileSync(haproxy.layout.config, old);
@@ -482,20 +482,20 @@ testWithHaproxy.for([
     },
   },
   {
-    title: "reloaded by an operator",
+    title: "reloads the proxy",
     act: async (haproxy: Haproxy) => {
       process.kill(haproxy.child.pid, "SIGUSR2");
       await timeUntil("reloaded", async () => (await haproxy.master()).reloads > 0);
     },
   },
   {
-    title: "told to take a server out by an operator",
+    title: "puts a server into maintenance",
     act: async (haproxy: Haproxy) => {
       const [server] = (await haproxy.servers()).filter(({ state }) => state === "ready");
       await haproxy.command(`set server web/${server?.name} state maint`);
     },
   },
-])("detects and corrects drift when the proxy is $title", async ({ act }) => {
+])("detects and corrects drift when an operator $title", async ({ act }) => {
   const [web1, web2] = [await startWebServer("web1", 211), await startWebServer("web2", 212)];
   const haproxy = await startHaproxy();
   const old = readFileSync(haproxy.layout.config, "utf8");
@@ -533,7 +533,7 @@ testWithHaproxy("reports a missing socket and recovers automatically", async () 
   balancer.publish();
   await balancer.waitForFailure(/./);
   print(`reason: ${balancer.status.reason}`);
-  await timeUntil("the file is right", () =>
+  await timeUntil("the file is up to date", () =>
     readFileSync(haproxy.layout.config, "utf8").includes(web2.address),
   );
   await haproxy.run();

@@ -43,7 +43,7 @@ const reloadExternally = async ({ masterSocket }: HaproxyLayout, worker: number)
  */
 async function waitPastConfigMtime({ config }: HaproxyLayout): Promise<void> {
   const next = (Math.floor(statSync(config).mtimeMs / 1_000) + 1) * 1_000;
-  await eventually("the second of the file is over", () => Date.now() > next);
+  await eventually("the clock has passed the file's modification second", () => Date.now() > next);
 }
 
 testWithHaproxy("detects a manual reload and plans no changes", async () => {
@@ -269,7 +269,7 @@ testWithHaproxy(
     );
     harness.write(good);
     await harness.proxy.reload(desired, good);
-    await eventually("the master is back and well", async () =>
+    await eventually("the master is back and healthy", async () =>
       haproxy.master().then(
         ({ failed }) => failed === 0,
         () => false,
@@ -312,9 +312,9 @@ testWithHaproxy(
 );
 
 testWithHaproxy.for([
-  ["a master socket", (): object => ({})],
+  ["the master socket", (): object => ({})],
   [
-    "a process id",
+    "a signal to the master PID",
     (layout: HaproxyLayout) => ({ master_socket: undefined, pid_file: layout.pidFile }),
   ],
 ] as const)(

@@ -37,13 +37,19 @@ testWithHaproxy(
       const line = "bind unix@/no/such/folder/x";
       insertFrontendLine(layout, line);
       const expectedError = /failed to load .*haproxy\.cfg: /;
-      await eventually("it has failed", () => expectedError.test(balancer.status.reason ?? ""), {
-        last: () => balancer.status,
-      });
+      await eventually(
+        "the reload has failed",
+        () => expectedError.test(balancer.status.reason ?? ""),
+        {
+          last: () => balancer.status,
+        },
+      );
       const edited = readFileSync(layout.config, "utf8");
       expect(edited).toContain(line);
       writeFileSync(layout.config, edited.replace(line, "maxconn 500"));
-      await eventually("it is loaded", () => balancer.status.ok, { last: () => balancer.status });
+      await eventually("the config is loaded", () => balancer.status.ok, {
+        last: () => balancer.status,
+      });
     });
     print(balancer.status.last?.lastError ?? "");
     expect(balancer.status).toMatchObject({ ok: true, reason: null });
@@ -74,7 +80,7 @@ testWithHaproxy(
       writeFileSync(`${layout.config}.edited`, fixed);
       renameSync(`${layout.config}.edited`, layout.config);
       await eventually(
-        "it is loaded",
+        "the config is loaded",
         () => balancer.status.ok && balancer.status.last?.way === "reload",
         {
           last: () => balancer.status,

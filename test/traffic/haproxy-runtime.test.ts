@@ -278,7 +278,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     const { arrived } = await old.fetchRequestCounts();
     await runner.converge([desiredServer(next), ...stableServers]);
     expect(runner.lines.find(({ node }) => node === next.name)?.name).toBe(name);
-    await timeUntil("the next answers", () => load.responseCount(next.name) > 4);
+    await timeUntil("the next server responds", () => load.responseCount(next.name) > 4);
     expect((await old.fetchRequestCounts()).arrived).toBe(arrived);
     await expectNoLostRequests(load);
   });
@@ -431,7 +431,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("exclusive pool", () => {
       expect(steps).toHaveLength(2);
       const switchedAt = performance.now();
       await timeUntil(
-        "the next answers",
+        "the next server responds",
         () => load.firstResponseAt(next.name, startedAt) !== undefined,
         {
           interval: 1,

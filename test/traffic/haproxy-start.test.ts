@@ -27,27 +27,27 @@ function splitConfig(layout: HaproxyLayout): string {
 
 testWithHaproxy.for<{ title: string } & Pick<HaproxyOptions, "start" | "renderConfig">>([
   {
-    title: "a master that has a socket",
+    title: "a master socket",
     start: ({ config, masterSocket }) => ({ args: ["-W", "-S", masterSocket, "-f", config] }),
   },
   {
-    title: "a master that only a signal reaches",
+    title: "a master process but no master socket",
     start: ({ config }) => ({ args: ["-W", "-db", "-f", config] }),
   },
   {
-    title: "several files, and paths that are relative",
+    title: "several config files and relative paths",
     renderConfig: splitConfig,
     start: ({ directory }) => ({
       args: ["-W", "-C", directory, "-S", "unix@own.sock", "-f", "base.cfg", "-f", "haproxy.cfg"],
     }),
   },
   {
-    title: "a folder of files",
+    title: "a config directory",
     renderConfig: splitConfig,
     start: ({ directory }) => ({ args: ["-W", "-f", directory] }),
   },
   {
-    title: "variables of its own",
+    title: "its own environment variables",
     renderConfig: (layout) =>
       recommendedConfig(layout).replace("maxconn 2000", `maxconn "\${CONNECTIONS}"`),
     start: ({ config }) => ({ args: ["-W", "-f", config], env: { CONNECTIONS: "1999" } }),

@@ -29,13 +29,13 @@ testWithHaproxy.for<{
   expectedError: RegExp;
 }>([
   {
-    title: "a directive that does not exist",
+    title: "an unknown directive",
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    garbage here\n"),
     expectedError:
       /rejected .*haproxy\.cfg \(status 1\): parsing \[.*haproxy\.cfg:\d+\] : unknown keyword 'garbage'/,
   },
   {
-    title: "two servers of one name",
+    title: "duplicate server names",
     break: (text) =>
       text.replace(
         "    # gossipd begin web\n",
@@ -44,29 +44,29 @@ testWithHaproxy.for<{
     expectedError: /same name|twin/,
   },
   {
-    title: "a host that does not exist",
+    title: "an unresolvable host name",
     break: (text) =>
       text.replace("\nbackend web\n", "\nbackend web\n    server a nowhere.invalid:80\n"),
     expectedError: /nowhere\.invalid/,
   },
   {
-    title: "a bind line unasked",
+    title: "a new bind directive without allow_bind_changes",
     break: (text) => text.replace("frontend users\n", "frontend users\n    bind 127.0.0.1:1\n"),
     expectedError: /"bind 127\.0\.0\.1:1" was added; set "allow_bind_changes"/,
   },
   {
-    title: "more connections than file descriptors",
+    title: "a maxconn above the file descriptor limit",
     break: (text) => text.replace(/maxconn \d+/, "maxconn 600000000"),
     expectedError: /needs about \d+ file descriptors .*, but HAProxy's limit is \d+/,
   },
   {
-    title: "no checker",
+    title: "a change when the haproxy binary is missing",
     config: { binary: "/no/such/haproxy" },
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
     expectedError: /\/no\/such\/haproxy not found/,
   },
   {
-    title: "a checker that hangs",
+    title: "a change when validation hangs",
     config: { binary: "HANGS", check_timeout: "300ms" },
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
     expectedError: /timed out after 300ms/,

@@ -173,7 +173,10 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
     async function upsertMembers(specs: readonly HostileMemberSpec[]): Promise<void> {
       const before = crowd.combinedOutput.split("done").length;
       crowd.write(`${JSON.stringify(specs)}\n`);
-      await crowd.waitFor("did it", () => crowd.combinedOutput.split("done").length > before);
+      await crowd.waitFor(
+        "has finished the command",
+        () => crowd.combinedOutput.split("done").length > before,
+      );
     }
 
     function status(): BalancerStatusFile {
@@ -287,7 +290,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
         for (let index = 0; index < all.length; index += 10)
           await upsertMembers(all.slice(index, index + 10));
         await timeUntil(
-          "both balancers refuse all of them",
+          "both balancers reject all hostile members",
           () => countRejected("edge") === count && countRejected("inner") === count,
           { last: () => [status(), edge.combinedOutput.slice(-2_000)] },
         );
@@ -315,7 +318,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
           ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
         ]);
         for (const load of loads) await waitForServedBy(["web1"], load);
-        await timeUntil("it has been looked at again and again", async () => {
+        await timeUntil("several reconciliations have run", async () => {
           const { balancers } = JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as {
             balancers: { counters: { passes: number } }[];
           };

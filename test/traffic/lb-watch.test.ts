@@ -178,7 +178,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(planned.lost, formatLoadReport(planned)).toEqual([]);
     await Promise.all([web3.agent.kill(), web3.web.child.kill()]);
     // Serf's failure detection takes 5 s, or 20 s if no other node confirms the suspicion.
-    await timeUntil("Serf says that it failed", async () => {
+    await timeUntil("Serf reports the member as failed", async () => {
       const members = await edge.members();
       return members.get("web3")?.status === "failed";
     });
@@ -191,7 +191,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     // Only in-flight POSTs, which cannot be retried, may be lost.
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
     await timeUntil(
-      "the file says the same",
+      "the config file matches",
       () => fixture.addressesOnDisk.join() === web1.web.address,
     );
     expect(await fixture.diff()).toBe("exit status 0");
@@ -206,7 +206,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const web2 = await fixture.startNode("web2", edge);
     const sidecar = await fixture.watch(edge);
     await fixture.waitForNodes(web1, web2);
-    await timeUntil("others can see whom to ask", async () => {
+    await timeUntil("the balancer tag is visible to peers", async () => {
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === "edge";
     });
@@ -247,7 +247,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
       async () => (await run(...lbCommand, "status", "-all", rpc)).exit === "exit status 0",
     );
     expect(await sidecar.stop()).toBe("exit status 0");
-    await timeUntil("nobody asks it any more", async () => {
+    await timeUntil("the balancer tag is removed", async () => {
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === undefined;
     });
@@ -266,7 +266,9 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     await waitForMemberStatus(web2.agent, "web1", "alive");
     const traffic = startTraffic(fixture);
     await edge.kill();
-    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent unreachable"));
+    await sidecar.waitFor("logs the unreachable agent", () =>
+      sidecar.combinedOutput.includes("agent unreachable"),
+    );
     // The balancer misses this leave because its agent is down.
     web2.agent.signalLeave();
     await web2.agent.ended;
@@ -293,7 +295,9 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const sidecar = await fixture.watch(edge);
     await fixture.waitForNodes(web1, web2);
     edge.freeze();
-    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent unreachable"));
+    await sidecar.waitFor("logs the unreachable agent", () =>
+      sidecar.combinedOutput.includes("agent unreachable"),
+    );
     await fixture.waitForNodes(web1, web2);
     const web3 = await fixture.startNode("web3", web1.agent);
     edge.thaw();
@@ -309,7 +313,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const first = await fixture.watch(edge);
     await fixture.waitForNodes(web1, web2);
     const status = async (): Promise<string> => await fixture.lb("status").ended;
-    await timeUntil("it is in step", async () => (await status()) === "exit status 0");
+    await timeUntil("the balancer is in sync", async () => (await status()) === "exit status 0");
     const { reloads } = await fixture.haproxy.master();
     const traffic = startTraffic(fixture);
     await first.kill();
@@ -319,7 +323,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const second = await fixture.watch(edge);
     await fixture.waitForNodes(web1);
     await web2.web.child.stop();
-    await timeUntil("it is in step", async () => (await status()) === "exit status 0");
+    await timeUntil("the balancer is in sync", async () => (await status()) === "exit status 0");
     const report = await traffic.stop();
     expect(report.lost, formatLoadReport(report)).toEqual([]);
     expect((await fixture.haproxy.master()).reloads).toBe(reloads);
@@ -349,11 +353,11 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as a Serf event handler", 
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
     // A dead server is removed through the runtime API before the file is written.
     await timeUntil(
-      "the file says the same",
+      "the config file matches",
       () => fixture.addressesOnDisk.join() === web1.web.address,
     );
     await timeUntil(
-      "the last pass is over",
+      "the last reconciliation has finished",
       async () => (await fixture.diff()) === "exit status 0",
     );
   });

@@ -40,28 +40,28 @@ async function runAgainstServer(
 }
 
 test.for<[string, ClientName, (socket: Socket, request: number) => void, object]>([
-  ["a whole answer is none", "kept", (socket) => socket.write(okResponse), {}],
+  ["a complete response is not a loss", "kept", (socket) => socket.write(okResponse), {}],
   [
-    "a new connection that is closed without an answer",
+    "a new connection that closes without a response",
     "fresh",
     (socket) => socket.end(),
     { "fresh read closed": 2 },
   ],
   [
-    "a kept connection that ends as it is used again",
+    "a keep-alive connection that is reset on reuse",
     "kept",
     (socket, request) => (request === 1 ? socket.write(okResponse) : socket.resetAndDestroy()),
     { "kept reused read ECONNRESET": 1 },
   ],
   [
-    "an answer that ends in the middle",
+    "a truncated response",
     "fresh",
     (socket, request) =>
       request === 1 ? socket.write(okResponse) : socket.end(okResponse.slice(0, -2)),
     { "fresh cut closed after 3 of 5 bytes": 1 },
   ],
   [
-    "an answer that is no 200",
+    "a non-200 response",
     "fresh",
     (socket) => socket.end("HTTP/1.1 503 no\r\ncontent-length: 0\r\n\r\n"),
     { "fresh status status 503": 2 },

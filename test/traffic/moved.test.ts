@@ -41,7 +41,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)(
         const node = await testbed.add(name, { serverName });
         // The new agent has started and joined at this point.
         const startedAt = performance.now();
-        await timeUntil("the new place has traffic", () => load.responseCount(serverName) > 0);
+        await timeUntil(
+          "the new address receives traffic",
+          () => load.responseCount(serverName) > 0,
+        );
         const switchoverMillis = (load.firstResponseAt(serverName, 0) ?? startedAt) - startedAt;
         await testbed.waitForSync();
         await load.waitForRequests(100);

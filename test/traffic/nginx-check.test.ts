@@ -67,7 +67,7 @@ const layouts: [string, string, (directory: string) => Record<string, string>][]
     (directory) => ({ "nginx.conf": renderMainConfig(directory, good) }),
   ],
   [
-    "a file of a whole folder, relative to the main file",
+    "a file included by a relative glob",
     "conf.d/web.conf",
     (directory) => ({
       "nginx.conf": renderMainConfig(directory, "include conf.d/*.conf;"),
@@ -76,7 +76,7 @@ const layouts: [string, string, (directory: string) => Record<string, string>][]
     }),
   ],
   [
-    "a file that is named by its whole path",
+    "a file included by its absolute path",
     "web.conf",
     (directory) => ({
       "nginx.conf": renderMainConfig(
@@ -87,7 +87,7 @@ const layouts: [string, string, (directory: string) => Record<string, string>][]
     }),
   ],
   [
-    "a file that is included by one that is included",
+    "a file in a nested include",
     "sites/b/web.conf",
     (directory) => ({
       "nginx.conf": renderMainConfig(directory, "include sites/*/[!x]?.conf;"),

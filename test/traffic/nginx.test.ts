@@ -69,7 +69,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect((await harness.apply([toServer(web1)])).process).toBe(process);
     expect(await harness.getReloadReason([toServer(web1)])).toBeUndefined();
     harness.nginx.child.signal("SIGHUP");
-    await timeUntil("an operator's reload is done", async () => {
+    await timeUntil("the manual reload has finished", async () => {
       const observed = await harness.proxy.observe();
       return observed.process !== process && observed.oldWorkers === 0;
     });
@@ -81,7 +81,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const { process: before } = await harness.apply([]);
     const [first] = await listWorkerPids(harness);
     process.kill(first ?? 0, "SIGKILL");
-    await timeUntil("another one is there", async () => {
+    await timeUntil("a replacement worker is running", async () => {
       const workers = await listWorkerPids(harness);
       return workers.length === 2 && !workers.includes(first ?? 0);
     });
@@ -94,7 +94,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     await harness.apply([]);
     const before = await listWorkerPids(harness);
     harness.nginx.child.signal("SIGHUP");
-    await timeUntil("an operator's reload is done", async () => {
+    await timeUntil("the manual reload has finished", async () => {
       const workers = await listWorkerPids(harness);
       return workers.length === 2 && workers.every((pid) => !before.includes(pid));
     });
@@ -163,10 +163,10 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
 
   test.for([
     {
-      title: "its own lines",
+      title: "custom server lines",
       pool: "{% for s in pools[0].servers %}server {{ s | host_port }}; # {{ s.node }}\n{% endfor %}",
     },
-    { title: "the lines that gossipd makes", pool: '{% servers "web" %}' },
+    { title: "the servers tag", pool: '{% servers "web" %}' },
   ])("renders the whole config from a template with $title", async ({ pool }) => {
     const directory = tempDir();
     const template = join(directory, "nginx.liquid");

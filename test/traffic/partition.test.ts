@@ -28,8 +28,8 @@ const shouldSkip = missingPrograms("haproxy").length > 0 || missingNamespaces() 
 
 /** Whether the balancer health-checks a failed member's server before removing it. */
 const probeModes = [
-  { asks: "believes what members say", pool: { probe: false } },
-  ...(isFullRun ? [{ asks: "asks services itself", pool: {} }] : []),
+  { asks: "without health checks", pool: { probe: false } },
+  ...(isFullRun ? [{ asks: "with health checks", pool: {} }] : []),
 ];
 
 describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)", ({ pool }) => {
@@ -214,7 +214,7 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
    * all as down.
    */
   async function waitForCheckState(isUp: boolean, addresses: readonly string[]): Promise<void> {
-    await timeUntil(`checks find them ${isUp ? "well" : "down"}`, async () => {
+    await timeUntil(`health checks report them as ${isUp ? "healthy" : "down"}`, async () => {
       const servers = await testbed.haproxy.servers();
       return servers
         .filter(({ ip, port, state }) => state === "ready" && addresses.includes(`${ip}:${port}`))
@@ -232,7 +232,7 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
   }
 
   async function waitForHold(): Promise<void> {
-    await timeUntil("the status tells of a hold", () => readHolds().length > 0, {
+    await timeUntil("the status reports a hold", () => readHolds().length > 0, {
       interval: 50,
       last: () => readFileSync(testbed.statusFile, "utf8"),
     });

@@ -106,7 +106,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
           .sort();
         let actual: string[] = [];
         const elapsed = await timeUntil(
-          "the pool is what the members are",
+          "the pool matches the member list",
           async () => {
             const servers = await testbed.haproxy.servers();
             actual = servers

@@ -37,7 +37,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("restart of the balancer'
       await load.waitForRequests(50);
       await testbed.startBalancer();
       const startedAt = performance.now();
-      await timeUntil("time passes", async () => {
+      await timeUntil("the observation period has passed", async () => {
         expect({ file: file(), served: await testbed.liveServers() }).toEqual(before);
         return performance.now() - startedAt > isolatedMillis;
       });

@@ -62,7 +62,7 @@ function readReloadTimes({ haproxy }: Edge): number[] {
 
 test.skipIf(missingPrograms("haproxy").length > 0).for([
   { speed: "equally fast", delay: 0 },
-  { speed: "one of them slow", delay: 1 },
+  { speed: "one slow", delay: 1 },
 ])(
   "two balancers ($speed) converge after each change and the second defers its reload",
   async ({ delay }) => {

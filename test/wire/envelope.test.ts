@@ -80,10 +80,10 @@ describe("packet envelope", () => {
   });
 
   test.for([
-    { what: "no label where one is expected", sent: "", expected: "blue" },
-    { what: "a label where none is expected", sent: "blue", expected: "" },
-    { what: "another label", sent: "green", expected: "blue" },
-    { what: "a label that begins as ours", sent: "bluer", expected: "blue" },
+    { what: "a missing label", sent: "", expected: "blue" },
+    { what: "an unexpected label", sent: "blue", expected: "" },
+    { what: "a different label", sent: "green", expected: "blue" },
+    { what: "a label that only starts with the expected one", sent: "bluer", expected: "blue" },
   ])("rejects a packet with $what", ({ sent, expected }) => {
     const datagram = sealPacket(frame, { ...plain, label: sent });
     expect(() => openPacket(datagram, { ...plain, label: expected })).toThrow(

@@ -241,9 +241,9 @@ describe("Serf messages", () => {
   });
 
   test.for([
-    { what: "no bytes", payload: "", reason: "truncated" },
+    { what: "an empty message", payload: "", reason: "truncated" },
     { what: "an unknown type", payload: "0a80", reason: "type" },
-    { what: "a type without its body", payload: "04", reason: "truncated" },
+    { what: "a type byte without a body", payload: "04", reason: "truncated" },
     {
       what: "a Lamport time of 2^53",
       payload: "0182a54c54696d65cf0020000000000000a44e6f6465a0",
@@ -266,7 +266,7 @@ describe("Serf messages", () => {
       payload: "0481ab52656c6179466163746f72cd0100",
       reason: "limit",
     },
-    { what: "a relay message has no payload", payload: "0980", reason: "truncated" },
+    { what: "a relay message without a payload", payload: "0980", reason: "truncated" },
     {
       what: "a relay to port 65536",
       payload: "0981a84465737441646472" + "81a4506f7274ce0001000005",

@@ -154,71 +154,71 @@ const encryptFrame = (plain: string): string => {
 
 const rejections: RejectionCase[] = [
   {
-    what: "encrypted, and we have no key",
+    what: "encrypted while encryption is disabled",
     bytes: "0a",
     reason: "encryption",
     peerError: "Remote state is encrypted and encryption is not configured",
   },
   {
-    what: "in clear, and we have keys",
+    what: "plaintext while encryption is enabled",
     bytes: "06",
     secrets: { keyring },
     reason: "encryption",
     peerError: "Encryption is configured but remote state is not encrypted",
   },
   {
-    what: "encrypted with another key",
+    what: "encrypted with an unknown key",
     bytes: `0a0000001d${"01".repeat(29)}`,
     secrets: { keyring },
     reason: "encryption",
     peerError: "No installed keys could decrypt the message",
   },
   {
-    what: "a box of more than 20 MiB",
+    what: "ciphertext larger than 20 MiB",
     bytes: "0a01400001",
     secrets: { keyring },
     reason: "limit",
     peerError: "Remote node state is larger than limit (20971521)",
   },
   {
-    what: "a box of no bytes",
+    what: "empty ciphertext",
     bytes: "0a00000000",
     secrets: { keyring },
     reason: "encryption",
     peerError: "Cannot decrypt empty payload",
   },
   {
-    what: "a box that holds nothing",
+    what: "an encrypted empty frame",
     bytes: encryptFrame(""),
     secrets: { keyring },
     reason: "truncated",
   },
   {
-    what: "a box that holds half a ping",
+    what: "an encrypted truncated ping",
     bytes: encryptFrame("0081a4"),
     secrets: { keyring },
     reason: "truncated",
   },
   {
-    what: "a box in a box",
+    what: "encrypted twice",
     bytes: encryptFrame(encryptFrame("0080")),
     secrets: { keyring },
     reason: "type",
   },
   {
-    what: "compressed with an algorithm that nobody knows",
+    what: "an unknown compression algorithm",
     bytes: "0982a4416c676f01a3427566a3000302",
     reason: "compression",
     peerError: "Cannot decompress unknown algorithm 1",
   },
   {
-    what: "compressed from nothing",
+    what: "an empty compressed frame",
     bytes: "0982a4416c676f00a3427566a3000302",
     reason: "compression",
     peerError: "Compressed frame is empty",
   },
   {
-    what: "compressed, and without its end",
+    what: "compressed data without an end code",
     bytes: "0982a4416c676f00a3427566a20003",
     reason: "compression",
     peerError: "LZW data is missing its end code",
@@ -229,7 +229,7 @@ const rejections: RejectionCase[] = [
     reason: "type",
   },
   {
-    what: "compressed half a ping",
+    what: "a compressed truncated ping",
     bytes: hex(compressFrame(unhex("0081a4"))),
     reason: "truncated",
   },
@@ -240,22 +240,22 @@ const rejections: RejectionCase[] = [
     peerError: "too many bytes on a stream",
   },
   {
-    what: "a compressed frame with 4 G fields",
+    what: "a compressed frame with 2^32 - 1 fields",
     bytes: "09dfffffffff",
     reason: "limit",
     peerError: "too many bytes on a stream",
   },
   ...[1, 3, 4, 5, 7, 11, 12, 14, 99, 255].map((type) => ({
-    what: `of type ${type}`,
+    what: `message type ${type}`,
     bytes: type.toString(16).padStart(2, "0"),
     reason: "type",
   })),
   {
-    what: "a suspect in a compressed frame",
+    what: "a suspect message in a compressed frame",
     bytes: hex(compressFrame(unhex("0380"))),
     reason: "type",
   },
-  { what: "4 G members", bytes: "0681a54e6f646573ceffffffff", reason: "limit" },
+  { what: "2^32 - 1 members", bytes: "0681a54e6f646573ceffffffff", reason: "limit" },
   { what: "2^40 members", bytes: "0681a54e6f646573cf0000010000000000", reason: "limit" },
   { what: "-1 members", bytes: "0681a54e6f646573ff", reason: "malformed" },
   { what: "262145 members", bytes: "0681a54e6f646573ce00040001", reason: "limit" },
@@ -265,7 +265,7 @@ const rejections: RejectionCase[] = [
     reason: "limit",
   },
   {
-    what: "a negative length of user state",
+    what: "a negative user state length",
     bytes: "0681ac5573657253746174654c656ed0ff",
     reason: "malformed",
   },
@@ -280,30 +280,30 @@ const rejections: RejectionCase[] = [
     reason: "malformed",
   },
   { what: "a ping of more than 64 KiB", bytes: "0081a158dbffffffff", reason: "limit" },
-  { what: "a ping with 4 G fields", bytes: "00dfffffffff", reason: "limit" },
+  { what: "a ping with 2^32 - 1 fields", bytes: "00dfffffffff", reason: "limit" },
   {
-    what: "a member with versions of two bytes",
+    what: "a member with only two version bytes",
     bytes: "0681a54e6f6465730181a356736ea20102",
     reason: "malformed",
   },
-  { what: "a text where a number belongs", bytes: "0681a54e6f646573a131", reason: "malformed" },
-  { what: "a value that MessagePack does not have", bytes: "00c1", reason: "malformed" },
-  { what: "labelled, and we have no label", bytes: "f401610080", reason: "label" },
+  { what: "a string in a numeric field", bytes: "0681a54e6f646573a131", reason: "malformed" },
+  { what: "a reserved MessagePack type", bytes: "00c1", reason: "malformed" },
+  { what: "an unexpected label", bytes: "f401610080", reason: "label" },
   {
-    what: "without a label, and we have one",
+    what: "a missing label",
     bytes: "00",
     secrets: { label: "blue" },
     reason: "label",
   },
   {
-    what: "of another label",
+    what: "a different label",
     bytes: "f405677265656e",
     secrets: { label: "blue" },
     reason: "label",
   },
-  { what: "of an empty label", bytes: "f400", secrets: { label: "blue" }, reason: "label" },
+  { what: "an empty label", bytes: "f400", secrets: { label: "blue" }, reason: "label" },
   {
-    what: "labelled, but in answer to us",
+    what: "a label in a response",
     bytes: "f404626c7565",
     secrets: { label: "blue", isInitiator: true },
     reason: "label",
@@ -311,25 +311,28 @@ const rejections: RejectionCase[] = [
 ];
 
 describe("invalid streams", () => {
-  test.for(rejections)("rejects a stream: $what", ({ bytes, secrets, reason, peerError }) => {
-    for (const feed of [
-      (reader: StreamReader) => reader.feed(unhex(bytes)),
-      (reader: StreamReader) => feedBytes(reader, unhex(bytes)),
-    ]) {
-      const reader = new StreamReader({ ...plaintextSecrets, ...secrets });
-      let caught: unknown;
-      try {
-        feed(reader);
-      } catch (error) {
-        caught = error;
+  test.for(rejections)(
+    "rejects an invalid stream ($what)",
+    ({ bytes, secrets, reason, peerError }) => {
+      for (const feed of [
+        (reader: StreamReader) => reader.feed(unhex(bytes)),
+        (reader: StreamReader) => feedBytes(reader, unhex(bytes)),
+      ]) {
+        const reader = new StreamReader({ ...plaintextSecrets, ...secrets });
+        let caught: unknown;
+        try {
+          feed(reader);
+        } catch (error) {
+          caught = error;
+        }
+        expect(caught).toBeInstanceOf(DecodeError);
+        expect(caught).toMatchObject({ reason, notifyPeer: peerError !== undefined });
+        if (peerError !== undefined) expect((caught as Error).message).toBe(peerError);
+        if (reason === "encryption") expect(caught).toBeInstanceOf(AuthenticationError);
+        expect(reader.feed(unhex("0080"))).toBeUndefined();
       }
-      expect(caught).toBeInstanceOf(DecodeError);
-      expect(caught).toMatchObject({ reason, notifyPeer: peerError !== undefined });
-      if (peerError !== undefined) expect((caught as Error).message).toBe(peerError);
-      if (reason === "encryption") expect(caught).toBeInstanceOf(AuthenticationError);
-      expect(reader.feed(unhex("0080"))).toBeUndefined();
-    }
-  });
+    },
+  );
 
   test("fails to decrypt a stream that was encrypted under another label", () => {
     const sealing = { ...plaintextSecrets, keyring, compression: true, nonce };

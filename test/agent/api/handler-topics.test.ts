@@ -292,19 +292,23 @@ describe("handler crash recovery", () => {
   });
 
   test.for([
-    { what: "without retry", handler: `member-failed=${script}`, event: failure() },
     {
-      what: "if all are back",
+      what: "if the handler has no retry prefix",
+      handler: `member-failed=${script}`,
+      event: failure(),
+    },
+    {
+      what: "if all its members have rejoined",
       handler: `retry:member-failed=${script}`,
       event: memberEvent("member-failed", failedMember("y")),
     },
     {
-      what: "if it was a join, of which events tell",
+      what: "for a join, which new events report anyway",
       handler: `retry:*=${script}`,
       event: joined("y"),
     },
     {
-      what: "if it hears such events no more",
+      what: "if the handler no longer subscribes to the event",
       handler: `retry:member-leave=${script}`,
       event: failure(),
     },

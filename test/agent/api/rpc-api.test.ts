@@ -117,7 +117,7 @@ describe("RPC members", () => {
     { name: "", status: "", tags: { zone: ".+" }, passes: false },
     { name: "", status: "", tags: { zone: ".*" }, passes: true },
   ])(
-    "matches the filter name '$name', status '$status', tags $tags: $passes",
+    "the member filter with name $name, status $status and tags $tags returns $passes",
     ({ name, status, tags, passes }) => {
       const filter = { name, status, tags: new Map(Object.entries(tags)) };
       expect(compileMemberFilter(filter)(web)).toBe(passes);
@@ -350,12 +350,12 @@ describe("RPC query", () => {
       if (record.kind === "done") doneAt = monotonicNow();
     });
     const findQuery = (node: LoopbackMember) => node.events.find(({ kind }) => kind === "query");
-    await eventually("both are asked", () => [member, peer].every(findQuery));
+    await eventually("both members receive the query", () => [member, peer].every(findQuery));
     const event = findQuery(peer);
     if (event?.kind === "query") {
       peer.driver.dispatch((at) => peer.serf.respond(at, event.id, Buffer.from("1\n")));
     }
-    await eventually("it is over", () => doneAt > 0);
+    await eventually("the query has ended", () => doneAt > 0);
     expect(records.at(-1)).toEqual({ kind: "done" });
     expect(new Set(records.slice(0, -1))).toEqual(
       new Set([

@@ -77,49 +77,49 @@ describe("mergeLayers", () => {
   test.for<{ rule: string; base: PartialSettings; over: PartialSettings; merged: PartialSettings }>(
     [
       {
-        rule: "a text that is not empty replaces",
+        rule: "a non-empty string overrides the earlier value",
         base: { bind: "a" },
         over: { bind: "b" },
         merged: { bind: "b" },
       },
       {
-        rule: "an empty text does not",
+        rule: "an empty string keeps the earlier value",
         base: { bind: "a" },
         over: { bind: "" },
         merged: { bind: "a" },
       },
       {
-        rule: "a number that is not zero replaces",
+        rule: "a non-zero number overrides the earlier value",
         base: { querySizeLimit: 1 },
         over: { querySizeLimit: 2 },
         merged: { querySizeLimit: 2 },
       },
       {
-        rule: "zero does not",
+        rule: "zero keeps the earlier value",
         base: { querySizeLimit: 1, retryInterval: 5 },
         over: { querySizeLimit: 0, retryInterval: 0 },
         merged: { querySizeLimit: 1, retryInterval: 5 },
       },
       {
-        rule: "a protocol below one does not",
+        rule: "a protocol below 1 keeps the earlier value",
         base: { protocol: 5 },
         over: { protocol: -3 },
         merged: { protocol: 5 },
       },
       {
-        rule: "a switch turns on",
+        rule: "true overrides false for a switch",
         base: { replayOnJoin: false },
         over: { replayOnJoin: true },
         merged: { replayOnJoin: true },
       },
       {
-        rule: "a switch never turns off",
+        rule: "false does not override true for a switch",
         base: { skipLeaveOnInterrupt: true },
         over: { skipLeaveOnInterrupt: false },
         merged: { skipLeaveOnInterrupt: true },
       },
       {
-        rule: "the two toggles go both ways",
+        rule: "leave_on_terminate and compression can be turned off",
         base: { leaveOnTerminate: true, compression: true },
         over: { leaveOnTerminate: false, compression: false },
         merged: { leaveOnTerminate: false, compression: false },

@@ -12,7 +12,10 @@ test.for([
   ["[::]:7373", true],
   ["10.0.0.5:7373", true],
   ["lb1.example:7373", true],
-] as const)("reports RPC at '%s' without a token as exposed: %s", ([rpcAddr, isOpen]) => {
-  expect(isRpcExposed({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
-  expect(isRpcExposed({ rpcAddr, rpcAuth: "token" })).toBe(false);
-});
+] as const)(
+  "the exposure check for RPC address '%s' without a token returns %s",
+  ([rpcAddr, isOpen]) => {
+    expect(isRpcExposed({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
+    expect(isRpcExposed({ rpcAddr, rpcAuth: "token" })).toBe(false);
+  },
+);

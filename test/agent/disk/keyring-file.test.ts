@@ -112,7 +112,11 @@ test("creates the target of a dangling symlink", () => {
 });
 
 test.for([
-  { what: "nowhere", target: "/nonexistent/keys.json", reason: "no such file or directory" },
+  {
+    what: "a missing directory",
+    target: "/nonexistent/keys.json",
+    reason: "no such file or directory",
+  },
   { what: "itself", target: "keys.json", reason: "too many levels of symbolic links" },
 ])("reports the path of a symlink that points to $what", ({ target, reason }) => {
   const file = keyringPath();

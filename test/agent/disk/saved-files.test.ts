@@ -29,22 +29,22 @@ const endings = fc.constantFrom("", "\n", "\n\n", " \n\t\n");
 /** Every kind of text file that gossipd reads, with its reader and sample content. */
 const readers = [
   {
-    file: "configuration",
+    file: "config file",
     read: (path: string) => readConfigPaths([path], throwConfigError),
     text: '{\n"node_name": "Zürich"\n}',
   },
   {
-    file: "keyring",
+    file: "keyring file",
     read: (path: string) => loadKeyring({ encryptKey: "", keyringFile: path }),
     text: '["AAAAAAAAAAAAAAAAAAAAAA=="]',
   },
   { file: "tags file", read: readTagsFile, text: '{\n"role":\n"Zürich"}' },
   {
-    file: "list of members",
+    file: "member list",
     read: readMembersFile,
     text: '[{"name": "日本",\n"addr": "10.0.0.1"}]',
   },
-  { file: "load balancer's file", read: readLbConfig, text: lb },
+  { file: "load balancer config", read: readLbConfig, text: lb },
   {
     file: "handler journal",
     read: (path: string) => readJournal(path, createRecordingLog()),

@@ -48,7 +48,7 @@ test("sends all priorities over one connection to a stream socket daemon", async
   for (const level of ["trace", "debug", "info", "warn", "error"] as const) {
     syslog.write(level, `serf: ${level}`);
   }
-  await eventually("all have come", () => text.includes("error"), { interval: 10 });
+  await eventually("all lines have arrived", () => text.includes("error"), { interval: 10 });
   expect(normalize(text)).toBe(
     [
       "<31>TIME serf[PID]: serf: trace\n",
@@ -91,7 +91,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
       syslog.write("debug", "agent: <7>  spaces ");
       syslog.write("warn", long);
       syslog.write("error", "last");
-      await eventually("all have come", () => text.includes("last"), { interval: 10 });
+      await eventually("all lines have arrived", () => text.includes("last"), { interval: 10 });
       expect(normalize(text).split(/(?=<1\d\d>)/)).toEqual([
         "<133>TIME serf[PID]: serf: EventMemberJoin: x 127.0.0.1",
         "<134>TIME serf[PID]: agent: <7>  spaces ",
@@ -143,9 +143,11 @@ test("restarts a logger process that exits and reports the number of dropped lin
   const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
-  await eventually("it has ended", () => readIfExists(directory, "out") !== "", { interval: 10 });
+  await eventually("the logger process has exited", () => readIfExists(directory, "out") !== "", {
+    interval: 10,
+  });
   await eventually(
-    "it is started anew",
+    "the logger process has restarted",
     () => {
       syslog.write("info", "more");
       return readIfExists(directory, "out").includes("dropped");

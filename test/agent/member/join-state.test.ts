@@ -34,7 +34,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   { why: "start_join", settings: { startJoin: ["x"] }, remembered: [] },
   { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
   { why: "discover", settings: { discover: "x" }, remembered: [] },
-  { why: "a snapshot with others", settings: {}, remembered: ["me", "web1"] },
+  { why: "a snapshot that lists other members", settings: {}, remembered: ["me", "web1"] },
 ])("reports not joined with $why until a seed responds or a peer is alive", (row) => {
   const joining = createJoinState(row.settings, row.remembered);
   joining.joinState.start();

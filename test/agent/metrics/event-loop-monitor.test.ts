@@ -39,29 +39,29 @@ function createMonitor() {
 }
 
 test.for<{ what: string; span: Tick; told: object[] }>([
-  { what: "a timer that comes a little late", span: { late: 250, work: 450 }, told: [] },
+  { what: "a slightly late timer", span: { late: 250, work: 450 }, told: [] },
   {
-    what: "a long piece of work",
+    what: "a long synchronous task",
     span: { late: 400, work: 390 },
     told: [{ how: "busy", took: 400 }],
   },
   {
-    what: "a stopped process",
+    what: "a paused process",
     span: { late: 9_000, work: 20 },
     told: [{ how: "paused", took: 9_000 }],
   },
   {
-    what: "a machine that slept",
+    what: "a suspended host",
     span: { late: 1, jump: 60_000 },
     told: [{ how: "clock", took: 60_000 }],
   },
   {
-    what: "a clock that is set back",
+    what: "a backward clock jump",
     span: { late: 1, jump: -5_000 },
     told: [{ how: "clock", took: 5_000 }],
   },
-  { what: "a clock that is adjusted", span: { late: 1, jump: 400 }, told: [] },
-])("reports $what as $told", ({ span, told }) => {
+  { what: "a small clock adjustment", span: { late: 1, jump: 400 }, told: [] },
+])("reports the stalls $told for $what", ({ span, told }) => {
   const { tick, stalls } = createMonitor();
   tick({ late: 0 });
   tick(span);

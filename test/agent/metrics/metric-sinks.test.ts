@@ -20,7 +20,7 @@ function waitForConnection(sink: { readonly isConnected: boolean }): Promise<boo
 }
 
 test.for(["127.0.0.1", "::1"])(
-  "batches lines into statsd packets of at most 1,400 bytes long at %s",
+  "batches lines into statsd packets of at most 1,400 bytes (server at %s)",
   async (ip) => {
     const server = createSocket(ip === "::1" ? "udp6" : "udp4").bind(0, ip);
     onTestFinished(() => void server.close());
@@ -33,7 +33,7 @@ test.for(["127.0.0.1", "::1"])(
 
     sink.write("one:1.000000|c\n");
     sink.write("two:2.500000|ms\n");
-    await eventually("they come together", () => packets.length > 0, { interval: 10 });
+    await eventually("the first batch has arrived", () => packets.length > 0, { interval: 10 });
     expect(packets).toEqual(["one:1.000000|c\ntwo:2.500000|ms\n"]);
 
     packets.length = 0;
@@ -41,7 +41,9 @@ test.for(["127.0.0.1", "::1"])(
     const line = (index: number): string => `many${`${index}`.padStart(12, "0")}:1.00000|c\n`;
     expect(line(0)).toHaveLength(27);
     for (let index = 0; index < 100; index += 1) sink.write(line(index));
-    await eventually("all have come", () => packets.join("").length === 2_700, { interval: 10 });
+    await eventually("all lines have arrived", () => packets.join("").length === 2_700, {
+      interval: 10,
+    });
     expect(packets.map((packet) => packet.length)).toEqual([1_377, 1_323]);
     expect(packets.join("")).toBe(Array.from({ length: 100 }, (_, index) => line(index)).join(""));
   },
@@ -53,7 +55,7 @@ test("warns only once about an unreachable statsd server", async () => {
   onTestFinished(() => sink.close());
   await waitForConnection(sink);
   await eventually(
-    "packets between which others were sent were refused",
+    "several non-consecutive packets were refused",
     () => {
       sink.write("lost:1.000000|c\n");
       return log.lines.length > 2;
@@ -70,7 +72,7 @@ test("logs a warning and continues when the statsd host does not resolve", async
   const sink = openStatsdSink({ host, ip: undefined, port: 1 }, log);
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
-  await eventually("it is told", () => log.lines.length > 0, { interval: 10 });
+  await eventually("the warning is logged", () => log.lines.length > 0, { interval: 10 });
   expect(log.messagesAt("warn")).toEqual(["statsd server is unreachable"]);
 });
 
@@ -93,7 +95,7 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
 
   sink.write("one:1.000000|c\n");
   sink.write("two:2.500000|ms\n");
-  await eventually("both have come", () => text.includes("two"), { interval: 10 });
+  await eventually("both lines have arrived", () => text.includes("two"), { interval: 10 });
   expect(text).toBe("one:1.000000|c\ntwo:2.500000|ms\n");
   expect(clients).toHaveLength(1);
 
@@ -103,7 +105,7 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
   sink.write("dropped:1.000000|c\n");
   await waitForConnection(sink);
   sink.write("again:1.000000|c\n");
-  await eventually("it goes on", () => text !== "", { interval: 10 });
+  await eventually("the sink has reconnected", () => text !== "", { interval: 10 });
   expect(text).toBe("again:1.000000|c\n");
   expect(clients).toHaveLength(2);
   expect(log.lines.map(({ message }) => message)).toEqual([

@@ -159,7 +159,7 @@ test.for([
   { text: "fd12::1", isIt: false },
   { text: "fe80::1", isIt: false },
   { text: "::1", isIt: false },
-])("classifies $text as public: $isIt", ({ text, isIt }) => {
+])("the public address check for $text returns $isIt", ({ text, isIt }) => {
   expect(isPublicIp(ip(text))).toBe(isIt);
 });
 

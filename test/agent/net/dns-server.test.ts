@@ -62,7 +62,7 @@ test("drops a query from source port 0", async () => {
 test("holds a query until the member list is complete", async () => {
   const { address, server, state, timers } = await startServer(false);
   const response = queryUdp(address, "A db1.node.gossipd");
-  await eventually("it waits", () => timers.size === 1);
+  await eventually("the query is held", () => timers.size === 1);
   expect((await queryUdp(address, "A example.com")).rcode).toBe("REFUSED");
   server.onMembersChanged();
   expect(timers.size).toBe(1);
@@ -75,7 +75,7 @@ test("holds a query until the member list is complete", async () => {
 test("answers SERVFAIL when a held query times out", async () => {
   const { address, timers } = await startServer(false);
   const response = queryUdp(address, "A db1.node.gossipd");
-  await eventually("it waits", () => timers.size === 1);
+  await eventually("the query is held", () => timers.size === 1);
   for (const run of timers) run();
   expect((await response).rcode).toBe("SERVFAIL");
 });
@@ -84,7 +84,7 @@ test("drops queries above 10,000 per second and warns once", async () => {
   const { address, log, server, state } = await startServer();
   const queries = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
   expect(await queryTcp(address, queries, 10_000)).toHaveLength(10_000);
-  await eventually("the rest is read", () => server.stats.dropped.limit === 50);
+  await eventually("the excess queries are dropped", () => server.stats.dropped.limit === 50);
   state.now += 1_000;
   expect((await queryUdp(address, "A web.gossipd")).answers).toHaveLength(2);
   expect(log.messagesAt("warn")).toEqual(["DNS rate limit exceeded; dropping queries"]);

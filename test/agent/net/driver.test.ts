@@ -79,8 +79,8 @@ describe("Driver network errors", () => {
 
   test.for([
     { what: "port 0", address: { ip: Uint8Array.of(127, 0, 0, 1), port: 0 } },
-    { what: "IPv6 from an IPv4 socket", address: { ip: parseTestIp("::1"), port: 9 } },
-    { what: "no address", address: { ip: Uint8Array.of(1, 2, 3), port: 9 } },
+    { what: "an IPv6 target on an IPv4 socket", address: { ip: parseTestIp("::1"), port: 9 } },
+    { what: "a malformed IP address", address: { ip: Uint8Array.of(1, 2, 3), port: 9 } },
     { what: "a broadcast address", address: { ip: Uint8Array.of(255, 255, 255, 255), port: 9 } },
   ])("reports a join failure without crashing for $what", async ({ address }) => {
     const a = await startMember("a", "127.0.0.1");

@@ -20,7 +20,7 @@ test.for([
   ["/opt/shop/web", false],
   ["/usr/lib/node-red/electron", false],
   ["/opt/node-red", false],
-] as const)("detects whether %s is a Node.js binary: %j", ([path, expected]) => {
+] as const)("the Node.js binary check for %s returns %j", ([path, expected]) => {
   expect(isNodeBinary(path)).toBe(expected);
 });
 

@@ -8,9 +8,13 @@ async function resolveEntry(entry: string): Promise<string[]> {
 }
 
 test.for([
-  { is: "one a line", entry: "exec=printf '10.0.0.1\\n10.0.0.2:8\\n'", addresses: 2 },
-  { is: "none now", entry: "exec=true", addresses: 0 },
-  { is: "beside warnings", entry: "exec=echo hm >&2; echo 10.0.0.1, 2>&1 | tr -d ,", addresses: 1 },
+  { is: "one address per line", entry: "exec=printf '10.0.0.1\\n10.0.0.2:8\\n'", addresses: 2 },
+  { is: "empty output", entry: "exec=true", addresses: 0 },
+  {
+    is: "with warnings on stderr",
+    entry: "exec=echo hm >&2; echo 10.0.0.1, 2>&1 | tr -d ,",
+    addresses: 1,
+  },
 ])("parses the addresses that a seed command prints: $is", async ({ addresses, entry }) => {
   expect(await resolveEntry(entry)).toEqual(["10.0.0.1:7", "10.0.0.2:8"].slice(0, addresses));
 });

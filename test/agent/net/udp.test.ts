@@ -31,7 +31,7 @@ test("sends and receives IPv4 and IPv6 on a dual-stack socket and reports IPv4 a
     expect(String(payload)).toBe("there");
     peer.send("", port, host);
     peer.send("back", port, host);
-    const { from, text } = await eventually("the answer is here", () => received.pop(), {
+    const { from, text } = await eventually("the reply has arrived", () => received.pop(), {
       interval: 5,
     });
     expect(text).toBe("back");

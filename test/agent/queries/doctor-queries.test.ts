@@ -150,13 +150,13 @@ test("reports whether a local port listens on all addresses, on loopback only or
 });
 
 test.for([
-  ["no JSON", "{"],
-  ["no object", "7"],
-  ["a name that is none", '{"node":7}'],
-  ["a port that is none", '{"port":65536}'],
-  ["a port that is a text", '{"port":"80"}'],
-  ["a number of faults that is none", '{"application":-1}'],
-  ["too long", JSON.stringify({ node: "x".repeat(2_000) })],
+  ["invalid JSON", "{"],
+  ["not an object", "7"],
+  ["a non-string node name", '{"node":7}'],
+  ["an out-of-range port", '{"port":65536}'],
+  ["a string as the port", '{"port":"80"}'],
+  ["a negative application offset", '{"application":-1}'],
+  ["an oversized payload", JSON.stringify({ node: "x".repeat(2_000) })],
 ])("ignores an invalid reach request: %s", async ([, text]) => {
   const introspection = createIntrospection();
   registerDoctorQueries(introspection, {

@@ -118,9 +118,9 @@ describe("gossipd-why responses", () => {
   });
 
   test.for([
-    { later: 40_000, how: "lost", what: "outweighs that helpers reached it soon after" },
-    { later: 70_000, how: "helped", what: "is over when they do so long after" },
-  ])("summarizes a lost probe of another member: the loss $what", ({ how, later }) => {
+    { later: 40_000, how: "lost", what: "keeps it as lost if an indirect ack follows soon after" },
+    { later: 70_000, how: "helped", what: "supersedes it if an indirect ack follows much later" },
+  ])("summarizes a lost probe of another member and $what", ({ how, later }) => {
     const responder = new FakeResponder();
     responder.record(lost("db"));
     responder.now += later;

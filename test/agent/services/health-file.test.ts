@@ -67,10 +67,10 @@ test("writes a state change immediately once the minimum write interval has pass
 });
 
 test.for<[string, (text: string) => string]>([
-  ["out of date", (text) => text.replace(/^\d+/, "1")],
-  ["of a process that is gone", (text) => text.replace(/ \d+ /, " 999999999 ")],
-  ["of another process of this number", (text) => text.replace(/\d+(?=\n)/, "7")],
-  ["half of it", (text) => text.slice(0, text.indexOf("\n"))],
+  ["stale", (text) => text.replace(/^\d+/, "1")],
+  ["from a process that has exited", (text) => text.replace(/ \d+ /, " 999999999 ")],
+  ["from an earlier process with the same PID", (text) => text.replace(/\d+(?=\n)/, "7")],
+  ["truncated", (text) => text.slice(0, text.indexOf("\n"))],
 ])("falls back to the agent if the health file is %s", ([, change]) => {
   const { path, run } = setUpHealthFile();
   writeFileSync(path, change(readFileSync(path, "utf8")));

@@ -169,7 +169,7 @@ async function waitForDesired(
   ...servers: string[]
 ): Promise<void> {
   await host.until(
-    `the proxy is to serve ${servers.join(", ")}`,
+    `the desired servers are ${servers.join(", ")}`,
     () => JSON.stringify(desiredServers()) === JSON.stringify(servers),
   );
 }
@@ -254,7 +254,10 @@ describe("LbComponent", () => {
     await harness.host.advance(seconds(30));
     expect(harness.desiredServers()[0]).toBe("w1 ready (held)");
     harness.setHealth({ isolated: false, awareness: 0 });
-    await harness.host.until("it is out", () => harness.desiredServers()[0] !== "w1 ready (held)");
+    await harness.host.until(
+      "the held server is released",
+      () => harness.desiredServers()[0] !== "w1 ready (held)",
+    );
   });
 
   test("answers load balancing queries only while running and ignores other queries", async () => {
@@ -265,7 +268,7 @@ describe("LbComponent", () => {
     harness.setMembers(web("w1"));
     await waitForDesired(harness, "w1 ready (alive)");
     await harness.host.until(
-      "it is served",
+      "the member is served",
       () => (harness.sendQuery("lb-status") as Status).applied !== null,
     );
     expect(harness.sendQuery("lb-drained", "w1")).toEqual({
@@ -302,7 +305,9 @@ describe("LbComponent", () => {
     // The dry-run balancer is not advertised, so draining members do not wait for it.
     expect(harness.tags).toEqual([{ balancer: "edge" }]);
     expect(harness.component.statusFile).toBe(join(harness.directory, "state", "status.json"));
-    await harness.host.until("it is there", () => existsSync(harness.component.statusFile ?? ""));
+    await harness.host.until("the status file exists", () =>
+      existsSync(harness.component.statusFile ?? ""),
+    );
   });
 });
 
@@ -325,7 +330,7 @@ describe("LbComponent reload", () => {
     const pools = [{ name: "db", members: "role=db", port: 5432 }];
     await harness.component.reload(async () => harness.config({ name: "inner", pools }));
     await harness.host.until(
-      "the new one works",
+      "the new configuration is applied",
       () => harness.desiredServers("inner")[0] === "db ready (alive)",
     );
     expect(harness.tags.at(-1)).toEqual({ balancer: "inner" });
@@ -403,7 +408,7 @@ test("waits for a pending reload on stop and releases the state lock", async () 
   harness.component.start();
   const changed = harness.component.reload(async () => harness.config({ name: "inner" }));
   // Wait until the old load balancer has been closed.
-  await harness.host.until("it changes", () => harness.component.names.length === 0);
+  await harness.host.until("the balancers are removed", () => harness.component.names.length === 0);
   await harness.component.stop();
   const lock = readdirSync(join(harness.directory, "state")).find((name) =>
     name.startsWith("lock-"),

@@ -96,9 +96,9 @@ class MembershipScenario {
 
 describe("member list built from handler events", () => {
   test.for([
-    { how: "quick", maxDuration: 1, failurePercent: 0 },
+    { how: "fast", maxDuration: 1, failurePercent: 0 },
     { how: "slow", maxDuration: 20_000, failurePercent: 0 },
-    { how: "slow, and fails at times", maxDuration: 5_000, failurePercent: 20 },
+    { how: "slow and occasionally failing", maxDuration: 5_000, failurePercent: 20 },
   ])("converges to the actual member list when the script is $how", async (pace) => {
     let merged = 0;
     await fc.assert(

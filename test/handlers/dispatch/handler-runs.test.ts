@@ -212,10 +212,14 @@ describe("handler timeout", () => {
   }
 
   test.for([
-    { what: "SIGTERM ends the whole group", trap: "", failure: "signal: terminated" },
-    { what: "SIGKILL ends what ignores it", trap: "trap '' TERM", failure: "signal: killed" },
+    { what: "sends SIGTERM to the whole process group", trap: "", failure: "signal: terminated" },
     {
-      what: "counts as failed even if it exits with 0",
+      what: "sends SIGKILL if SIGTERM is ignored",
+      trap: "trap '' TERM",
+      failure: "signal: killed",
+    },
+    {
+      what: "fails the run even if the script exits with 0",
       trap: "trap 'exit 0' TERM",
       failure: "terminated by the agent",
     },

@@ -17,22 +17,22 @@ const specs = (...texts: string[]) => texts.flatMap(parseEventHandlerSpec);
 describe("groupHandlersByWorker", () => {
   test.for([
     {
-      what: "scripts that hear all have their own",
+      what: "scripts that handle all member events get their own worker",
       texts: ["a", "*=b", "member-join,member-leave,member-failed=c"],
       lanes: [["*=a"], ["*=b"], ["member-join=c", "member-leave=c", "member-failed=c"]],
     },
     {
-      what: "scripts that hear a part of a member's life share one",
+      what: "scripts that split the member lifecycle events share a worker",
       texts: ["member-join=add", "all", "member-leave,member-failed=remove"],
       lanes: [["member-join=add", "member-leave=remove", "member-failed=remove"], ["*=all"]],
     },
     {
-      what: "user events and queries have one per script",
+      what: "user event and query scripts get one worker each",
       texts: ["user:x=a", "query=b", "user:y=a"],
       lanes: [["user:x=a", "user:y=a"], ["query=b"]],
     },
     {
-      what: "one script is never in two",
+      what: "a script is never assigned to two workers",
       texts: ["member-join=x", "member-leave=x", "user=x", "member-failed=x"],
       lanes: [["member-join=x", "member-leave=x", "user=x", "member-failed=x"]],
     },

@@ -147,13 +147,13 @@ describe("StateHandlers", () => {
   });
 
   test.for<{ what: string; to: Member; runs: number }>([
-    { what: "another address", to: member("a", { ip: [10, 0, 0, 2] }), runs: 2 },
-    { what: "another port", to: member("a", { port: 1 }), runs: 2 },
-    { what: "another tag", to: member("a", { tags: { v: "2" } }), runs: 2 },
-    { what: "another status", to: member("a", { status: "leaving" }), runs: 2 },
-    { what: "the same again", to: member("a"), runs: 1 },
+    { what: "a changed address", to: member("a", { ip: [10, 0, 0, 2] }), runs: 2 },
+    { what: "a changed port", to: member("a", { port: 1 }), runs: 2 },
+    { what: "a changed tag", to: member("a", { tags: { v: "2" } }), runs: 2 },
+    { what: "a changed status", to: member("a", { status: "leaving" }), runs: 2 },
+    { what: "no changes", to: member("a"), runs: 1 },
     {
-      what: "other versions",
+      what: "changed protocol versions",
       to: { ...member("a"), protocol: { min: 1, max: 5, current: 4 } },
       runs: 1,
     },

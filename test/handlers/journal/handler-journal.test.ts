@@ -242,11 +242,11 @@ describe("journal file", () => {
 
 describe("takeUnfinished", () => {
   test.for([
-    { what: "a run that ended well", again: true, result: "ok", undone: false },
-    { what: "a failure without retry", again: false, result: "failed", undone: false },
-    { what: "a failure that was to be repeated", again: true, result: "failed", undone: true },
-    { what: "a run that ended with the agent", again: false, result: "stopped", undone: true },
-  ] as const)("treats $what as unfinished: $undone", ({ again, result, undone }) => {
+    { what: "a successful run", again: true, result: "ok", undone: false },
+    { what: "a failed run without retry", again: false, result: "failed", undone: false },
+    { what: "a failed run with a pending retry", again: true, result: "failed", undone: true },
+    { what: "a run interrupted by shutdown", again: false, result: "stopped", undone: true },
+  ] as const)("the unfinished check for $what returns $undone", ({ again, result, undone }) => {
     const path = journalPath();
     const first = createTestJournal({ path });
     first.end(first.begin("a", failed("x"), again), result);

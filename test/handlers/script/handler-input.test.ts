@@ -14,31 +14,31 @@ describe("handler stdin for member events", () => {
   test.for([
     { what: "no tags", one: member("b"), line: "b\t10.0.0.1\t\t\n" },
     {
-      what: "role and tags, sorted",
+      what: "a role and sorted tags",
       one: member("a", { tags: { role: "web", Port: "80" } }),
       line: "a\t10.0.0.1\tweb\tPort=80,role=web\n",
     },
     {
-      what: "IPv6",
+      what: "an IPv6 address",
       one: member("a", { ip: [0x20, 1, 0xd, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5] }),
       line: "a\t2001:db8::5\t\t\n",
     },
     {
-      what: "tabs and newlines, which become \\t and \\n",
+      what: "tabs and newlines, which are escaped as \\t and \\n",
       one: member("a\tb\nc", { tags: { role: "w\te", k: "1\n2\t3" } }),
       line: "a\\tb\\nc\t10.0.0.1\tw\\te\tk=1\\n2\\t3,role=w\\te\n",
     },
     {
-      what: "all else as it is",
+      what: "other special characters, which are not escaped",
       one: member("a\\ \"'`$(id)|;#", { tags: { k: "a,b=c\\t\r" } }),
       line: "a\\ \"'`$(id)|;#\t10.0.0.1\t\tk=a,b=c\\t\r\n",
     },
     {
-      what: "bytes that are not UTF-8",
+      what: "invalid UTF-8",
       one: member(decodeText(Uint8Array.of(0x61, 0xff, 0xc3, 0xa9))),
       line: "a\xff\xc3\xa9\t10.0.0.1\t\t\n",
     },
-  ])("formats the member line for: $what", ({ one: action, line }) => {
+  ])("formats the stdin line for a member with $what", ({ one: action, line }) => {
     expect(stdin(action)).toBe(line);
   });
 
