@@ -1,9 +1,9 @@
 import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
+import { ClusterSimulator, type SimNode } from "#sim/cluster-simulator.js";
 import { defaultNetworkConditions, type NetworkFault } from "#sim/network.js";
-import type { SimProcess } from "#sim/process.js";
-import { ClusterSimulator, type SimNode } from "#sim/world.js";
+import type { SimProcess } from "#sim/sim-process.js";
 
 /** A fault scenario for measuring detection latency and false positives. */
 type FaultScenario =

@@ -5,7 +5,7 @@ import { timeUntil } from "#harness/waiting.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
-import { noopLogger } from "#sim/process.js";
+import { noopLogger } from "#sim/sim-process.js";
 import { runCrashScenario } from "#traffic/crash.js";
 import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";
 import { LoadGenerator } from "#traffic/load-client.js";

@@ -1,13 +1,13 @@
 import { SeededRandom, shuffle } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import type { SimProcess } from "#sim/process.js";
 import {
   ClusterSimulator,
   type SimNode,
   type SimNodeConfig,
   type SimulationObserver,
-} from "#sim/world.js";
+} from "#sim/cluster-simulator.js";
+import type { SimProcess } from "#sim/sim-process.js";
 import {
   allGossipExtensions,
   type LifeguardOptions,

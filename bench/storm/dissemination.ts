@@ -2,8 +2,8 @@ import { assert } from "#base/errors.js";
 import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
+import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/cluster-simulator.js";
 import { defaultNetworkConditions } from "#sim/network.js";
-import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/world.js";
 import { timingProfiles } from "#swim/config.js";
 
 /** The update to broadcast: a user event, a tag change or a leave. */

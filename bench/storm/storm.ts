@@ -1,8 +1,12 @@
 import { assert } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
+import {
+  ClusterSimulator,
+  type SimNodeConfig,
+  type SimulationObserver,
+} from "#sim/cluster-simulator.js";
 import { defaultNetworkConditions } from "#sim/network.js";
-import { ClusterSimulator, type SimNodeConfig, type SimulationObserver } from "#sim/world.js";
 import { noGossipExtensions } from "#swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */

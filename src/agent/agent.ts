@@ -20,7 +20,7 @@ import { openMetricSinks } from "./metrics/metric-servers.js";
 import { MetricsAggregator } from "./metrics/metrics.js";
 import { monotonicNow } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
-import { startSeedDiscovery } from "./net/seed-sources.js";
+import { startSeedDiscovery } from "./net/seed-discovery.js";
 import { closeGossipSockets, openGossipSockets } from "./net/sockets.js";
 import { DrainCoordinator } from "./services/drain.js";
 

@@ -1,6 +1,6 @@
 import type { StructuredLogger } from "../base/log.js";
 import type { Millis } from "../base/units.js";
-import type { ApplicationState } from "../observe/setup.js";
+import type { ApplicationState } from "../observe/agent-setup.js";
 
 /**
  * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in

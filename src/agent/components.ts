@@ -11,7 +11,7 @@ import type { AgentContext } from "./context.js";
 import { MetricsPoller } from "./metrics/metrics-poller.js";
 import { createPathCheck } from "./net/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
-import { registerViewQueries } from "./queries/view-answers.js";
+import { registerViewQueries } from "./queries/view-queries.js";
 import { handleWhyQuery } from "./queries/why-query.js";
 import { createHealthFileWriter } from "./services/health-file.js";
 import { AgentStatusReporter } from "./status/self-status.js";

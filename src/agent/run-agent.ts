@@ -23,10 +23,10 @@ import {
   createTextOutput,
 } from "./log/agent-output.js";
 import { parseLogFormat } from "./log/log-format.js";
-import type { LogRouter } from "./log/logs.js";
+import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
-import { createAgentPlan } from "./preflight/plan.js";
+import { createAgentPlan } from "./preflight/agent-plan.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */

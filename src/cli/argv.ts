@@ -1,6 +1,6 @@
 import { parseDuration } from "../base/duration.js";
 import { OperatorError, runIgnoringOperatorError } from "../base/errors.js";
-import { parseGoBoolean, parseGoInteger } from "../base/go-values.js";
+import { parseGoBoolean, parseGoInteger } from "../base/go-flag-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CliCommand, FlagSpec, ParsedArgs } from "./command.js";
 

@@ -1,7 +1,7 @@
 import { sortEntriesByKey } from "../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../base/errors.js";
+import { formatTruncatedList, pluralize } from "../base/format-text.js";
 import { balancerTag, type Member } from "../base/member.js";
-import { formatTruncatedList, pluralize } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";

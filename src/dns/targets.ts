@@ -3,7 +3,12 @@ import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { getRequestedState } from "../lb/policy/candidates.js";
-import { type ValidationResult, validateIp, validatePort, validateWeight } from "../lb/values.js";
+import {
+  type ValidationResult,
+  validateIp,
+  validatePort,
+  validateWeight,
+} from "../lb/validation.js";
 
 /** An endpoint that a DNS name resolves to. */
 export interface DnsTarget {

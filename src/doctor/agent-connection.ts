@@ -1,7 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
+import type { AgentSetup, ApplicationState } from "../observe/agent-setup.js";
 import type { HandlerState } from "../observe/handler-run.js";
-import type { AgentSetup, ApplicationState } from "../observe/setup.js";
 import type { RpcStats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
 import type { ClusterCheckContext } from "./cluster.js";

@@ -1,8 +1,8 @@
 import { basename } from "node:path";
 import { classifyExit } from "../base/application-exit.js";
-import { pluralize } from "../base/phrases.js";
+import { pluralize } from "../base/format-text.js";
 import { parseFirstCommand } from "../base/shell-words.js";
-import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
+import type { ApplicationCheck, ApplicationState } from "../observe/agent-setup.js";
 import { getPortListenStatus, listProcessTreeListeners } from "../system/listening-sockets.js";
 import type { Finding } from "./finding.js";
 import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";

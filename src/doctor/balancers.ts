@@ -1,6 +1,6 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/phrases.js";
+import { pluralize } from "../base/format-text.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
@@ -8,7 +8,7 @@ import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/po
 import type { LbStatusResponse } from "../lb/queries.js";
 import { describeStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
-import { findUnservedMembers } from "../lb/report/unserved.js";
+import { findUnservedMembers } from "../lb/report/unserved-members.js";
 import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";

@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
+import { pluralize } from "../base/format-text.js";
 import type { Member } from "../base/member.js";
-import { pluralize } from "../base/phrases.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import type { Finding, RemedyStep } from "./finding.js";

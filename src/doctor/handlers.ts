@@ -1,14 +1,14 @@
 import { basename, isAbsolute } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/phrases.js";
+import { pluralize } from "../base/format-text.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { HandlerRun, HandlerState } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
+import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quoteOperand, quotePath } from "./finding.js";
 import { resolvePathIn } from "./paths.js";
 import type { ExecutionEnvironment } from "./programs.js";
-import { checkExecutable } from "./script.js";
 
 /** An event handler script and the filters that trigger it. */
 export interface ConfiguredHandler {

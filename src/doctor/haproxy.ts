@@ -2,9 +2,9 @@ import { stat } from "node:fs/promises";
 import { normalizeIp } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
-import { validateHaproxyConfig } from "../lb/haproxy/check.js";
 import { type DeclaredServer, listDeclaredServers } from "../lb/haproxy/config-servers.js";
-import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/launch.js";
+import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
+import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/launch-info.js";
 import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
@@ -17,7 +17,7 @@ import {
 import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
-import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./inspection.js";
+import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./proxy-inspection.js";
 
 const socketTimeout = 3_000;
 

@@ -1,17 +1,17 @@
 import { readFile } from "node:fs/promises";
 import { ignoreOperatorError } from "../base/errors.js";
 import { findManagedBlocks } from "../lb/file/marker.js";
-import { validateNginxConfig } from "../lb/nginx/check.js";
+import { validateNginxConfig } from "../lb/nginx/config-validation.js";
 import {
   findNginxInstallation,
   findNginxLaunchInfo,
   findNginxProcesses,
   type NginxInstallation,
 } from "../lb/nginx/installation.js";
-import { parseUpstreams } from "../lb/nginx/lines.js";
+import { parseUpstreams } from "../lb/nginx/upstreams.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
-import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
+import type { ProxyCheckContext, ProxyInspection } from "./proxy-inspection.js";
 
 export async function inspectNginx(
   context: ProxyCheckContext,

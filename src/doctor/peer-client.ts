@@ -1,6 +1,11 @@
 import { ignoreOperatorError } from "../base/errors.js";
 import { isObject, tryParseJsonObject } from "../base/json-object.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
+import type { ApplicationProblem, ApplicationReport } from "../observe/agent-setup.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../observe/introspection-topics.js";
 import {
   type PortState,
   type Reachability,
@@ -8,8 +13,6 @@ import {
   type ReachabilityResponse,
   reachabilityQueryName,
 } from "../observe/reachability.js";
-import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
 import type { Finding } from "./finding.js";

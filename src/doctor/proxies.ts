@@ -10,7 +10,7 @@ import { listDeclaredServers } from "../lb/haproxy/config-servers.js";
 import { ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { toLbMember } from "../lb/model.js";
 import { getStatusFilePath, readLbStatus } from "../lb/report/read-status.js";
-import type { AgentSetup } from "../observe/setup.js";
+import type { AgentSetup } from "../observe/agent-setup.js";
 import { listProcessTreeListeners } from "../system/listening-sockets.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";

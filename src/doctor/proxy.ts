@@ -1,13 +1,13 @@
 import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
-import { pluralize } from "../base/phrases.js";
+import { pluralize } from "../base/format-text.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
-import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
 import { checkReadableFile } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
+import type { ProxyCheckContext, ProxyInspection } from "./proxy-inspection.js";
 import { checkServers, type ServerCheckDeps } from "./servers.js";
 
 const proxyKinds = {

@@ -4,11 +4,11 @@ import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
+import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";
 import { type ExecutionEnvironment, findProgramInSystemPath } from "./programs.js";
-import { checkExecutable } from "./script.js";
 
 /** How long a service may run when started with `-try`. */
 const trialRunTimeout = 3_000;

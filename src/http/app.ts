@@ -6,11 +6,11 @@ import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import { rejectCrossSiteRequest, rejectIfBacklogged, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import { HttpError } from "./http-error.js";
 import { readQueryParameters } from "./inputs.js";
 import { readRoutes } from "./read-routes.js";
+import { rejectCrossSiteRequest, rejectIfBacklogged, requireToken } from "./request-guards.js";
 import {
   defineGetRoute,
   type HttpEnv,

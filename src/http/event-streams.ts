@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import type { EventReplayBuffer, ResumePoint } from "./event-log.js";
+import type { EventReplayBuffer, ResumePoint } from "./event-replay-buffer.js";
 import type { HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";
 

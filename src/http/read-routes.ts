@@ -2,8 +2,11 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerState } from "../observe/handler-run.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
-import { type ResumePoint, toHistoryEntryJson } from "./event-log.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../observe/introspection-topics.js";
+import { type ResumePoint, toHistoryEntryJson } from "./event-replay-buffer.js";
 import { sseHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
 import { queryParamParsers } from "./inputs.js";

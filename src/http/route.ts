@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Context } from "hono";
-import type { EventReplayBuffer } from "./event-log.js";
+import type { EventReplayBuffer } from "./event-replay-buffer.js";
 import type { EventStreams } from "./event-streams.js";
 import type { HttpHost, HttpLimits } from "./host.js";
 import {

@@ -16,7 +16,7 @@ import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { bindServer } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
-import { EventReplayBuffer } from "./event-log.js";
+import { EventReplayBuffer } from "./event-replay-buffer.js";
 import { EventStreams } from "./event-streams.js";
 import { createHttpLimits, type HttpHost, type HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";

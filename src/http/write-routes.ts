@@ -1,6 +1,6 @@
 import type { RpcQueryParams } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";
-import { toPayloadJson } from "./event-log.js";
+import { toPayloadJson } from "./event-replay-buffer.js";
 import { HttpError } from "./http-error.js";
 import { bodyFieldParsers, readBodyFields, readJsonText, withFieldDefault } from "./inputs.js";
 import { redactScriptArguments, requestAgentTopic, requireLbStatus } from "./read-routes.js";

@@ -12,7 +12,7 @@ import type { LbHost } from "./host.js";
 import type { BalancerTasks, TaskExecutor } from "./machine/coroutine.js";
 import { createFailedObservation } from "./model.js";
 import type { ProxyDriver } from "./proxy.js";
-import { formatErrorLine } from "./values.js";
+import { formatErrorLine } from "./validation.js";
 
 /**
  * Backstop timeouts that apply in addition to the drivers' own timeouts, so that no task can hang

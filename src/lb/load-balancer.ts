@@ -11,7 +11,7 @@ import type { DrainResponse, LbCommand, LbHost, ReconcilePreview } from "./host.
 import { Balancer, type BalancerResources } from "./machine/balancer.js";
 import type { ClusterView, LbMember } from "./model.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
-import { AuditLog } from "./report/audit.js";
+import { AuditLog } from "./report/audit-log.js";
 import { getStatusFilePath } from "./report/read-status.js";
 import type { BalancerStatus, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
@@ -350,6 +350,6 @@ export async function openProxyDriver(
     const { NginxDriver } = await lazyImport(() => import("./nginx/nginx.js"));
     return new NginxDriver(config, proxy, deps);
   }
-  const { createCommandProxy } = await lazyImport(() => import("./command.js"));
+  const { createCommandProxy } = await lazyImport(() => import("./command-proxy.js"));
   return createCommandProxy(config, proxy, deps);
 }

@@ -1,14 +1,14 @@
 import { basename } from "node:path";
 import { formatDuration } from "../base/duration.js";
+import { pluralize } from "../base/format-text.js";
 import { OutputTail } from "../base/output-tail.js";
-import { pluralize } from "../base/phrases.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
-import { Subprocess, type SubprocessExit } from "../system/child.js";
 import { defaultSearchPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
+import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
 import { raceTimeout } from "../system/timers.js";
-import { sanitizeLine } from "./values.js";
+import { sanitizeLine } from "./validation.js";
 
 export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */

@@ -26,7 +26,7 @@ import {
 } from "./conversions.js";
 import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
 import { AgentLifecycle } from "./lifecycle.js";
-import { ListenerRegistry } from "./listeners.js";
+import { ListenerRegistry } from "./listener-registry.js";
 import {
   type Coordinate,
   estimateRtt,

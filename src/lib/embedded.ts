@@ -9,8 +9,8 @@ import {
 } from "../agent/config/settings.js";
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { logLevels } from "../agent/log/log-levels.js";
-import { LogRouter } from "../agent/log/logs.js";
-import { createAgentPlan } from "../agent/preflight/plan.js";
+import { LogRouter } from "../agent/log/log-router.js";
+import { createAgentPlan } from "../agent/preflight/agent-plan.js";
 import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
 import { findClosestMatch } from "../base/suggest.js";

@@ -29,7 +29,7 @@ import {
   matchesEventName,
   validateSubscription,
 } from "./events.js";
-import { invokeListener } from "./listeners.js";
+import { invokeListener } from "./listener-registry.js";
 import {
   type Coordinate,
   estimateRtt,

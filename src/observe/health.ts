@@ -1,5 +1,5 @@
 import { escapeControls } from "../base/escape-controls.js";
-import { pluralize } from "../base/phrases.js";
+import { pluralize } from "../base/format-text.js";
 import type { LocalAgentInfo } from "./member-info.js";
 
 /** The inputs of an agent health check. */

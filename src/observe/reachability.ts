@@ -1,5 +1,5 @@
 import { getErrnoCode } from "../base/system-errors.js";
-import type { ApplicationReport } from "./setup.js";
+import type { ApplicationReport } from "./agent-setup.js";
 
 /**
  * Outcome of a reachability check with a SWIM ping: `answers` (acked), `refused` (no process

@@ -1,8 +1,7 @@
 import { type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { BalancerCard } from "./balancer.js";
+import { BalancerCard } from "./balancer-card.js";
 import { toPlainText } from "./descriptions.js";
-import { PageFeed } from "./feed.js";
 import { sanitizeText } from "./format.js";
 import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
 import { LegendDialog } from "./legend.js";
@@ -10,6 +9,7 @@ import { MemberDetails } from "./member-details.js";
 import { emptyMemberSearch, getDisplayStatus, type MemberSearch } from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, ClusterOverview } from "./overview.js";
+import { PageFeed } from "./page-feed.js";
 import { markDrainedMembers } from "./server-state.js";
 import type { PageState } from "./state.js";
 import { EventTimeline } from "./timeline.js";

@@ -3,7 +3,10 @@ import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../observe/topics.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../observe/introspection-topics.js";
 import type {
   MemberFilter,
   RpcCoordinate,

@@ -9,7 +9,7 @@ import type { SerfConfig } from "./config.js";
 import { CoordinateClient } from "./coordinate.js";
 import { SerfCounters } from "./counters.js";
 import type { SerfEvent, SerfOutput } from "./events.js";
-import { LamportClock } from "./lamport.js";
+import { LamportClock } from "./lamport-clock.js";
 import type { SnapshotRecord } from "./snapshot.js";
 import { SnapshotRecorder } from "./snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";

@@ -1,14 +1,14 @@
 import type { SwimHost, SwimLayerDelegate } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
 import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./base-context.js";
-import { BroadcastQueues } from "./broadcasts.js";
+import { BroadcastQueues } from "./broadcast-queues.js";
 import type { SerfConfig } from "./config.js";
-import { nextLamportTime } from "./lamport.js";
+import { nextLamportTime } from "./lamport-clock.js";
 import { MemberEventCoalescer } from "./member-event-coalescer.js";
 import { Membership } from "./membership.js";
 import { createVersionVector } from "./membership-record.js";
-import { QueryManager } from "./queries.js";
 import { QueryInbox } from "./query-inbox.js";
+import { QueryManager } from "./query-manager.js";
 import { UserEventManager } from "./user-events.js";
 
 /**

@@ -1,6 +1,6 @@
 import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { LamportClock } from "./lamport.js";
+import type { LamportClock } from "./lamport-clock.js";
 
 /** The entries for one Lamport time, keyed by their deduplication key. */
 export interface LamportSlot<T> {

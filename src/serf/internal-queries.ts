@@ -3,7 +3,7 @@ import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { probeNameAtAddresses } from "../swim/name-probe.js";
-import { emptyBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";

@@ -1,12 +1,12 @@
 import { asOperatorError, OperatorError } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
-import { emptyBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import { createDefaultQueryParams } from "./queries.js";
+import { createDefaultQueryParams } from "./query-manager.js";
 
 type KeyResult = Pick<KeyResponse, "keys" | "message" | "result">;
 

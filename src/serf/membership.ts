@@ -4,7 +4,7 @@ import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
-import { IntentBuffer } from "./intents.js";
+import { IntentBuffer } from "./intent-buffer.js";
 import type { MemberEventCoalescer } from "./member-event-coalescer.js";
 import { type MembershipRecord, type PendingLeave, toMember } from "./membership-record.js";
 

@@ -3,7 +3,7 @@ import { isDeadOrLeft } from "../swim/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
 import { handleLeaveIntent, handleLocalStatusLtime } from "./join-leave.js";
-import { nextLamportTime } from "./lamport.js";
+import { nextLamportTime } from "./lamport-clock.js";
 
 /* Serf's user state in a push/pull: Lamport clocks, member statuses and recent user events. */
 

@@ -7,7 +7,7 @@ import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
 import type { ConflictingAddress } from "./conflicting-addresses.js";
 import type { SerfContext } from "./context.js";
-import { createDefaultQueryParams, type RunningQuery } from "./queries.js";
+import { createDefaultQueryParams, type RunningQuery } from "./query-manager.js";
 
 /**
  * A member's response to a conflict query: the address it has for our name, or undefined if it does

@@ -6,7 +6,7 @@ import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../wire/s
 import type { SerfBaseContext } from "./base-context.js";
 import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
-import { estimateRegexCost, PatternCache } from "./pattern.js";
+import { estimateRegexCost, PatternCache } from "./pattern-cache.js";
 import {
   type QueryOrigin,
   type QueryReplyDeps,

@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { randomIntBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import { hasIpLength } from "../wire/plain-bytes.js";
+import { hasIpLength } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { type QueryMessage, queryFlagAck, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";

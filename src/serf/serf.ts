@@ -20,12 +20,12 @@ import type { SerfOutput } from "./events.js";
 import { validateUserQuery } from "./internal-queries.js";
 import { broadcastLeave, joinCluster, leaveCluster } from "./join-leave.js";
 import { KeyManager } from "./key-manager.js";
-import type { QueryListener, QueryParams, RunningQuery } from "./queries.js";
+import type { QueryListener, QueryParams, RunningQuery } from "./query-manager.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
 import { SeedJoiner, type SeedOptions } from "./seed-joiner.js";
+import { SerfDelegate } from "./serf-delegate.js";
 import { collectSerfStats, countResources, type ResourceCounts, type SerfStats } from "./stats.js";
-import { SerfDelegate } from "./swim-delegate.js";
 import { encodeLocalTags } from "./tags.js";
 import { validateUserEventSizeLimit } from "./user-events.js";
 

@@ -2,7 +2,7 @@ import type { Member, MemberEventKind } from "../base/member.js";
 import { scheduleRepeating, type Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { LamportClock } from "./lamport.js";
+import type { LamportClock } from "./lamport-clock.js";
 import type { SnapshotClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 
 /** Interval at which the member clock is checked and recorded. */

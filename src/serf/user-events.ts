@@ -1,12 +1,12 @@
 import { OperatorError } from "../base/errors.js";
 import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { emptyBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { BroadcastQueues } from "./broadcasts.js";
+import type { BroadcastQueues } from "./broadcast-queues.js";
 import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";

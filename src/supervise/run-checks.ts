@@ -3,9 +3,9 @@ import { formatDuration } from "../base/duration.js";
 import { OutputTail } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
-import { Subprocess, type SubprocessExit } from "../system/child.js";
 import { tryConnect } from "../system/listening-sockets.js";
 import type { Environment } from "../system/process-group.js";
+import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
 import { raceTimeout } from "../system/timers.js";
 import type { ReadinessCheck } from "./checks.js";
 

@@ -1,6 +1,6 @@
 import { bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { emptyBytes, hasIpLength } from "../wire/plain-bytes.js";
+import { emptyBytes, hasIpLength } from "../wire/bytes.js";
 import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import type { SwimHost } from "./host.js";

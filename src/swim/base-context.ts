@@ -1,9 +1,9 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Meter } from "../base/meter.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
-import { emptyBytes } from "../wire/plain-bytes.js";
-import { PendingAcks } from "./acks.js";
+import { Awareness } from "./awareness.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
 import {
   allGossipExtensions,
@@ -15,12 +15,12 @@ import {
 import { SwimCounters } from "./counters.js";
 import type { SwimHost, SwimLayerDelegate } from "./host.js";
 import { IsolationTracker } from "./isolation.js";
-import { Awareness } from "./local-health.js";
 import { createMemberRecord, type MemberRecord } from "./member.js";
 import { createMemberStore } from "./member-store.js";
-import { MemberTable } from "./members.js";
-import { RingNeighbours } from "./neighbours.js";
+import { MemberTable } from "./member-table.js";
+import { PendingAcks } from "./pending-acks.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
+import { RingNeighbours } from "./ring-neighbours.js";
 import { getRetransmitClusterSize } from "./scaling.js";
 
 /**

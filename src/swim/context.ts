@@ -3,11 +3,11 @@ import { AddressChangeVerifier } from "./address-change-verifier.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import type { SwimHost, SwimLayerDelegate } from "./host.js";
-import { JoinStormSync } from "./join-storm.js";
+import { JoinStormSync } from "./join-storm-sync.js";
 import { LocalMember } from "./local-member.js";
 import { NameProbe } from "./name-probe.js";
-import { PacketSender } from "./sender.js";
-import { StreamManager } from "./streams.js";
+import { PacketSender } from "./packet-sender.js";
+import { StreamManager } from "./stream-manager.js";
 
 /** The state and components that the protocol code of one SWIM node shares. */
 export interface SwimContext extends SwimBaseContext {

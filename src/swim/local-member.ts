@@ -7,13 +7,13 @@ import {
 } from "../base/address.js";
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { maxMetaBytes } from "../wire/limits.js";
-import { emptyBytes } from "../wire/plain-bytes.js";
 import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { UpdateSource } from "./host.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import type { PacketSender } from "./sender.js";
+import type { PacketSender } from "./packet-sender.js";
 
 type LocalMemberDeps = SwimBaseContext & { readonly sender: PacketSender };
 

@@ -2,8 +2,8 @@ import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { PingMessage } from "../wire/swim-messages.js";
 import { pickRandomAlivePeers, type SwimBaseContext } from "./base-context.js";
-import type { PacketSender } from "./sender.js";
-import type { StreamManager } from "./streams.js";
+import type { PacketSender } from "./packet-sender.js";
+import type { StreamManager } from "./stream-manager.js";
 
 /**
  * Called exactly once: with true on the first ack, or with false if none arrives within one gossip

@@ -1,12 +1,12 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
-import { hasIpLength } from "../wire/plain-bytes.js";
+import { hasIpLength } from "../wire/bytes.js";
 import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";
 import { ConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
 import { startPushPull } from "./push-pull.js";
-import type { StreamReplyCallback } from "./streams.js";
+import type { StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
 /**

@@ -8,7 +8,7 @@ import type { UpdateSource } from "./host.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { scalePushPullInterval } from "./scaling.js";
-import type { StreamOutcome, StreamReplyCallback } from "./streams.js";
+import type { StreamOutcome, StreamReplyCallback } from "./stream-manager.js";
 import { createSuspectMessage, handleDead, handleSuspect } from "./suspect-dead.js";
 
 /*

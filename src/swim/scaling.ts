@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import { allGossipExtensions, type SwimConfig } from "./config.js";
-import type { MemberTable } from "./members.js";
+import type { MemberTable } from "./member-table.js";
 
 /**
  * Minimum cluster size used for the retransmit limit. Smaller clusters would transmit only 4 times,

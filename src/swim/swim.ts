@@ -19,7 +19,7 @@ import { IsolationRecovery } from "./isolation-recovery.js";
 import { type JoinResult, joinEachAddress } from "./join.js";
 import type { LocalMember } from "./local-member.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
-import type { MemberTable } from "./members.js";
+import type { MemberTable } from "./member-table.js";
 import type { NameProbe } from "./name-probe.js";
 import { PingHandler } from "./ping-handler.js";
 import { Prober } from "./prober.js";
@@ -30,7 +30,7 @@ import {
   startPushPull,
 } from "./push-pull.js";
 import { RefusalDetector } from "./refusal-detector.js";
-import type { StreamManager, StreamReplyCallback } from "./streams.js";
+import type { StreamManager, StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./suspect-dead.js";
 
 /** A suspicion that has not been refuted yet. */

@@ -15,9 +15,9 @@ import {
 } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { getErrnoCode } from "../base/system-errors.js";
-import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
 import { trySyscall } from "./paths.js";
 import { withFileDescriptor } from "./read-text.js";
+import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
 
 /**
  * The mode that a replaced file gets. `owner` is always 0600. `as before` keeps the mode of the

@@ -1,9 +1,9 @@
 import { type CipherGCMTypes, createCipheriv, createDecipheriv } from "node:crypto";
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
+import { toUint8Array } from "./bytes.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
-import { toUint8Array } from "./plain-bytes.js";
 
 /*
  * AES-GCM encryption as used by memberlist. An encrypted payload consists of version, nonce,

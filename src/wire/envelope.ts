@@ -2,11 +2,11 @@ import { crc32 } from "node:zlib";
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
+import { concatBytes, emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./bytes.js";
 import { DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
 import { compressFrame } from "./lzw.js";
-import { concatBytes, emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./plain-bytes.js";
 import { messageTypes } from "./swim-messages.js";
 import { decodeText, encodeText } from "./text.js";
 

@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { emptyBytes } from "./plain-bytes.js";
+import { emptyBytes } from "./bytes.js";
 
 /* Interning caches, so that identical bytes in different packets decode to one shared value. */
 

@@ -1,11 +1,11 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
+import { emptyBytes } from "./bytes.js";
 import { DecodeError } from "./errors.js";
+import { payloadLayout, uint8Layout } from "./field-layouts.js";
 import { MsgpackReader } from "./msgpack-reader.js";
-import { emptyBytes } from "./plain-bytes.js";
 import { encodeWithLayout, StructLayout } from "./struct.js";
 import { messageTypes } from "./swim-messages.js";
-import { payloadLayout, uint8Layout } from "./values.js";
 
 /*
  * memberlist's compressed frames.

@@ -5,8 +5,8 @@ import {
   neverUsedMsgpackTag,
 } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
+import { readUintBE } from "./bytes.js";
 import { DecodeError } from "./errors.js";
-import { readUintBE } from "./plain-bytes.js";
 
 /**
  * Incrementally finds the end of one MessagePack value that may arrive in chunks. It handles any

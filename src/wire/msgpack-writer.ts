@@ -1,6 +1,6 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { writeUint32BE } from "./plain-bytes.js";
+import { writeUint32BE } from "./bytes.js";
 import { encodeText } from "./text.js";
 
 /**

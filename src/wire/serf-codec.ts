@@ -1,5 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "./errors.js";
+import { tagMapLayout } from "./field-layouts.js";
 import { defineStructFields, getStructFieldCount, MsgpackReader } from "./msgpack-reader.js";
 import {
   type QueryFilter,
@@ -9,7 +10,6 @@ import {
 } from "./serf-messages.js";
 import { encodeWithLayout, type MessageTable, type MsgpackLayout } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
-import { tagMapLayout } from "./values.js";
 
 /** Encodes a Serf message, including its type byte. The caller owns the result. */
 export function encodeSerfMessage(message: SerfMessage): Bytes {

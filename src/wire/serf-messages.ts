@@ -1,16 +1,7 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
+import { emptyBytes } from "./bytes.js";
 import { DecodeError } from "./errors.js";
-import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
-import { maxLamportTime } from "./msgpack-reader.js";
-import { emptyBytes } from "./plain-bytes.js";
-import {
-  type DecodedValue,
-  type FieldLayout,
-  MessageTable,
-  type MsgpackLayout,
-  StructLayout,
-} from "./struct.js";
 import {
   boolLayout,
   createArrayLayout,
@@ -25,7 +16,16 @@ import {
   uint8Layout,
   uint16Layout,
   uint32Layout,
-} from "./values.js";
+} from "./field-layouts.js";
+import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
+import { maxLamportTime } from "./msgpack-reader.js";
+import {
+  type DecodedValue,
+  type FieldLayout,
+  MessageTable,
+  type MsgpackLayout,
+  StructLayout,
+} from "./struct.js";
 
 /*
  * Serf's messages and their MessagePack layouts. The definitions mirror the structs in Serf's

@@ -1,5 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
+import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./bytes.js";
 import {
   addLabel,
   type PacketSealOptions,
@@ -7,6 +8,15 @@ import {
   parseLabelHeader,
 } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
+import {
+  boolLayout,
+  internedBytesLayout,
+  ipLayout,
+  stringLayout,
+  uint16Layout,
+  uint32Layout,
+  versionVectorLayout,
+} from "./field-layouts.js";
 import type { Keyring } from "./keyring.js";
 import {
   maxEncryptedStreamBytes,
@@ -18,7 +28,6 @@ import {
 import { compressFrame, decompressFrame } from "./lzw.js";
 import { MsgpackScanner } from "./msgpack-scanner.js";
 import { sharedWriter } from "./msgpack-writer.js";
-import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./plain-bytes.js";
 import { createLimitError, StreamInput, type StreamParser } from "./stream-input.js";
 import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
 import {
@@ -30,15 +39,6 @@ import {
   type StreamMessage,
 } from "./swim-messages.js";
 import { encodeText } from "./text.js";
-import {
-  boolLayout,
-  internedBytesLayout,
-  ipLayout,
-  stringLayout,
-  uint16Layout,
-  uint32Layout,
-  versionVectorLayout,
-} from "./values.js";
 
 /** The keyring and label that identify a stream as belonging to this cluster. */
 export interface StreamSecurityConfig extends PacketSecurityConfig {

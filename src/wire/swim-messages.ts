@@ -1,7 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { defineStructFields, getStructFieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
-import { emptyBytes } from "./plain-bytes.js";
-import { type DecodedValue, MessageTable, type MsgpackLayout, StructLayout } from "./struct.js";
+import { emptyBytes } from "./bytes.js";
 import {
   boolLayout,
   ipLayout,
@@ -10,7 +8,9 @@ import {
   uint16Layout,
   uint32Layout,
   versionVectorLayout,
-} from "./values.js";
+} from "./field-layouts.js";
+import { defineStructFields, getStructFieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
+import { type DecodedValue, MessageTable, type MsgpackLayout, StructLayout } from "./struct.js";
 
 /*
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in

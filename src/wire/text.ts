@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { toUint8Array } from "./plain-bytes.js";
+import { toUint8Array } from "./bytes.js";
 
 const replacement = "\ufffd";
 

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import type { IntrospectionTopics } from "../../src/observe/topics.js";
+import type { IntrospectionTopics } from "../../src/observe/introspection-topics.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, waitForOutput } from "./agent-process.js";
 

@@ -1,8 +1,8 @@
 import { onTestFinished } from "vitest";
 import { SerfDriver } from "../../src/agent/net/driver.js";
-import { generateNonce } from "../../src/agent/net/entropy.js";
+import { generateNonce } from "../../src/agent/net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "../../src/agent/net/sockets.js";
-import type { TcpLimits } from "../../src/agent/net/tcp.js";
+import type { TcpLimits } from "../../src/agent/net/tcp-streams.js";
 import { type Address, parseIp, toUnmappedIp } from "../../src/base/address.js";
 import type { Bytes } from "../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";

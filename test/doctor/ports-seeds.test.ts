@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import { probeReachability } from "../../src/agent/net/reach-probe.js";
+import { probeReachability } from "../../src/agent/net/reachability-probe.js";
 import { formatAddress } from "../../src/base/address.js";
 import { checkPortsAvailable } from "../../src/doctor/ports.js";
 import { checkSeeds, type SeedCheckDeps } from "../../src/doctor/seeds.js";

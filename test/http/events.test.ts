@@ -2,7 +2,7 @@ import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { EventReplayBuffer } from "../../src/http/event-log.js";
+import { EventReplayBuffer } from "../../src/http/event-replay-buffer.js";
 import { formatGetRequest, RawHttpClient } from "./raw-client.js";
 import { fixedTime, type HttpFixture, startHttpFixture } from "./scripted-host.js";
 

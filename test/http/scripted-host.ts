@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { toBasicMemberInfo } from "../../src/agent/status/member-infos.js";
+import { toBasicMemberInfo } from "../../src/agent/status/member-info.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
 import type { HttpHost, HttpLimits } from "../../src/http/host.js";
@@ -8,8 +8,11 @@ import { createBalancerCounters, type LbStatus } from "../../src/lb/report/statu
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../../src/observe/introspection-topics.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../../src/observe/topics.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { member, ScriptedApi } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";

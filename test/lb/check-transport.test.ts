@@ -7,7 +7,7 @@ import {
   plainTcpTransport,
   runHealthCheck,
 } from "../../src/lb/health-check.js";
-import { detectCheckTransport } from "../../src/lb/nginx/lines.js";
+import { detectCheckTransport } from "../../src/lb/nginx/upstreams.js";
 
 const tls = (name?: string): HealthCheckTransport => ({ ...plainTcpTransport, tls: { name } });
 

@@ -3,7 +3,7 @@ import {
   buildDebianCommandLine,
   parseEnvironmentFile,
   parseHaproxyArgs,
-} from "../../src/lb/haproxy/launch.js";
+} from "../../src/lb/haproxy/launch-info.js";
 
 test.for([
   {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch.js";
+import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch-info.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */

@@ -4,7 +4,7 @@ import {
   buildPoolLines,
   rejectSharedBackends,
   type ServerLineMode,
-} from "../../src/lb/haproxy/pool-text.js";
+} from "../../src/lb/haproxy/pool-lines.js";
 import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
 

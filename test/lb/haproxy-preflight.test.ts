@@ -13,7 +13,7 @@ import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
   summarizeAlerts,
-} from "../../src/lb/haproxy/check.js";
+} from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 
 const file = "/etc/haproxy/haproxy.cfg";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { filterServerStates } from "../../src/lb/haproxy/state-filter.js";
+import { filterServerStates } from "../../src/lb/haproxy/server-state-file.js";
 import type { AdminState } from "../../src/lb/model.js";
 
 /** The column header of HAProxy 2.6. */

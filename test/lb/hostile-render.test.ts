@@ -8,7 +8,7 @@ import { findManagedBlocks } from "../../src/lb/file/marker.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 import { openProxyDriver } from "../../src/lb/load-balancer.js";
 import type { DesiredState, LbMember } from "../../src/lb/model.js";
-import { parseUpstreamServers } from "../../src/lb/nginx/lines.js";
+import { parseUpstreamServers } from "../../src/lb/nginx/upstreams.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { hostileMembers, unrelatedMembers } from "../bundled-handlers/hostile.js";

@@ -4,7 +4,7 @@ import {
   computeConfigGeneration,
   parseUpstreamServers,
   renderUpstreamLines,
-} from "../../src/lb/nginx/lines.js";
+} from "../../src/lb/nginx/upstreams.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { LiveServer } from "../../src/lb/model.js";
 import type { NginxWorker } from "../../src/lb/nginx/installation.js";
-import { WorkerConfigTracker } from "../../src/lb/nginx/worker-configs.js";
+import { WorkerConfigTracker } from "../../src/lb/nginx/worker-config-tracker.js";
 import type { StateStore } from "../../src/lb/proxy.js";
 
 function createJsonStore(): StateStore {

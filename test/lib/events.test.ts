@@ -9,7 +9,7 @@ import {
   type QueryEvent,
   type UserEvent,
 } from "../../src/lib/index.js";
-import { ListenerRegistry } from "../../src/lib/listeners.js";
+import { ListenerRegistry } from "../../src/lib/listener-registry.js";
 import { getGossipAddress, startEmbeddedAgent } from "./embedded-agent.js";
 
 const createUserEvent = (name: string): UserEvent => ({

@@ -11,7 +11,7 @@ import {
   parseWhyResponse,
   whyCompressionDictionary,
 } from "../../src/observe/why/response.js";
-import type { WhyReportItem } from "../../src/observe/why/select-facts.js";
+import type { WhyReportItem } from "../../src/observe/why/select-report-items.js";
 import { decompressJson } from "../../src/rpc/compressed-json.js";
 import { encodeText } from "../../src/wire/text.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";

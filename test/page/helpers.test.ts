@@ -3,13 +3,13 @@ import { expect, test } from "vitest";
 import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
-import { EventStreamReader } from "../../src/page/feed.js";
 import {
   formatElapsed,
   formatTimeAgo,
   sanitizeText,
   truncateMiddle,
 } from "../../src/page/format.js";
+import { EventStreamReader } from "../../src/page/page-feed.js";
 import {
   findDriftedServers,
   getLiveState,

@@ -3,7 +3,7 @@ import type { MemberStatus } from "../../src/base/member.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import { hours, seconds } from "../../src/base/units.js";
 import { SerfCounters } from "../../src/serf/counters.js";
-import { LamportClock } from "../../src/serf/lamport.js";
+import { LamportClock } from "../../src/serf/lamport-clock.js";
 import { Membership } from "../../src/serf/membership.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";

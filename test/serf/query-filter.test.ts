@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { PatternCache } from "../../src/serf/pattern.js";
+import { PatternCache } from "../../src/serf/pattern-cache.js";
 import { matchesFilters } from "../../src/serf/query-inbox.js";
 import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";

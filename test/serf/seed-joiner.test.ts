@@ -3,7 +3,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
 import type { SeedOptions, SeedSource } from "../../src/serf/seed-joiner.js";
 import { computeSeedRetryDelay, type SeedRetryState } from "../../src/serf/seed-joiner.js";
-import { ClusterSimulator, type SimNode } from "../../src/sim/engine/world.js";
+import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const interval = seconds(30);

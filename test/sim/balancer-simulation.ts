@@ -7,9 +7,13 @@ import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { Balancer } from "../../src/lb/machine/balancer.js";
 import type { BalancerTask, TaskOutcome } from "../../src/lb/machine/coroutine.js";
 import type { LbMember } from "../../src/lb/model.js";
+import {
+  ClusterSimulator,
+  type SimNode,
+  type SimNodeConfig,
+} from "../../src/sim/engine/cluster-simulator.js";
 import type { NetworkFault } from "../../src/sim/engine/network.js";
-import type { SimProcess } from "../../src/sim/engine/process.js";
-import { ClusterSimulator, type SimNode, type SimNodeConfig } from "../../src/sim/engine/world.js";
+import type { SimProcess } from "../../src/sim/engine/sim-process.js";
 import { extractUnmanagedLines, FakeProxy } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
-import type { SimNode } from "../../src/sim/engine/world.js";
+import type { SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { seeds } from "../support/seeds.js";
 import { BalancerSimulation } from "./balancer-simulation.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { ClusterSimulator } from "../../src/sim/engine/world.js";
+import { ClusterSimulator } from "../../src/sim/engine/cluster-simulator.js";
 
 const emptyPayload = new Uint8Array(0);
 

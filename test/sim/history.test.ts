@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ClusterSimulator } from "#sim/world.js";
+import { ClusterSimulator } from "#sim/cluster-simulator.js";
 import { seeds } from "../support/seeds.js";
 import { generatePlan } from "./trial/plan.js";
 import { Trace } from "./trial/trace.js";

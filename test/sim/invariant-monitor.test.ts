@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { expect, test } from "vitest";
 import { minutes, seconds } from "#base/units.js";
-import type { SimProcess } from "#sim/process.js";
-import { ClusterSimulator } from "#sim/world.js";
+import { ClusterSimulator } from "#sim/cluster-simulator.js";
+import type { SimProcess } from "#sim/sim-process.js";
 import { timingProfiles } from "#swim/config.js";
 import { findComponents, findDisagreement } from "./trial/convergence.js";
 import { InvariantMonitor } from "./trial/invariant-monitor.js";

@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
-import type { SimProcess } from "../../src/sim/engine/process.js";
+import type { SimProcess } from "../../src/sim/engine/sim-process.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import { BalancerSimulation } from "./balancer-simulation.js";
 

@@ -12,9 +12,9 @@ import {
   type SnapshotRecord,
   type SnapshotState,
 } from "../../src/serf/snapshot.js";
+import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
-import type { SimProcess } from "../../src/sim/engine/process.js";
-import { ClusterSimulator, type SimNode } from "../../src/sim/engine/world.js";
+import type { SimProcess } from "../../src/sim/engine/sim-process.js";
 import type { NodeState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
 

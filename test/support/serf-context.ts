@@ -4,7 +4,7 @@ import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
 import { MemberEventCoalescer } from "../../src/serf/member-event-coalescer.js";
 import { timingProfiles } from "../../src/swim/config.js";
-import { emptyBytes } from "../../src/wire/plain-bytes.js";
+import { emptyBytes } from "../../src/wire/bytes.js";
 import { RecordedLog } from "./recorded-log.js";
 import { peerAddress } from "./serf-harness.js";
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { toMappedIp } from "../../src/base/address.js";
 import { handleAlive } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { MemberTable } from "../../src/swim/members.js";
+import { MemberTable } from "../../src/swim/member-table.js";
 import { handleDead, handleSuspect } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { readProcessEntry } from "../../src/system/processes.js";
 
-const module = new URL("../../dist/system/child.js", import.meta.url);
+const module = new URL("../../dist/system/subprocess.js", import.meta.url);
 
 /** A program that spawns a 60-second child, prints its PID and exits. */
 const program = `import { Child } from "${module}";

@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { estimateFileDescriptors } from "../../src/lb/haproxy/check.js";
+import { estimateFileDescriptors } from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { getInfoField } from "../../src/lb/haproxy/responses.js";
 import { missingPrograms } from "../support/programs.js";

@@ -17,7 +17,7 @@ import type {
   HandlerRunResult,
   HandlerState,
 } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/topics.js";
+import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { monotonicNow } from "../net/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";

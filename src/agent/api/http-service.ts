@@ -4,11 +4,11 @@ import type { HttpHost } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
 import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
-import type { LogRouter } from "../log/logs.js";
+import type { LogRouter } from "../log/log-router.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
-import type { AgentPlan } from "../preflight/plan.js";
-import type { MetricSource } from "../prometheus/family.js";
+import type { AgentPlan } from "../preflight/agent-plan.js";
+import type { MetricSource } from "../prometheus/metric-family.js";
 import type { LbComponent } from "../services/lb-component.js";
 import type { AgentStatusReporter } from "../status/self-status.js";
 

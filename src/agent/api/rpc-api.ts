@@ -12,7 +12,7 @@ import {
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeEncryptionKey } from "../disk/keyring-file.js";
-import type { LogRouter } from "../log/logs.js";
+import type { LogRouter } from "../log/log-router.js";
 import type { LocalTags } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
 import { monotonicNow, type SerfDriver } from "../net/driver.js";

@@ -1,6 +1,6 @@
 import { parseDuration } from "../../base/duration.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { parseGoBoolean, parseGoInteger } from "../../base/go-values.js";
+import { parseGoBoolean, parseGoInteger } from "../../base/go-flag-values.js";
 import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json-object.js";
 import { stripQuotes } from "../../base/shell-words.js";
 import { findClosestMatch } from "../../base/suggest.js";

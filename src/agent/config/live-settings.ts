@@ -3,10 +3,10 @@ import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.js";
-import type { LogRouter } from "../log/logs.js";
+import type { LogRouter } from "../log/log-router.js";
 import type { AgentConfig } from "./config.js";
 import { type Settings, settingOptions, toDisplayValue } from "./settings.js";
-import { checkTagsFileConflict } from "./tag-sources.js";
+import { checkTagsFileConflict } from "./tags-file-conflict.js";
 
 /** The components that a configuration reload updates. */
 export interface LiveSettingsDeps {

@@ -6,7 +6,7 @@ import { readTextFileIfExists } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
-import { checkTagsFileConflict } from "../config/tag-sources.js";
+import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
 

@@ -20,7 +20,7 @@ import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
-import { writeFileInPlace } from "../../system/in-place.js";
+import { writeFileInPlace } from "../../system/write-in-place.js";
 
 export type FileDescriptor = number;
 

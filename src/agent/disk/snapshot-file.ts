@@ -9,10 +9,10 @@ import {
   type SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../serf/snapshot.js";
-import { requiresInPlaceWrite } from "../../system/in-place.js";
 import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
+import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { encodeText } from "../../wire/text.js";
 import { type FileDescriptor, type SnapshotDisk, writeAllBytes } from "./snapshot-disk.js";
 

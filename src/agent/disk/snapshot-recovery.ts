@@ -10,11 +10,11 @@ import {
   type SnapshotReplay,
   type SnapshotState,
 } from "../../serf/snapshot.js";
-import { requiresInPlaceWrite } from "../../system/in-place.js";
 import { findQuarantinePath } from "../../system/quarantine.js";
 import { describeExpectedError } from "../../system/system-errors.js";
 import { stripBom } from "../../system/text-encoding.js";
 import { scheduleTimeout } from "../../system/timers.js";
+import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/driver.js";

@@ -3,7 +3,7 @@ import type { LogFields } from "../../base/log.js";
 import type { DropNoticeFormatter } from "../../base/non-blocking-writer.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import type { LogLevel } from "./log-levels.js";
-import { LogRouter } from "./logs.js";
+import { LogRouter } from "./log-router.js";
 
 /** The program name and output streams of the agent's process. */
 export interface AgentTerminal {

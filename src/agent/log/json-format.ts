@@ -1,5 +1,5 @@
 import { pino } from "pino";
-import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./logs.js";
+import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./log-router.js";
 
 /**
  * Creates the formatter for `-log-format json`. Import this module lazily: pino's Node.js build

@@ -7,7 +7,7 @@ import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
-import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./route.js";
+import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./source-address.js";
 
 /**
  * Interval for polling the host's addresses. It is short enough to notice a change before peers

@@ -2,7 +2,7 @@ import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
 import { getErrorMessage } from "../../base/errors.js";
 import type { Component } from "../component.js";
-import type { LogRouter } from "../log/logs.js";
+import type { LogRouter } from "../log/log-router.js";
 import type { MemberFinder } from "./join-targets.js";
 import type { MdnsDiscovery } from "./mdns.js";
 

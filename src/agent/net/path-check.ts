@@ -8,7 +8,7 @@ import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Component } from "../component.js";
 import { getHostAddresses } from "./interfaces.js";
-import type { PathProbeResult } from "./reach-probe.js";
+import type { PathProbeResult } from "./reachability-probe.js";
 
 /**
  * Number of consecutive probes that must succeed only over TCP before the network path is
@@ -111,7 +111,7 @@ export function createPathCheck(context: PathContext, probe = probePathLazily): 
 /** Probes the network path to `address`, loading the probe module on first use. */
 export async function probePathLazily(address: Address, keyring: Keyring | undefined) {
   const { probePath, reachabilityProbeTimeout } = await lazyImport(
-    () => import("./reach-probe.js"),
+    () => import("./reachability-probe.js"),
   );
   return await probePath({ address, keyring, timeout: reachabilityProbeTimeout });
 }

@@ -6,7 +6,7 @@ import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { IpStringCache } from "./ip-string-cache.js";
-import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from "./tcp.js";
+import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from "./tcp-streams.js";
 
 /** Number of ephemeral TCP ports to try until one is also free for UDP. */
 const maxBindAttempts = 10;

@@ -14,7 +14,7 @@ import { loadLbConfig } from "../config/lb-config.js";
 import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
 import { isRpcExposed } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
-import { checkTagsFileConflict } from "../config/tag-sources.js";
+import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { hasSnapshot, systemSnapshotDisk } from "../disk/snapshot-disk.js";
@@ -29,7 +29,7 @@ import {
   splitRpcAddress,
 } from "../net/addresses.js";
 import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
-import { checkNodeName, checkProtocolVersion, getProfileTiming } from "./plan.js";
+import { checkNodeName, checkProtocolVersion, getProfileTiming } from "./agent-plan.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {

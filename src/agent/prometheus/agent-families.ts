@@ -2,7 +2,11 @@ import { getProgramName } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
-import { createFamiliesFromFields, type MetricFamilies, type MetricFamily } from "./family.js";
+import {
+  createFamiliesFromFields,
+  type MetricFamilies,
+  type MetricFamily,
+} from "./metric-family.js";
 
 /**
  * Process metrics under the standard Prometheus names. prom-client's default collectors would use

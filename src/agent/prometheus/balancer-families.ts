@@ -12,7 +12,7 @@ import {
   createFamiliesPerItem,
   type MetricFamilies,
   type MetricSource,
-} from "./family.js";
+} from "./metric-family.js";
 
 /**
  * Maximum number of pools exported per balancer. Pools come from the gossipd and proxy

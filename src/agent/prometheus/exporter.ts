@@ -9,13 +9,13 @@ import {
 } from "./agent-families.js";
 import { balancerMetricFamilies } from "./balancer-families.js";
 import { registerEventMetrics } from "./event-metrics.js";
+import { gossipMetricFamilies } from "./gossip-families.js";
 import {
   type MetricFamilies,
   type MetricSource,
   type MetricValue,
   parseMetricKey,
-} from "./family.js";
-import { gossipMetricFamilies } from "./gossip-families.js";
+} from "./metric-family.js";
 
 const families: MetricFamilies = {
   ...processMetricFamilies,

@@ -4,7 +4,7 @@ import {
   createFamiliesFromFields,
   type MetricFamilies,
   type MetricValue,
-} from "./family.js";
+} from "./metric-family.js";
 
 const statuses = ["alive", "leaving", "left", "failed"] as const;
 

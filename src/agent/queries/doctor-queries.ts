@@ -4,13 +4,13 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
+import type { AgentSetup, ApplicationState } from "../../observe/agent-setup.js";
 import {
   type PortState,
   type Reachability,
   type ReachabilityResponse,
   reachabilityQueryName,
 } from "../../observe/reachability.js";
-import type { AgentSetup, ApplicationState } from "../../observe/setup.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { probePathLazily } from "../net/path-check.js";

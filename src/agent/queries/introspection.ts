@@ -1,7 +1,10 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../../observe/topics.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../../observe/introspection-topics.js";
 import { createUnsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 

@@ -7,7 +7,7 @@ import {
   parseWhyRequest,
   whyCompressionDictionary,
 } from "../../observe/why/response.js";
-import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-facts.js";
+import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-report-items.js";
 import { compressJson } from "../../rpc/compressed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { getMaxResponsePayloadBytes, type QueryResponderInfo } from "./introspection.js";

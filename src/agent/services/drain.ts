@@ -3,7 +3,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
-import type { BalancerAck } from "../../lb/acknowledgement.js";
+import type { BalancerAck } from "../../lb/balancer-acks.js";
 import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
@@ -39,7 +39,7 @@ export class DrainCoordinator {
    * The module that waits for balancer acks. It is loaded at startup, because an upgrade replaces
    * the program's files before it asks the old agent to leave.
    */
-  readonly #acknowledgement = lazyImport(() => import("../../lb/acknowledgement.js"));
+  readonly #acknowledgement = lazyImport(() => import("../../lb/balancer-acks.js"));
   #cancelWait: () => void = () => {};
 
   constructor(context: DrainCoordinatorDeps, api: RpcApi) {

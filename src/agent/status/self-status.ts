@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import { type AgentSetup, reportedEnvVars } from "../../observe/agent-setup.js";
 import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";
 import type { LocalAgentInfo } from "../../observe/member-info.js";
-import { type AgentSetup, reportedEnvVars } from "../../observe/setup.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
@@ -14,10 +14,10 @@ import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
-import type { AgentPlan } from "../preflight/plan.js";
+import type { AgentPlan } from "../preflight/agent-plan.js";
 import type { DnsComponent } from "../services/dns-component.js";
 import type { LbComponent } from "../services/lb-component.js";
-import { createMemberInfoProvider } from "./member-infos.js";
+import { createMemberInfoProvider } from "./member-info.js";
 import { packageVersion } from "./package-version.js";
 
 export interface AgentStatusReporterDeps {

@@ -9,7 +9,7 @@ import {
 } from "../../agent/net/addresses.js";
 import { parseSeedCommand, resolveJoinTargets } from "../../agent/net/join-targets.js";
 import { keepAliveUntil } from "../../agent/net/lookup.js";
-import { probeReachability } from "../../agent/net/reach-probe.js";
+import { probeReachability } from "../../agent/net/reachability-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
@@ -19,7 +19,7 @@ import {
   OperatorError,
   runIgnoringOperatorError,
 } from "../../base/errors.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
 import { checkNamesInCausalOrder, type Finding } from "../../doctor/finding.js";

@@ -1,6 +1,6 @@
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerRunResult } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/topics.js";
+import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import {
@@ -9,7 +9,7 @@ import {
   formatHandlerStates,
   formatRerunResult,
 } from "../handlers/format.js";
-import { handlerTestCommand } from "../handlers/test.js";
+import { handlerTestCommand } from "../handlers/test-command.js";
 import { createResultPrinter, outputFormatFlag } from "../output.js";
 import { callAgent, defineClientFlags, rpcFlags } from "../rpc-options.js";
 

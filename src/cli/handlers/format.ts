@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { HandlerRerunResult, HandlerRun, HandlerState } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/topics.js";
+import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
 import {
   escapeControls,
   escapeField,

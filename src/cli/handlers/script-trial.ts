@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { ScriptRun, type ScriptRunOptions } from "../../handlers/script/handler-runner.js";
+import { ScriptRun, type ScriptRunOptions } from "../../handlers/script/script-run.js";
 import { signalProcess } from "../../system/process-group.js";
 import { listProcesses } from "../../system/processes.js";
 

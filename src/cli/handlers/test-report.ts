@@ -1,8 +1,8 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { slowScriptThreshold } from "../../handlers/script/handler-runner.js";
+import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";

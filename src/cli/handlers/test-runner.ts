@@ -27,9 +27,9 @@ import {
   snapshotDirectories,
 } from "./directory-snapshot.js";
 import { HostileMemberFixture, type TagHandlingFlaws } from "./hostile-members.js";
-import { findUnwatchedFileChanges } from "./outside-changes.js";
 import { runScriptTrial, type ScriptTrialResult } from "./script-trial.js";
-import { describeAndBackUpChanges, type WatchedFileChange } from "./shared-changes.js";
+import { findUnwatchedFileChanges } from "./unwatched-changes.js";
+import { describeAndBackUpChanges, type WatchedFileChange } from "./watched-changes.js";
 
 /** Inputs of a `handlers test` run. */
 export interface HandlerTestOptions {

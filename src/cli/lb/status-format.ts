@@ -1,7 +1,7 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControls } from "../../base/escape-controls.js";
-import { formatTruncatedList, pluralize } from "../../base/phrases.js";
+import { formatTruncatedList, pluralize } from "../../base/format-text.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,

@@ -1,6 +1,6 @@
 import { countOccurrences } from "../../base/collections.js";
 import { createDeferred } from "../../base/deferred.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControls } from "../output.js";
 import { type AgentFeedOptions, type AgentFeedState, followAgent } from "./agent-feed.js";

@@ -1,5 +1,5 @@
 import { asOperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { ViewDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
 import { escapeControls, escapeField, formatColumns, formatGoJson } from "../output.js";

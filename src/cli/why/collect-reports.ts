@@ -7,7 +7,7 @@ import {
   parseWhyResponse,
   whyCompressionDictionary,
 } from "../../observe/why/response.js";
-import type { WhyReportItem } from "../../observe/why/select-facts.js";
+import type { WhyReportItem } from "../../observe/why/select-report-items.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { decompressJson } from "../../rpc/compressed-json.js";
 import { queryMembers } from "../../rpc/query-members.js";

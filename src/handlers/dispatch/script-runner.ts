@@ -13,7 +13,7 @@ import {
   buildHandlerInput,
   type HandlerEvent,
 } from "../script/handler-input.js";
-import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/handler-runner.js";
+import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/script-run.js";
 
 /** The agent services that handlers depend on. */
 export interface HandlerHost {

@@ -13,7 +13,7 @@ import {
   runDurationBucketBounds,
 } from "../../observe/handler-run.js";
 import type { HandlerEvent } from "../script/handler-input.js";
-import type { ScriptResult } from "../script/handler-runner.js";
+import type { ScriptResult } from "../script/script-run.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import {
   formatRunEndLine,

@@ -1,9 +1,9 @@
 import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { pluralize } from "../../base/format-text.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
-import { pluralize } from "../../base/phrases.js";
 import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 import { decodeLossless } from "../../system/text-encoding.js";

@@ -2,8 +2,8 @@ import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
-import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/in-place.js";
 import { decodeLossless, encodeFileText, type FileEncoding } from "../../system/text-encoding.js";
+import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,

@@ -4,9 +4,9 @@ import { basename, dirname, resolve, sep } from "node:path";
 import type { LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../../base/errors.js";
+import { formatTruncatedList } from "../../base/format-text.js";
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import { formatTruncatedList } from "../../base/phrases.js";
 import { decodeLossless } from "../../system/text-encoding.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {
@@ -15,7 +15,7 @@ import {
   sanitizeLine,
   validateIp,
   validatePort,
-} from "../values.js";
+} from "../validation.js";
 import { toFileSystemError } from "./disk.js";
 import { formatMarkers } from "./marker.js";
 

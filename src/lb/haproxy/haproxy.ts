@@ -29,9 +29,9 @@ import {
   rejectBindChanges,
   verifyNewBindsAvailable,
 } from "./binds.js";
-import { validateHaproxyConfig } from "./check.js";
 import { listDeclaredServers, parseCheckTransport } from "./config-servers.js";
-import { HaproxyLaunchWatcher } from "./launch.js";
+import { validateHaproxyConfig } from "./config-validation.js";
+import { HaproxyLaunchWatcher } from "./launch-info.js";
 import { ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
 import {
   buildPoolLines,
@@ -41,20 +41,20 @@ import {
   resolveLineOwners,
   resolveServerOptions,
   type ServerLineMode,
-} from "./pool-text.js";
+} from "./pool-lines.js";
 import { planReloadOnlyUpdate, reloadHaproxy } from "./reload.js";
-import { createNoSocketError, RunningHaproxy } from "./running.js";
-import { applyRuntimeSteps } from "./runtime-perform.js";
+import { createNoSocketError, RunningHaproxy } from "./running-haproxy.js";
 import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
+import { applyRuntimeSteps } from "./runtime-steps.js";
 import { renderServerLine } from "./server-lines.js";
-import { findNodesWithoutSlot } from "./slots.js";
 import {
   buildServerStateTargets,
   filterServerStates,
   removeServerStateFile,
   writeServerStateFile,
-} from "./state-filter.js";
+} from "./server-state-file.js";
+import { findNodesWithoutSlot } from "./slots.js";
 
 /**
  * State store key for the configuration that the serving process has loaded, which HAProxy cannot

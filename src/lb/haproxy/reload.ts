@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatDuration } from "../../base/duration.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
 import type { LiveServer, ProxyObservation, ProxyPlan } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
-import { summarizeAlerts } from "./check.js";
+import { summarizeAlerts } from "./config-validation.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
 import { classifyHaproxyReply } from "./replies.js";

@@ -1,9 +1,9 @@
 import { formatHostPort } from "../../base/address.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { Millis } from "../../base/units.js";
 import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
 import type { HaproxyPoolLayout } from "./observe.js";
-import { formatSetAddressCommand } from "./runtime-perform.js";
+import { formatSetAddressCommand } from "./runtime-steps.js";
 import { freeSlotAddress, generatedServerNamePattern, type ServerLine } from "./server-lines.js";
 import { parseSlotNumber } from "./slots.js";
 

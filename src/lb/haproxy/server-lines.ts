@@ -4,7 +4,7 @@ import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
 import { type DesiredServer, getServerKey } from "../model.js";
 import { computeShortHash } from "../text-hash.js";
-import { validateNodeName, validatePort, validateWeight } from "../values.js";
+import { validateNodeName, validatePort, validateWeight } from "../validation.js";
 
 /** A parsed `server` line in the format that gossipd writes. */
 export interface ServerLine {

@@ -2,7 +2,7 @@ import { createConnection } from "node:net";
 import { createDeferred } from "../../base/deferred.js";
 import { formatDuration } from "../../base/duration.js";
 import { assert, OperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { scheduleTimeout } from "../../system/timers.js";

@@ -3,9 +3,9 @@ import type { LbConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
 import { type DesiredState, getServerKey, indexPoolServers, isMoreRestricted } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
-import type { AuditLog } from "../report/audit.js";
+import type { AuditLog } from "../report/audit-log.js";
 import type { BalancerStatus } from "../report/status.js";
-import { BalancerReporter } from "./balancer-report.js";
+import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
   type ReconcileResult,

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
-import { formatErrorLine } from "../values.js";
+import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runTask } from "./coroutine.js";
 import { ManagedFile } from "./managed-file.js";
 import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";

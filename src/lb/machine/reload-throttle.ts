@@ -1,4 +1,4 @@
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 

@@ -2,7 +2,7 @@ import { getErrorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
-import { formatErrorLine } from "../values.js";
+import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runTask } from "./coroutine.js";
 import type { ManagedFile } from "./managed-file.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";

@@ -25,7 +25,7 @@ import {
 import { ProcessLocator } from "../process-locator.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
 import { computeShortHash } from "../text-hash.js";
-import { validateNginxConfig } from "./check.js";
+import { validateNginxConfig } from "./config-validation.js";
 import {
   filterActiveWorkers,
   findNginxInstallation,
@@ -35,15 +35,15 @@ import {
   type NginxLaunchInfo,
   type NginxProcesses,
 } from "./installation.js";
+import { reloadNginx, waitForConfigGeneration } from "./reload.js";
 import {
   computeConfigGeneration,
   detectCheckTransport,
   extractUpstreamLines,
   parseUpstreamServers,
   renderUpstreamLines,
-} from "./lines.js";
-import { reloadNginx, waitForConfigGeneration } from "./reload.js";
-import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-configs.js";
+} from "./upstreams.js";
+import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";

@@ -7,7 +7,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
-import { quoteUntrusted, sanitizeLine } from "../values.js";
+import { quoteUntrusted, sanitizeLine } from "../validation.js";
 import { filterActiveWorkers, findNginxProcesses, type NginxProcesses } from "./installation.js";
 
 /** Polling interval for the process table during a reload. */

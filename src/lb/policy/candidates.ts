@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-strings.js";
+import { pluralize } from "../../base/format-text.js";
 import { getMemberState } from "../../base/member.js";
-import { pluralize } from "../../base/phrases.js";
 import type { PoolConfig } from "../config/config.js";
 import {
   type ClusterView,
@@ -20,7 +20,7 @@ import {
   validatePort,
   validateTagValue,
   validateWeight,
-} from "../values.js";
+} from "../validation.js";
 
 /** The address and weight of a member's service. */
 export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "cause"> {

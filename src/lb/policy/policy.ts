@@ -1,7 +1,7 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
+import { pluralize } from "../../base/format-text.js";
 import { isObject } from "../../base/json-object.js";
-import { pluralize } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import {
@@ -13,18 +13,18 @@ import {
   type PoolHold,
 } from "../model.js";
 import { hashText } from "../text-hash.js";
-import { sanitizeLine } from "../values.js";
-import { AddressOwnerTracker } from "./address-owners.js";
+import { sanitizeLine } from "../validation.js";
+import { AddressOwnerTracker } from "./address-owner-tracker.js";
+import { AdminOverrides } from "./admin-overrides.js";
 import { getAddressKey, indexMembersByName, PoolCandidates } from "./candidates.js";
-import { FlapDamping } from "./damping.js";
 import type {
   HealthCheckResults,
   HealthCheckTarget,
   PolicyCommand,
   PolicyDecision,
 } from "./decision.js";
-import { ExclusivePool } from "./exclusive.js";
-import { AdminOverrides } from "./overrides.js";
+import { ExclusivePool } from "./exclusive-pool.js";
+import { FlapDamping } from "./flap-damping.js";
 import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";

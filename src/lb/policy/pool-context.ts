@@ -2,20 +2,20 @@ import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { HealthCheckConfig, PoolConfig, PoolSafeguardConfig } from "../config/config.js";
 import type { AdminState, AdminStateCause, DesiredServer, PoolHold } from "../model.js";
+import type { AdminOverrides } from "./admin-overrides.js";
 import type {
   PoolCandidate,
   PoolCandidates,
   RequestedServerState,
   ServiceEndpoint,
 } from "./candidates.js";
-import type { FlapDamping } from "./damping.js";
 import {
   getHealthCheckKey,
   type HealthCheckResult,
   type HealthCheckResults,
   type HealthCheckTarget,
 } from "./decision.js";
-import type { AdminOverrides } from "./overrides.js";
+import type { FlapDamping } from "./flap-damping.js";
 
 /** The inputs and outputs of one policy decision for one pool. */
 export interface PoolContext {

@@ -1,7 +1,7 @@
 import { asNumberInRange, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import { getServerKey } from "../model.js";
-import { filterTemplateTags, parseAddressAndWeight, validateNodeName } from "../values.js";
+import { filterTemplateTags, parseAddressAndWeight, validateNodeName } from "../validation.js";
 import type { ServiceEndpoint } from "./candidates.js";
 
 // Helpers for the policy state that persists across restarts. Saved state is validated like

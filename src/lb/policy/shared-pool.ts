@@ -1,5 +1,5 @@
 import { compareStrings } from "../../base/compare-strings.js";
-import { pluralize } from "../../base/phrases.js";
+import { pluralize } from "../../base/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type PoolSnapshot } from "./admin-states.js";
 import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";

@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { writeFileInPlace } from "../../system/in-place.js";
+import { writeFileInPlace } from "../../system/write-in-place.js";
 import type { BalancerStatus } from "./status.js";
 
 /**

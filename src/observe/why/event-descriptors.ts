@@ -1,6 +1,6 @@
+import { pluralize } from "../../base/format-text.js";
 import { isNonNegativeInteger as count } from "../../base/json-object.js";
 import { memberEventKinds } from "../../base/member.js";
-import { pluralize } from "../../base/phrases.js";
 import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
 import type { ExplanationFormatter } from "./diagnosis.js";
 import { isValidAge as time } from "./member-report.js";

@@ -9,7 +9,7 @@ import {
   maxWhyPages,
   type PeerFailure,
 } from "./member-report.js";
-import type { WhyReportItem } from "./select-facts.js";
+import type { WhyReportItem } from "./select-report-items.js";
 
 /**
  * One page of a member's response to the why query. Times are sent as ages so that clocks need not

@@ -1,6 +1,6 @@
 import { binarySearch } from "../../base/collections.js";
 import type { Bytes } from "../../base/units.js";
-import { bytesEqualNative, concatBytes } from "../../wire/plain-bytes.js";
+import { bytesEqualNative, concatBytes } from "../../wire/bytes.js";
 
 /**
  * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are

@@ -7,7 +7,10 @@ import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
-import type { IntrospectionTopicName, IntrospectionTopics } from "../../../src/observe/topics.js";
+import type {
+  IntrospectionTopicName,
+  IntrospectionTopics,
+} from "../../../src/observe/introspection-topics.js";
 import {
   createRecordingLog,
   member,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { createRpcApi } from "../../../src/agent/api/rpc-api.js";
-import { LogRouter } from "../../../src/agent/log/logs.js";
+import { LogRouter } from "../../../src/agent/log/log-router.js";
 import { LocalTags } from "../../../src/agent/member/local-tags.js";
 import { compileMemberFilter } from "../../../src/agent/member/member-list.js";
 import { monotonicNow } from "../../../src/agent/net/driver.js";

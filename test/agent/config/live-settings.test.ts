@@ -6,7 +6,7 @@ import {
 } from "../../../src/agent/config/live-settings.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import { type PartialSettings, settingOptions } from "../../../src/agent/config/settings.js";
-import { formatLogLine } from "../../../src/agent/log/logs.js";
+import { formatLogLine } from "../../../src/agent/log/log-router.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** Returns the lines that a reload logs, without timestamps. */

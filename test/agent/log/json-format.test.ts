@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createJsonFormatter } from "../../../src/agent/log/json-format.js";
-import { LogRouter } from "../../../src/agent/log/logs.js";
+import { LogRouter } from "../../../src/agent/log/log-router.js";
 
 const record = { time: 0, level: "warn", component: "serf", fields: {}, message: "m" } as const;
 

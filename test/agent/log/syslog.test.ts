@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { LogRouter } from "../../../src/agent/log/logs.js";
+import { LogRouter } from "../../../src/agent/log/log-router.js";
 import { createLoggerTransport, SyslogWriter } from "../../../src/agent/log/syslog.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";

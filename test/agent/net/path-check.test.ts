@@ -4,7 +4,7 @@ import {
   diagnoseNetworkPath,
   type PathProbeFindings,
 } from "../../../src/agent/net/path-check.js";
-import type { PathProbeResult } from "../../../src/agent/net/reach-probe.js";
+import type { PathProbeResult } from "../../../src/agent/net/reachability-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";

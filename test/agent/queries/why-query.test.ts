@@ -6,7 +6,7 @@ import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
 import { maxWhyPages } from "../../../src/observe/why/member-report.js";
 import { parseWhyResponse, whyCompressionDictionary } from "../../../src/observe/why/response.js";
-import type { WhyReportItem } from "../../../src/observe/why/select-facts.js";
+import type { WhyReportItem } from "../../../src/observe/why/select-report-items.js";
 import { compressJson, decompressJson } from "../../../src/rpc/compressed-json.js";
 import { encodeText } from "../../../src/wire/text.js";
 

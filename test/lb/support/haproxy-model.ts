@@ -1,4 +1,4 @@
-import { isSuccessReply } from "../../../src/lb/haproxy/runtime-perform.js";
+import { isSuccessReply } from "../../../src/lb/haproxy/runtime-steps.js";
 import { freeSlotAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
 import type { LiveServer } from "../../../src/lb/model.js";
 

@@ -4,7 +4,7 @@ import { createExecutor, ReloadQueue } from "../../../src/lb/executor.js";
 import { Balancer } from "../../../src/lb/machine/balancer.js";
 import type { LbMember } from "../../../src/lb/model.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
-import type { AuditEntry } from "../../../src/lb/report/audit.js";
+import type { AuditEntry } from "../../../src/lb/report/audit-log.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
 import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
 import { FakeProxy } from "./fake-proxy.js";

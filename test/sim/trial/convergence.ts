@@ -1,6 +1,6 @@
 import { type Address, formatAddress, isSameAddress } from "#base/address.js";
-import type { SimProcess } from "#sim/process.js";
-import type { SimNode } from "#sim/world.js";
+import type { SimNode } from "#sim/cluster-simulator.js";
+import type { SimProcess } from "#sim/sim-process.js";
 import type { Member } from "../../../src/base/member.js";
 import { getEventKey } from "./checkers.js";
 import type { InvariantMonitor } from "./invariant-monitor.js";

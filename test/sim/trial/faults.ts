@@ -1,6 +1,6 @@
 import type { Instant } from "#base/units.js";
-import type { DiskStateAfterCrash } from "#sim/disk.js";
 import type { NetworkFault } from "#sim/network.js";
+import type { DiskStateAfterCrash } from "#sim/virtual-disk.js";
 
 /** Whether and where a stopped process is restarted. */
 export type RestartMode = "never" | "same" | "elsewhere";

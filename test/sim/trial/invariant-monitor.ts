@@ -1,8 +1,8 @@
 import { isSameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import type { SimProcess } from "#sim/process.js";
-import type { ClusterSimulator, SimulationObserver } from "#sim/world.js";
+import type { ClusterSimulator, SimulationObserver } from "#sim/cluster-simulator.js";
+import type { SimProcess } from "#sim/sim-process.js";
 import type { TimingProfile } from "#swim/config.js";
 import {
   type ClusterTotals,

@@ -1,5 +1,5 @@
 import type { Bytes, Instant } from "#base/units.js";
-import type { TraceRecorder } from "#sim/world.js";
+import type { TraceRecorder } from "#sim/cluster-simulator.js";
 
 const fnvPrime = 0x01000193;
 

@@ -1,8 +1,8 @@
 import { assert, getErrorMessage } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { SimProcess } from "#sim/process.js";
-import { ClusterSimulator, type NodeStartOptions, type SimNode } from "#sim/world.js";
+import { ClusterSimulator, type NodeStartOptions, type SimNode } from "#sim/cluster-simulator.js";
+import type { SimProcess } from "#sim/sim-process.js";
 import { timingProfiles } from "#swim/config.js";
 import { Violation } from "./checkers.js";
 import {

@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../../../base/units.js";
 import type { SerfEvent } from "../../../serf/events.js";
-import type { SimProcess } from "../process.js";
-import type { ClusterSimulator, SimulationObserver } from "../world.js";
+import type { ClusterSimulator, SimulationObserver } from "../cluster-simulator.js";
+import type { SimProcess } from "../sim-process.js";
 import { DisseminationTracker } from "./dissemination.js";
 
 /**

@@ -1,0 +1,170 @@
+import { createSocket } from "node:dgram";
+import { connect } from "node:net";
+import { type Address, formatAddress, formatIp, toUnmappedIp } from "../../base/address.js";
+import type { Bytes, Millis } from "../../base/units.js";
+import {
+  classifySocketError,
+  type PingOutcome,
+  type Reachability,
+} from "../../observe/reachability.js";
+import { openPacket, sealPacket } from "../../wire/envelope.js";
+import { DecodeError } from "../../wire/errors.js";
+import type { Keyring } from "../../wire/keyring.js";
+import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
+import { StreamReader, sealStream } from "../../wire/stream.js";
+import type { PingMessage } from "../../wire/swim-messages.js";
+import { generateNonce } from "./nonce.js";
+
+export interface ReachabilityProbeOptions {
+  readonly address: Address;
+  /** The keyring, or undefined if encryption is disabled. */
+  readonly keyring: Keyring | undefined;
+  /** Timeout for each of the TCP and UDP pings, which run concurrently. */
+  readonly timeout: Millis;
+}
+
+/** Ping timeout, kept short because an operator is waiting for the result. */
+export const reachabilityProbeTimeout: Millis = 900;
+
+/** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
+const udpAttempts = 3;
+
+const label = "";
+
+/** The result of probing the path to a member. */
+export interface PathProbeResult {
+  readonly reach: Reachability;
+  /**
+   * This host's IP address as seen by the member. Undefined if the member did not report it, which
+   * Serf agents never do.
+   */
+  readonly seenAs: Bytes | undefined;
+}
+
+/**
+ * Pings a gossip address over TCP and UDP from fresh sockets, to test whether it is reachable from
+ * this host. Serf agents also respond to these pings.
+ */
+export async function probeReachability(probe: ReachabilityProbeOptions): Promise<Reachability> {
+  return (await probePath(probe)).reach;
+}
+
+/**
+ * Like {@link probeReachability}, but also returns this host's IP address as seen by the member.
+ */
+export async function probePath(probe: ReachabilityProbeOptions): Promise<PathProbeResult> {
+  const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
+  return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
+}
+
+type TcpPingResult = Pick<Reachability, "tcp"> & Pick<PathProbeResult, "seenAs">;
+
+function pingOverTcp({
+  address,
+  keyring,
+  timeout,
+}: ReachabilityProbeOptions): Promise<TcpPingResult> {
+  return new Promise((resolve) => {
+    const streamOptions = { keyring, label, isInitiator: true };
+    const reader = new StreamReader(streamOptions);
+    const socket = connect({ host: formatIp(address.ip), port: address.port });
+    let connected = false;
+    const finish = (tcp: PingOutcome, seenAs?: Bytes): void => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve({ tcp, seenAs });
+    };
+    const timer = setTimeout(() => finish(connected ? "mute" : "silent"), timeout);
+    socket.once("connect", () => {
+      connected = true;
+      socket.write(
+        sealStream(createPing(), { ...streamOptions, compression: false, nonce: generateNonce }),
+      );
+    });
+    socket.on("data", (chunk: Bytes) => {
+      try {
+        const message = reader.feed(chunk);
+        if (message?.kind === "ack") finish("answers", parseAckAddress(message.payload));
+        else if (message !== undefined) finish("mute");
+      } catch (error) {
+        if (!(error instanceof DecodeError)) throw error;
+        finish("mute");
+      }
+    });
+    socket.once("error", (error) => finish(connected ? "mute" : classifySocketError(error)));
+    socket.once("close", () => finish(connected ? "mute" : "silent"));
+  });
+}
+
+/** Parses the IP address in an ack payload. The payload is untrusted, so its length is checked. */
+function parseAckAddress(payload: Bytes | undefined): Bytes | undefined {
+  if (payload?.length !== 4 && payload?.length !== 16) return undefined;
+  return toUnmappedIp(Uint8Array.from(payload));
+}
+
+/** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
+function pingOverUdp({
+  address,
+  keyring,
+  timeout,
+}: ReachabilityProbeOptions): Promise<PingOutcome> {
+  return new Promise((resolve) => {
+    const ip = toUnmappedIp(address.ip);
+    const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
+    let ended = false;
+    let errorResult: PingOutcome | undefined;
+    const timers = [setTimeout(() => finish(errorResult ?? "silent"), timeout)];
+    const finish = (result: PingOutcome): void => {
+      if (ended) return;
+      ended = true;
+      for (const timer of timers) clearTimeout(timer);
+      socket.close();
+      resolve(result);
+    };
+    const message = createPing();
+    const sealOptions = {
+      keyring,
+      label,
+      compression: false,
+      checksum: false,
+      nonce: generateNonce,
+    };
+    const onError = (error: Error | null): void => {
+      if (error !== null) errorResult = classifySocketError(error);
+    };
+    const send = () => socket.send(sealPacket(encodePacketMessage(message), sealOptions), onError);
+    socket.on("error", onError);
+    socket.on("message", (packet) => {
+      if (isMatchingAck(packet, message.seq, keyring)) finish("answers");
+    });
+    socket.connect(address.port, formatIp(ip), (error?: Error) => {
+      if (error !== undefined) {
+        // The socket cannot send if `connect` failed.
+        finish(classifySocketError(error));
+        return;
+      }
+      for (let i = 0; i < udpAttempts; i += 1) {
+        timers.push(setTimeout(send, (i * timeout) / udpAttempts));
+      }
+    });
+  });
+}
+
+function isMatchingAck(packet: Bytes, seq: number, keyring: Keyring | undefined): boolean {
+  try {
+    const { messages } = decodePacket(openPacket(packet, { keyring, label }));
+    return messages.some((message) => message.kind === "ack" && message.seq === seq);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return false;
+  }
+}
+
+/**
+ * Creates a ping that any node accepts. It has no target name and no source address, so the ack
+ * goes to the sending socket.
+ */
+function createPing(): PingMessage {
+  const noSource = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
+  return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...noSource };
+}

@@ -1,0 +1,163 @@
+import { type Address, formatIp, toMappedIp } from "../../base/address.js";
+import { OperatorError } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
+import type { HttpAddress } from "../../http/server.js";
+import type { LbConfig } from "../../lb/config/config.js";
+import { type SerfConfig, serfDefaults } from "../../serf/config.js";
+import { type TimingProfile, timingProfiles } from "../../swim/config.js";
+import { validateNodeName } from "../../swim/member.js";
+import { readOpenFilesLimit } from "../../system/processes.js";
+import type { AgentConfig } from "../config/config.js";
+import { type DnsPlan, parseDnsPlan } from "../config/dns-plan.js";
+import { loadLbConfig } from "../config/lb-config.js";
+import type { Settings } from "../config/settings.js";
+import { createKeyringFromKey } from "../disk/keyring-file.js";
+import { type MetricServers, parseMetricServers } from "../metrics/metric-servers.js";
+import {
+  type AdvertiseSpec,
+  parseHttpAddress,
+  resolveAdvertiseSpec,
+  resolveBindAddress,
+} from "../net/addresses.js";
+import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
+import { isUnspecifiedIp } from "../net/ip-ranges.js";
+import { findSelfSeedWarnings } from "../net/join-targets.js";
+import { findSourceAddressForSeeds } from "../net/source-address.js";
+
+/** The resolved configuration that the agent needs before it opens any socket or file. */
+export interface AgentPlan {
+  readonly config: AgentConfig;
+  /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
+  readonly bind: Address;
+  readonly advertise: AdvertiseSpec;
+  /**
+   * Name of the interface whose current address the agent binds to. Undefined unless the bind
+   * address was taken from `-iface`.
+   */
+  readonly boundInterface: string | undefined;
+  /**
+   * Whether the agent selects its advertise address automatically, because the operator set neither
+   * an advertise nor a bind address.
+   */
+  readonly autoSelectsAddress: boolean;
+  /** The protocol timing of the configured profile. */
+  readonly timing: TimingProfile;
+  readonly metricServers: MetricServers;
+  /** The HTTP listen addresses. Empty if HTTP is disabled. */
+  readonly http: readonly HttpAddress[];
+  /** Undefined if DNS is disabled. */
+  readonly dns: DnsPlan | undefined;
+  /** The connection limits, scaled down to fit the limit on open files. */
+  readonly connections: ConnectionLimits;
+  /** Undefined if no load balancer is configured. */
+  readonly lb: LbConfig | undefined;
+  /** Messages to print for the operator, in order. */
+  readonly notices: readonly string[];
+}
+
+/** Resolves addresses and runs Serf's startup validations. Throws {@link OperatorError}. */
+export async function createAgentPlan(
+  config: AgentConfig,
+  warn?: WarningCallback,
+): Promise<AgentPlan> {
+  const { settings } = config;
+  const { address: bind, interfaceName: boundTo, notice } = await resolveBindAddress(settings);
+  const advertise = await resolveAdvertiseSpec(settings.advertise);
+  const seeds = [...settings.startJoin, ...settings.retryJoin];
+  // If neither the bind nor the advertise address is set, advertise the source address of the route
+  // to the seeds.
+  const isAddressUnset = advertise.ip === undefined && isUnspecifiedIp(bind.ip);
+  const source = isAddressUnset ? await findSourceAddressForSeeds(seeds) : undefined;
+  const routeNotice =
+    source && `Advertising '${formatIp(source)}', the source address of the route to the seeds`;
+  // Validate `-encrypt` early. The keyring itself is loaded later.
+  createKeyringFromKey(settings.encryptKey);
+  const timing = getProfileTiming(settings);
+  const warnings: string[] = [];
+  // Serf silently ignores an invalid metrics address. We also start, but print a warning.
+  const servers = parseMetricServers(settings, ({ message }) =>
+    warnings.push(`Warning: ${message}`),
+  );
+  const http = settings.httpAddr.map(parseHttpAddress);
+  const dns = await parseDnsPlan(settings);
+  const lb = await loadLbConfig(config, warn);
+  const notices = [notice, routeNotice, ...findSelfSeedWarnings(seeds, bind), ...warnings];
+  const maxOpenFiles = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
+  return {
+    config,
+    bind,
+    // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
+    advertise: source === undefined ? advertise : { ...advertise, ip: toMappedIp(source) },
+    boundInterface: boundTo,
+    autoSelectsAddress: isAddressUnset || (advertise.ip === undefined && boundTo !== undefined),
+    timing,
+    metricServers: servers,
+    http,
+    dns,
+    connections: computeConnectionLimits(maxOpenFiles, http.length),
+    lb,
+    notices: notices.filter((message) => message !== undefined),
+  };
+}
+
+/**
+ * Returns the timing of the configured profile. Throws {@link OperatorError} if the profile is
+ * unknown.
+ */
+export function getProfileTiming({ profile }: Pick<Settings, "profile">): TimingProfile {
+  if (Object.hasOwn(timingProfiles, profile))
+    return timingProfiles[profile as keyof typeof timingProfiles];
+  throw new OperatorError(`Unknown profile: ${profile}`);
+}
+
+/** The range of supported Serf protocol versions. */
+const supportedProtocols = { min: 2, max: 5 };
+
+/**
+ * Builds the configuration of the Serf state machine. Throws {@link OperatorError} if the protocol
+ * version or node name is invalid.
+ */
+export function buildSerfConfig(
+  plan: AgentPlan,
+  local: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
+): SerfConfig {
+  const { settings } = plan.config;
+  checkProtocolVersion(settings);
+  checkNodeName(settings);
+  return {
+    ...serfDefaults,
+    ...local,
+    name: settings.nodeName,
+    timing: plan.timing,
+    compression: settings.compression,
+    refusals: settings.refusalDetection,
+    isolation: settings.isolationCheck,
+    delegateVersion: settings.protocol,
+    broadcastTimeout: settings.broadcastTimeout,
+    reconnectInterval: settings.reconnectInterval,
+    reconnectTimeout: settings.reconnectTimeout,
+    tombstoneTimeout: settings.tombstoneTimeout,
+    userEventSizeLimit: settings.userEventSizeLimit,
+    querySizeLimit: settings.querySizeLimit,
+    queryResponseSizeLimit: settings.queryResponseSizeLimit,
+    coordinates: !settings.disableCoordinates,
+    nameResolution: !settings.disableNameResolution,
+    validateNames: settings.validateNodeNames,
+  };
+}
+
+/** Throws {@link OperatorError} if the protocol version is not supported. */
+export function checkProtocolVersion({ protocol }: Pick<Settings, "protocol">): void {
+  const { min, max } = supportedProtocols;
+  if (protocol >= min && protocol <= max) return;
+  const message = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;
+  throw new OperatorError(`${message}. Must be in range: [${min}, ${max}]`, {
+    code: "GOSSIPD_ERR_INVALID_CONFIG",
+  });
+}
+
+/** Throws {@link OperatorError} if name validation is enabled and the node name is invalid. */
+export function checkNodeName(settings: Pick<Settings, "nodeName" | "validateNodeNames">): void {
+  const message = settings.validateNodeNames ? validateNodeName(settings.nodeName) : undefined;
+  if (message !== undefined) throw new OperatorError(message);
+}

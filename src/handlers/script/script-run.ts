@@ -1,0 +1,151 @@
+import { constants } from "node:os";
+import { getErrorMessage } from "../../base/errors.js";
+import { OutputTail } from "../../base/output-tail.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { Environment } from "../../system/process-group.js";
+import { Subprocess } from "../../system/subprocess.js";
+import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
+
+/** Maximum amount of script output to retain. Only the tail is kept. */
+const maxOutputBytes = 8 * 1024;
+
+/** A script that runs longer than this is logged as slow. */
+export const slowScriptThreshold: Millis = seconds(1);
+
+/** Default delay between SIGTERM and SIGKILL. */
+const defaultKillGrace: Millis = seconds(5);
+
+export interface ScriptRunOptions {
+  /** A command line for /bin/sh. */
+  readonly script: string;
+  /**
+   * The data to write to stdin, or a file descriptor to use as stdin. The caller must close the
+   * descriptor.
+   */
+  readonly stdin: Bytes | number;
+  readonly environment: Environment;
+  /** The working directory. Defaults to that of the current process. */
+  readonly cwd?: string;
+  /** Maximum run time before the script is sent SIGTERM. 0 disables the timeout. */
+  readonly timeout: Millis;
+  /** Schedules the timeouts. Defaults to real timers. */
+  readonly schedule?: TimeoutScheduler;
+  /** Called when the timeout expires, just before SIGTERM is sent. */
+  readonly onTimeout?: () => void;
+}
+
+export interface ScriptResult {
+  /** The last {@link maxOutputBytes} of the interleaved stdout and stderr. */
+  readonly output: Bytes;
+  /** Total number of bytes that the script wrote, including those truncated from `output`. */
+  readonly writtenBytes: number;
+  /**
+   * The failure reason in Go's wording (`exit status 3`, `signal: killed`), or undefined on
+   * success.
+   */
+  readonly failure: string | undefined;
+  /** The exit status, or null if the process did not exit normally. */
+  readonly exitStatus: number | null;
+}
+
+/** How long to wait after SIGKILL before closing the output pipes from our side. */
+const pipeGrace: Millis = seconds(1);
+
+/**
+ * Wrapper that execs the script's shell with stderr redirected to stdout. A single pipe preserves
+ * the order of writes, as in Serf. Two pipes would not.
+ */
+const mergeStderrWrapper = 'exec /bin/sh -c "$0" 2>&1';
+
+/**
+ * A single execution of a script. The run ends when the process has exited and its output pipe is
+ * closed. Background processes that redirect their output are left running.
+ */
+export class ScriptRun {
+  /** Never rejects. */
+  readonly result: Promise<ScriptResult>;
+  /** The script's process. Its descendants may keep the output pipe open after it exits. */
+  readonly child: Subprocess;
+  isTimedOut = false;
+  readonly #schedule: TimeoutScheduler;
+  readonly #tail = new OutputTail(maxOutputBytes);
+  readonly #timerCancels: (() => void)[] = [];
+  #isFinished = false;
+  /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */
+  #killed: Promise<void> | undefined;
+
+  constructor(options: ScriptRunOptions) {
+    const { cwd, environment, onTimeout, script, stdin, timeout } = options;
+    this.#schedule = options.schedule ?? scheduleTimeout;
+    this.child = new Subprocess(["/bin/sh", "-c", mergeStderrWrapper, script], {
+      cwd,
+      env: environment,
+      stdin,
+      onOutput: (chunk) => this.#tail.write(chunk),
+    });
+    this.result = this.#waitForResult();
+    if (timeout === 0) return;
+    this.#setTimer(timeout, () => {
+      this.isTimedOut = true;
+      onTimeout?.();
+      this.stop();
+    });
+  }
+
+  /**
+   * Sends SIGTERM to the process group, then SIGKILL after `killGrace`. The run then waits for the
+   * whole group, not only the script. If a process that left the group still holds the output pipe,
+   * the pipe is closed. Idempotent.
+   */
+  stop(killGrace = defaultKillGrace): void {
+    if (this.#isFinished || this.#killed !== undefined) return;
+    this.child.signal("SIGTERM");
+    this.#killed = new Promise((resolve) => {
+      this.#setTimer(killGrace, () => {
+        this.child.signal("SIGKILL");
+        resolve();
+        this.#setTimer(pipeGrace, () => this.child.closeOutput());
+      });
+    });
+  }
+
+  async #waitForResult(): Promise<ScriptResult> {
+    const { spawnError, signal, status } = await this.child.closed;
+    if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
+    this.#isFinished = true;
+    for (const cancel of this.#timerCancels) cancel();
+    const stopReason = this.#killed !== undefined ? "terminated by the agent" : undefined;
+    return {
+      output: this.#tail.bytes(),
+      writtenBytes: this.#tail.total,
+      failure:
+        spawnError === undefined
+          ? (describeFailure(status, signal) ?? stopReason)
+          : getErrorMessage(spawnError),
+      exitStatus: status,
+    };
+  }
+
+  #setTimer(delay: Millis, callback: () => void): void {
+    this.#timerCancels.push(this.#schedule(delay, callback));
+  }
+}
+
+function describeFailure(code: number | null, signal: NodeJS.Signals | null): string | undefined {
+  if (code === 0) return undefined;
+  if (signal === null) return `exit status ${code}`;
+  return `signal: ${goSignalNames[signal] ?? `signal ${constants.signals[signal]}`}`;
+}
+
+/** Go's descriptions of the signals that commonly terminate scripts. */
+const goSignalNames: Partial<Record<NodeJS.Signals, string>> = {
+  SIGHUP: "hangup",
+  SIGINT: "interrupt",
+  SIGQUIT: "quit",
+  SIGABRT: "aborted",
+  SIGKILL: "killed",
+  SIGSEGV: "segmentation fault",
+  SIGPIPE: "broken pipe",
+  SIGALRM: "alarm clock",
+  SIGTERM: "terminated",
+};

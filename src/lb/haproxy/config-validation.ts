@@ -1,0 +1,128 @@
+import { formatDuration } from "../../base/duration.js";
+import { OperatorError } from "../../base/errors.js";
+import type { Millis } from "../../base/units.js";
+import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
+import { runProgram } from "../run-program.js";
+import { sanitizeLine } from "../validation.js";
+import { listDeclaredServers } from "./config-servers.js";
+import type { HaproxyLaunchWatcher } from "./launch-info.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import { getValidationErrorCode } from "./replies.js";
+import { getInfoField } from "./responses.js";
+
+/**
+ * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
+ */
+const maxErrorLines = 3;
+
+/** Validates the `staged` file with `haproxy -c`. Throws OperatorError with HAProxy's output. */
+export async function validateHaproxyConfig(
+  watcher: HaproxyLaunchWatcher,
+  binary: string,
+  staged: string,
+  timeout: Millis,
+): Promise<void> {
+  const { file } = watcher;
+  const { directory: cwd, variables: env } = watcher.launch;
+  const argv = [binary, "-c", ...watcher.filesWith(staged).flatMap((path) => ["-f", path])];
+  const result = await runProgram(argv, { timeout, cwd, env });
+  if (result.missing) {
+    throw new OperatorError(
+      `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
+    );
+  }
+  const alerts = summarizeAlerts(result.output, staged, file);
+  if (result.timedOut) {
+    throw new OperatorError(
+      `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
+      { code: getValidationErrorCode(alerts) },
+    );
+  }
+  if (result.code === 0) return;
+  const exitReason =
+    result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
+  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}`, {
+    code: getValidationErrorCode(alerts),
+  });
+}
+
+/** Matches summary lines that add no detail. */
+const summaryLinePattern =
+  /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
+
+/**
+ * Summarises the alerts in the validator's output, replacing the staging path with the real file
+ * name.
+ */
+export function summarizeAlerts(output: string, staged: string, file: string): string {
+  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  const alerts = lines.flatMap((line) => {
+    const message = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
+    return message === undefined || summaryLinePattern.test(message) ? [] : [message];
+  });
+  const relevant = alerts.length > 0 ? alerts : lines;
+  if (relevant.length === 0) return "no output";
+  const shown = relevant.slice(0, maxErrorLines).map((line) => {
+    const plain = line.replaceAll(staged, file).replace(/^config : /, "");
+    return sanitizeLine(plain, 300);
+  });
+  const omitted = relevant.length - shown.length;
+  return shown.join("; ") + (omitted > 0 ? `; and ${omitted} more` : "");
+}
+
+/**
+ * Estimates the file descriptors that the `next` configuration needs, from the running process's
+ * `show info` plus the difference between the configurations. Each connection needs two, and each
+ * check or listener needs one.
+ *
+ * Returns undefined if `info` lacks the values, or if HAProxy will adapt to the available limit.
+ */
+export function estimateFileDescriptors(
+  info: string,
+  live: ParsedHaproxyConfig,
+  next: ParsedHaproxyConfig,
+) {
+  const { maxconn } = next;
+  const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
+  if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
+  const used = Number(getInfoField(info, "Ulimit-n"));
+  const moreConnections = maxconn - Number(getInfoField(info, "Maxconn"));
+  const needed =
+    used + 2 * moreConnections + countFixedDescriptors(next) - countFixedDescriptors(live);
+  return Number.isNaN(needed) ? undefined : needed;
+}
+
+function countFixedDescriptors(text: ParsedHaproxyConfig): number {
+  const checks = listDeclaredServers(text).flatMap(({ checked, agentChecked }) => [
+    checked,
+    agentChecked,
+  ]);
+  return checks.filter(Boolean).length + text.binds.length;
+}
+
+/** Bit mask of CAP_SYS_RESOURCE, which allows raising the hard limit up to the kernel maximum. */
+const capSysResource = 1n << 24n;
+
+/** Returns the maximum number of files that the master may open, or undefined if unknown. */
+export async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
+  if (((readStatusMask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
+    return readOpenFilesLimit(master)?.hard;
+  // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
+  const kernelLimit = await readProcFile("sys/fs/nr_open");
+  return kernelLimit === undefined ? undefined : Number(kernelLimit);
+}
+
+/**
+ * Throws OperatorError if `needed` exceeds `limit`, because HAProxy would fail to start with that
+ * file.
+ */
+export function checkFileDescriptorLimit(
+  needed: number | undefined,
+  limit: number | undefined,
+  file: string,
+): void {
+  if (needed === undefined || limit === undefined || needed <= limit) return;
+  throw new OperatorError(
+    `${file} needs about ${needed} file descriptors (2 per connection in maxconn, 1 per health-checked server), but HAProxy's limit is ${limit}; lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart HAProxy`,
+  );
+}

@@ -1,0 +1,329 @@
+import { compareStrings } from "../../base/compare-strings.js";
+import { type Instant, type Millis, minutes } from "../../base/units.js";
+import { type BalancerReconciled, maxListedNodes } from "../../observe/agent-event.js";
+import type { MemberRejection, ProxyObservation } from "../model.js";
+import type { PolicyDecision } from "../policy/decision.js";
+import type { AuditLog } from "../report/audit-log.js";
+import { PoolStatusTable } from "../report/pool-status-table.js";
+import type {
+  BalancerCondition,
+  BalancerStatus,
+  NextBalancerAction,
+  ReconcileSummary,
+} from "../report/status.js";
+import {
+  findUnservedMembers,
+  findWaitingMembers,
+  formatUnservedMember,
+} from "../report/unserved-members.js";
+import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { Reconciler } from "./reconciler.js";
+
+/**
+ * Maximum length of a cause or error in the event history. The log and the status have the full
+ * text.
+ */
+const maxEventTextLength = 250;
+
+/** Maximum number of waiting members that the status lists. */
+const maxListedWaits = 100;
+
+/** The reconcile loop's scheduling state, for the status. */
+export interface ReconcileLoopState {
+  readonly isPaused: boolean;
+  readonly isRunning: boolean;
+  /** Time at which pending operations are next rechecked. */
+  readonly recheckAt: Instant;
+  readonly reconcileAt: Instant;
+}
+
+/** Reports reconciliation results to the log, the audit log and the status. */
+export class BalancerReporter {
+  /** The result of the last reconciliation. */
+  result: ReconcileResult | undefined;
+  readonly #ctx: ReconcilerContext;
+  readonly #reconciler: Reconciler;
+  readonly #audit: Pick<AuditLog, "add">;
+  readonly #table = new PoolStatusTable();
+  readonly #rejectionLog = new RejectionLogLimiter();
+  readonly #waitLog = new RejectionLogLimiter();
+  #damped: PolicyDecision["damped"] = [];
+  /**
+   * Each node's live servers at the last history event, used to detect changes. Bounded by the
+   * proxy's server count.
+   */
+  #serverSignatures: ReadonlyMap<string, string> = new Map();
+  /** Time at which the balancer's condition last changed. */
+  #since: string;
+  #last: ReconcileSummary | undefined;
+  #appliedAt: string | undefined;
+  /** The holds that have already been logged, by pool and kind. */
+  #loggedHolds: ReadonlySet<string> = new Set();
+
+  constructor(ctx: ReconcilerContext, reconciler: Reconciler, audit: Pick<AuditLog, "add">) {
+    this.#ctx = ctx;
+    this.#reconciler = reconciler;
+    this.#audit = audit;
+    this.#since = ctx.host.wallClock();
+  }
+
+  recordRun(run: ReconcileRun, result: ReconcileResult): void {
+    const { config, host } = this.#ctx;
+    const { cause, hasChanges, durations, rollback, summary, version, updateMethod, wrote } = run;
+    const at = host.wallClock();
+    if (toCondition(result) !== toCondition(this.result)) this.#since = at;
+    this.result = result;
+    if (result.kind === "confirmed" && (hasChanges || !this.#appliedAt)) this.#appliedAt = at;
+    const error = result.kind === "failed" ? result.reason : null;
+    const isNew = error !== (this.#last?.error ?? null);
+    this.#last = {
+      at,
+      cause,
+      result: toResultLabel(run, result),
+      way: updateMethod,
+      tookMillis: run.durationMillis,
+      error,
+      failedAt: error === null ? (this.#last?.failedAt ?? null) : at,
+      lastError: error ?? this.#last?.lastError ?? null,
+    };
+    this.#logNewHolds();
+    this.#logRun(run, error, isNew);
+    if (result.kind === "frozen" || result.kind === "dry run") return;
+    if (!hasChanges && !isNew) return;
+    const actions = {
+      cause,
+      version,
+      summary,
+      way: updateMethod,
+      wrote,
+      durations,
+      result: result.kind,
+    };
+    const errors = { error: error ?? undefined, rollback };
+    this.#audit.add({ time: at, balancer: config.name, ...actions, ...errors });
+    host.onReconciled?.(this.#createAppliedEvent(run, error));
+  }
+
+  /** Logs new holds, rejected members and waiting members after a policy decision. */
+  recordDecision({ damped, desired }: PolicyDecision): void {
+    const { log } = this.#ctx.host;
+    const balancer = this.#ctx.config.name;
+    this.#damped = damped;
+    this.#logNewHolds();
+    const now = this.#ctx.host.now();
+    for (const { pool, node, reason } of this.#rejectionLog.selectToLog(now, desired.refused)) {
+      log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
+    }
+    for (const { pool, node, reason } of this.#waitLog.selectToLog(
+      now,
+      findWaitingMembers(desired),
+    )) {
+      log.info({ balancer, pool, member: node, reason }, "member not yet in rotation");
+    }
+  }
+
+  #logNewHolds(): void {
+    const { holds } = this.#reconciler.file.effectiveDesired();
+    for (const { pool, kind, nodes, reason } of holds) {
+      if (this.#loggedHolds.has(`${pool} ${kind}`)) continue;
+      const fields = { balancer: this.#ctx.config.name, pool, kind, nodes, reason };
+      this.#ctx.host.log.warn(fields, "pool changes on hold");
+    }
+    this.#loggedHolds = new Set(holds.map(({ pool, kind }) => `${pool} ${kind}`));
+  }
+
+  status(loopState: ReconcileLoopState): BalancerStatus {
+    const { config, counters, desired, host } = this.#ctx;
+    const { applied, file, updater } = this.#reconciler;
+    const { observed } = updater;
+    const result = this.result;
+    const proxyError = observed?.error;
+    const reason = result?.kind === "failed" ? result.reason : (proxyError ?? null);
+    const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
+    const unserved = findUnservedMembers(pools);
+    const { holds } = file.effectiveDesired();
+    const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
+    let condition = toCondition(result);
+    if (loopState.isRunning && condition !== "warming up") condition = "working";
+    if (condition === "in step" && !isFullyServed) condition = "waiting";
+    return {
+      name: config.name,
+      kind: config.proxy.kind,
+      file: config.file,
+      dryRun: config.dryRun,
+      condition: loopState.isPaused ? "paused" : condition,
+      since: this.#since,
+      ok: reason === null,
+      reason,
+      version: desired.frozen ? null : desired.version,
+      applied: applied ?? null,
+      appliedAt: this.#appliedAt ?? null,
+      written: file.version ?? null,
+      last: this.#last ?? null,
+      next: this.#describeNextAction(loopState),
+      waits: [
+        ...unserved.slice(0, maxListedWaits).map(formatUnservedMember),
+        ...(result?.kind === "confirmed" ? result.waits : []),
+      ],
+      pools,
+      holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
+      refused: desired.refused,
+      damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
+      process: observed === undefined || proxyError !== undefined ? null : observed.process,
+      lingering: observed?.oldWorkers ?? 0,
+      counters: { ...counters },
+    };
+  }
+
+  #logRun(run: ReconcileRun, error: string | null, isNew: boolean): void {
+    const { log } = this.#ctx.host;
+    const { version, cause, updateMethod, summary } = run;
+    const fields = { balancer: this.#ctx.config.name, version, cause };
+    if (error !== null && isNew) log.error({ ...fields, error }, "sync failed");
+    else if (error === null && isNew) log.info(fields, "balancer recovered");
+    if (error !== null || !run.hasChanges) return;
+    log.info(
+      { ...fields, method: updateMethod, summary, durationMillis: run.durationMillis },
+      "balancer applied a change",
+    );
+  }
+
+  #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciled {
+    const { applied, updater } = this.#reconciler;
+    const nodes = this.#collectChangedNodes(updater.observed);
+    // A failed server may have been evicted before the reconciliation started.
+    const updateMethod =
+      run.updateMethod === "none" && nodes.length > 0 ? "runtime" : run.updateMethod;
+    return {
+      kind: "applied",
+      balancer: this.#ctx.config.name,
+      way: updateMethod,
+      took: run.durationMillis,
+      cause: run.cause.slice(0, maxEventTextLength),
+      nodes: nodes.slice(0, maxListedNodes),
+      count: nodes.length,
+      ...(error === null && applied === run.version && { version: applied }),
+      ...(error !== null && { failure: error.slice(0, maxEventTextLength) }),
+    };
+  }
+
+  /**
+   * Returns the sorted names of the nodes whose live servers changed since the last call. Returns
+   * none while the proxy is unreachable.
+   */
+  #collectChangedNodes(observed: ProxyObservation | undefined): readonly string[] {
+    if (observed === undefined || observed.error !== undefined) return [];
+    const before = this.#serverSignatures;
+    const current = new Map<string, string>();
+    for (const { ip, node, pool, port, state, weight } of observed.servers) {
+      if (node === undefined || state === "maint") continue;
+      current.set(
+        node,
+        `${current.get(node) ?? ""}${JSON.stringify([pool, ip, port, state, weight])}`,
+      );
+    }
+    this.#serverSignatures = current;
+    const nodes = new Set([...before.keys(), ...current.keys()]);
+    return [...nodes].filter((node) => before.get(node) !== current.get(node)).sort(compareStrings);
+  }
+
+  #describeNextAction(loopState: ReconcileLoopState): NextBalancerAction | null {
+    const result = this.result;
+    const { isPaused, isRunning, recheckAt, reconcileAt } = loopState;
+    const nextRunAt = this.#ctx.throttle.nextRunAt(this.#ctx.host.now());
+    if (isPaused) return { what: "none while paused", waitsFor: "gossipd lb resume", at: null };
+    if (isRunning) return { what: "finish the current sync", waitsFor: "the proxy", at: null };
+    if (result?.kind === "waiting") {
+      return { what: result.action, waitsFor: result.reason, at: this.#toWallClock(result.at) };
+    }
+    if (result?.kind === "failed") {
+      const waitsFor = "the retry backoff";
+      return { what: "retry", waitsFor, at: this.#toWallClock(nextRunAt) };
+    }
+    if (nextRunAt !== undefined) {
+      return { what: "sync", waitsFor: "changes to settle", at: this.#toWallClock(nextRunAt) };
+    }
+    if (result?.kind === "dry run" && result.action.length > 0) {
+      const description = `would apply: ${result.action.slice(0, 5).join("; ")}`;
+      return { what: description, waitsFor: "dry_run to be disabled", at: null };
+    }
+    if (result?.kind === "confirmed" && result.waits.length > 0) {
+      const waitsFor = result.waits.slice(0, 3).join("; ");
+      return { what: "recheck", waitsFor, at: this.#toWallClock(recheckAt) };
+    }
+    return {
+      what: "periodic sync",
+      waitsFor: "the sync interval",
+      at: this.#toWallClock(reconcileAt),
+    };
+  }
+
+  #toWallClock(at: Instant | undefined): string | null {
+    if (at === undefined || !Number.isFinite(at)) return null;
+    const wall = new Date(Date.parse(this.#ctx.host.wallClock()) + at - this.#ctx.host.now());
+    return Number.isNaN(wall.getTime()) ? null : wall.toISOString();
+  }
+}
+
+function toCondition(result: ReconcileResult | undefined): BalancerCondition {
+  if (result === undefined || result.kind === "frozen") return "warming up";
+  if (result.kind === "failed" || result.kind === "waiting") return result.kind;
+  const pending = result.kind === "confirmed" ? result.waits : result.action;
+  return pending.length > 0 ? "waiting" : "in step";
+}
+
+function toResultLabel(
+  { hasChanges }: ReconcileRun,
+  { kind }: ReconcileResult,
+): ReconcileSummary["result"] {
+  if (kind === "failed" || kind === "waiting") return kind;
+  return kind === "confirmed" && hasChanges ? kind : "nothing to do";
+}
+
+/** Minimum interval between log lines about the same member. */
+const logInterval: Millis = minutes(1);
+
+/**
+ * Maximum number of members to log per {@link logInterval}, because a peer can invent any number of
+ * names.
+ */
+const maxLoggedPerInterval = 100;
+
+/**
+ * Rate-limits log lines about rejected members. Each rejection is logged once, and again only if
+ * its reason changes, so a member that keeps changing its tags cannot fill the disk. The status
+ * always lists all rejections.
+ */
+export class RejectionLogLimiter {
+  /**
+   * Logged rejections by pool and name. An entry is kept while the member is rejected, and for at
+   * least {@link logInterval}.
+   */
+  readonly #logged = new Map<string, { readonly at: Instant; readonly reason: string }>();
+
+  /** Returns the rejections that should be logged now, and marks them as logged. */
+  selectToLog(now: Instant, rejections: readonly MemberRejection[]): readonly MemberRejection[] {
+    const present = new Set(rejections.map(rejectionKey));
+    let recent = 0;
+    for (const [key, { at }] of this.#logged) {
+      if (now - at < logInterval) recent += 1;
+      else if (!present.has(key)) this.#logged.delete(key);
+    }
+    const unlogged = rejections.filter((rejection) => {
+      const logged = this.#logged.get(rejectionKey(rejection));
+      return (
+        logged === undefined ||
+        (logged.reason !== rejection.reason && now - logged.at >= logInterval)
+      );
+    });
+    const selected = unlogged.slice(0, Math.max(0, maxLoggedPerInterval - recent));
+    for (const rejection of selected) {
+      this.#logged.set(rejectionKey(rejection), { at: now, reason: rejection.reason });
+    }
+    return selected;
+  }
+}
+
+function rejectionKey({ pool, node }: MemberRejection): string {
+  return `${pool}\n${node}`;
+}

@@ -1,0 +1,88 @@
+import { formatDuration } from "../../base/duration.js";
+import { OperatorError } from "../../base/errors.js";
+import type { Instant, Millis } from "../../base/units.js";
+import { type AdminState, adminStates } from "../model.js";
+import { sanitizeLine, validateNodeName } from "../validation.js";
+import type { PolicyCommand } from "./decision.js";
+import { parseObjectList, parseSavedDuration } from "./saved-state.js";
+
+interface Override {
+  readonly admission: AdminState;
+  /** Expiry time, or undefined if the override lasts until it is cleared. */
+  readonly until: Instant | undefined;
+}
+
+/** Maximum number of overrides per balancer. Larger changes belong in the configuration. */
+const maxOverrides = 256;
+
+/**
+ * Per-member admin states set by the operator, which take precedence over the state that a member
+ * requests.
+ */
+export class AdminOverrides {
+  /** Overrides by member name, at most {@link maxOverrides}. */
+  readonly #byNode = new Map<string, Override>();
+
+  /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
+  apply(
+    now: Instant,
+    { admission: adminState, node, until }: PolicyCommand & { kind: "override" },
+  ): string {
+    if (adminState === "none") {
+      const outcome = this.#byNode.delete(node) ? "override removed" : "no override to remove";
+      return `${sanitizeLine(node)}: ${outcome}`;
+    }
+    const { error } = validateNodeName(node);
+    if (error !== undefined) throw new OperatorError(`override: ${error}`);
+    this.expire(now);
+    if (!this.#byNode.has(node) && this.#byNode.size >= maxOverrides) {
+      throw new OperatorError(
+        `too many overrides (the limit is ${maxOverrides}); remove one with "gossipd lb override MEMBER none"`,
+      );
+    }
+    this.#byNode.set(node, { admission: adminState, until });
+    const lifetime =
+      until === undefined ? "until the override is removed" : `for ${formatLifetime(until - now)}`;
+    return `${node}: set to ${adminState} ${lifetime}`;
+  }
+
+  get(node: string): AdminState | undefined {
+    return this.#byNode.get(node)?.admission;
+  }
+
+  /** Removes expired overrides and returns the expiry times of the rest. */
+  expire(now: Instant): readonly (Instant | undefined)[] {
+    for (const [node, { until }] of this.#byNode) {
+      if (until !== undefined && until <= now) this.#byNode.delete(node);
+    }
+    return Array.from(this.#byNode.values(), ({ until }) => until);
+  }
+
+  serialize(now: Instant): unknown {
+    return Array.from(this.#byNode, ([node, { admission: adminState, until }]) =>
+      until === undefined
+        ? { node, admission: adminState }
+        : { node, admission: adminState, left: until - now },
+    );
+  }
+
+  /** Restores the output of {@link serialize}, skipping invalid entries. */
+  restore(now: Instant, elapsed: Millis, saved: unknown): void {
+    for (const item of parseObjectList(saved, maxOverrides)) {
+      const node = validateNodeName(String(item.node));
+      const adminState = adminStates.find((state) => state === item.admission);
+      const remaining = parseSavedDuration(item.left);
+      if (node.error !== undefined || adminState === undefined) continue;
+      if (item.left !== undefined && remaining === undefined) continue;
+      const until = remaining === undefined ? undefined : now + remaining - elapsed;
+      this.#byNode.set(node.value, { admission: adminState, until });
+    }
+  }
+}
+
+/** Rounds up to whole seconds, so that the time a command took to arrive does not show. */
+function formatLifetime(remaining: Millis): string {
+  return formatDuration(
+    remaining < 1_000 ? Math.round(remaining) : Math.ceil(remaining / 1_000) * 1_000,
+  );
+}

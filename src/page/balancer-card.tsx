@@ -1,0 +1,152 @@
+import type { JSX } from "preact";
+import { useEffect, useRef } from "preact/hooks";
+import type { BalancerStatus } from "../lb/report/status.js";
+import { formatMemberNames } from "./descriptions.js";
+import {
+  formatCoarseDuration,
+  formatTimeAgo,
+  pluralize,
+  sanitizeText,
+  truncateMiddle,
+} from "./format.js";
+import { memo, useAgentNow } from "./hooks.js";
+import { PoolServerTable } from "./pool-servers.js";
+import { findDriftedServers } from "./server-state.js";
+
+interface BalancerProps {
+  readonly balancer: BalancerStatus;
+  readonly selected: string | undefined;
+}
+
+const conditionLabels: Readonly<Record<BalancerStatus["condition"], string>> = {
+  "warming up": "starting",
+  paused: "paused",
+  working: "syncing",
+  waiting: "waiting",
+  "in step": "in sync",
+  failed: "failed",
+};
+
+/** A balancer with at most this many servers is expanded even when it is in sync. */
+const maxServersExpanded = 16;
+
+/**
+ * Shows a proxy's desired state next to its live state. The card expands if it is small or has a
+ * problem, and stays open until the user closes it.
+ */
+export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
+  const { balancer, selected } = props;
+  const now = useAgentNow();
+  const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
+  const isProxyReachable = balancer.process !== null;
+  const driftCount = findDriftedServers(pools, isProxyReachable).length;
+  const hasProblem = !ok || !isProxyReachable || driftCount > 0;
+  const card = useRef<HTMLDetailsElement>(null);
+  const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
+  const isSmall = servers > 0 && servers <= maxServersExpanded;
+  useEffect(() => {
+    if (isSmall && card.current !== null) card.current.open = true;
+  }, [isSmall]);
+  useEffect(() => {
+    if (hasProblem && card.current !== null) card.current.open = true;
+  }, [hasProblem]);
+  const tone = hasProblem ? "warn" : getConditionTone(balancer);
+  const poolsByDrift = pools.toSorted(
+    (a, b) =>
+      findDriftedServers([b], isProxyReachable).length -
+      findDriftedServers([a], isProxyReachable).length,
+  );
+  return (
+    <details
+      ref={card}
+      class="card balancer"
+      aria-label={`Balancer ${sanitizeText(name)}`}
+      data-balancer={name}
+    >
+      <summary>
+        <h2>Balancer {sanitizeText(name)}</h2>
+        <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
+          {driftCount > 0 ? `${driftCount} out of sync` : conditionLabels[condition]}
+        </span>
+        <small>
+          {sanitizeText(kind)}, {pluralize(servers, "server")}
+          {dryRun && ", dry run (no changes are applied)"}
+          {appliedAt !== null && `, last synced ${formatTimeAgo(now - Date.parse(appliedAt))}`}
+        </small>
+      </summary>
+      <Notices balancer={balancer} now={now} />
+      {poolsByDrift.map((pool) => (
+        <PoolServerTable
+          key={pool.name}
+          pool={pool}
+          isProxyReachable={isProxyReachable}
+          selected={selected}
+          now={now}
+        />
+      ))}
+      <p class="empty-note">
+        {pools.length === 0 && "No pools are configured. "}Config file: {sanitizeText(file)}
+      </p>
+    </details>
+  );
+});
+
+/**
+ * Returns the colour tone for a balancer's condition. Waiting for a drain or a reload is routine,
+ * so it is a warning only if the balancer is blocked or a server is unhealthy.
+ */
+function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
+  const { condition, holds, pools, refused } = balancer;
+  if (condition === "in step") return "good";
+  const hasUnhealthyServer = pools
+    .flatMap(({ servers }) => servers)
+    .some(
+      ({ desired, served }) =>
+        desired?.cause === "pending" || (served?.state === "ready" && !served.up),
+    );
+  const isBlocked = condition === "paused" || holds.length > 0 || refused.length > 0;
+  return isBlocked || hasUnhealthyServer ? "warn" : "info";
+}
+
+/** Lists the reasons why the live state differs from the desired state. */
+function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): JSX.Element | null {
+  const { reason, next, waits, holds, damped, refused, lingering, condition } = balancer;
+  const notices: JSX.Element[] = [];
+  const add = (tone: string, title: string, text: string) =>
+    notices.push(
+      <li class={tone}>
+        <b>{title}</b> <span>{sanitizeText(text)}</span>
+      </li>,
+    );
+  const formatRemaining = (until: string) => formatCoarseDuration(Date.parse(until) - now);
+
+  if (reason !== null) add("bad", "Error", reason);
+  if (next !== null && condition !== "in step") {
+    const wait = next.at === null ? 0 : Date.parse(next.at) - now;
+    const when = wait < 1_000 ? "" : ` in ${formatCoarseDuration(wait)}`;
+    add("info", "Next", `${next.what}${when} (waiting for ${next.waitsFor})`);
+  }
+  for (const wait of waits.slice(0, maxNotices)) add("info", "Pending", wait);
+  for (const { pool, nodes, reason: detail, until } of holds.slice(0, maxNotices)) {
+    const nodeList = nodes.length > 0 ? ` (${formatMemberNames(nodes)})` : "";
+    const duration = until === null ? "" : `; expires in ${formatRemaining(until)}`;
+    add("warn", "On hold", `Pool ${pool}: ${detail}${nodeList}${duration}`);
+  }
+  for (const { node, until } of damped.slice(0, maxNotices)) {
+    if (until === null) continue;
+    add(
+      "warn",
+      "Flapping",
+      `${node} is kept out of rotation for another ${formatRemaining(until)}`,
+    );
+  }
+  for (const { pool, node, reason: detail } of refused.slice(0, maxNotices)) {
+    add("warn", "Rejected", `${truncateMiddle(node, 60)} in pool ${pool}: ${detail}`);
+  }
+  if (lingering > 0) {
+    add("info", "Reload", `${pluralize(lingering, "old worker")} still finishing open connections`);
+  }
+  return notices.length === 0 ? null : <ul class="notices">{notices}</ul>;
+}
+
+const maxNotices = 8;

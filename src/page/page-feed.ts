@@ -1,0 +1,274 @@
+import { getErrorMessage } from "../base/errors.js";
+import type { LbStatus } from "../lb/report/status.js";
+import type { HistoryEntryJson } from "../observe/introspection-topics.js";
+import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
+import {
+  applyHistoryEntries,
+  applyMemberUpdates,
+  applyStreamEvent,
+  initialPageState,
+  type PageState,
+} from "./state.js";
+
+const initialBackoff = 500;
+const maxBackoff = 5_000;
+
+/**
+ * Time without data after which the event stream is considered dead. The agent sends keep-alive
+ * comments more often than this.
+ */
+const streamIdleTimeout = 45_000;
+const requestTimeout = 10_000;
+
+/** Interval for polling RTTs and live proxy state, which are not sent as events. */
+const pollInterval = 5_000;
+/** Clusters with more members than this are polled less often. */
+const largeClusterSize = 200;
+const largeClusterPollInterval = 15_000;
+
+/**
+ * Delay between an event and the refresh that follows it. The refresh is needed because events and
+ * poll responses can arrive out of order.
+ */
+const refreshDelay = 1_000;
+
+/**
+ * A hidden tab closes its stream after this long, because browsers limit connections per origin
+ * across all tabs.
+ */
+const hiddenTabTimeout = 60_000;
+
+/** One server-sent event. */
+interface StreamEvent {
+  /** The event name, or `message` if the server sent none. */
+  readonly name: string;
+  readonly data: string;
+}
+
+/**
+ * Keeps the page state in sync with one agent. It opens the event stream, loads a snapshot, and
+ * reconnects with backoff whenever the stream ends.
+ */
+export class PageFeed {
+  readonly #render: (state: PageState) => void;
+  #state = initialPageState;
+  #renderScheduled = false;
+  #backoff = initialBackoff;
+  /** Start time of the agent process whose event history is loaded. */
+  #historyEpoch: string | undefined;
+  #refreshTimer: number | undefined;
+  #hiddenTimer: number | undefined;
+  #stream: AbortController | undefined;
+  #cancelBackoff = (): void => {};
+
+  constructor(render: (state: PageState) => void) {
+    this.#render = render;
+  }
+
+  async run(): Promise<never> {
+    this.#render(this.#state);
+    document.addEventListener("visibilitychange", () => this.#onVisibilityChange());
+    addEventListener("online", this.retry);
+    this.#onVisibilityChange();
+    for (;;) {
+      const reason = await this.#runStream().catch(describeDisconnect);
+      clearTimeout(this.#refreshTimer);
+      this.#refreshTimer = undefined;
+      await this.#waitBeforeRetry(reason);
+    }
+  }
+
+  /** Reconnects immediately if the page is waiting to retry. */
+  readonly retry = (): void => this.#cancelBackoff();
+
+  /**
+   * Applies a state change and renders at most once per frame, so that a burst of events causes a
+   * single render.
+   */
+  #update(patch: Partial<PageState>): void {
+    this.#state = { ...this.#state, ...patch };
+    if (this.#renderScheduled) return;
+    this.#renderScheduled = true;
+    const render = () => {
+      this.#renderScheduled = false;
+      this.#render(this.#state);
+    };
+    // `requestAnimationFrame` does not fire in a hidden tab.
+    if (document.hidden) setTimeout(render, 1_000);
+    else requestAnimationFrame(render);
+  }
+
+  async #waitBeforeRetry(reason: string): Promise<void> {
+    const { connection } = this.#state;
+    const since = connection.kind === "lost" ? connection.since : Date.now();
+    const wait = this.#backoff;
+    this.#backoff = Math.min(maxBackoff, wait * 1.6);
+    this.#update({ connection: { kind: "lost", since, retryAt: Date.now() + wait, reason } });
+    await new Promise<void>((resolve) => {
+      this.#cancelBackoff = resolve;
+      // A hidden tab does not reconnect until it becomes visible.
+      if (!document.hidden) setTimeout(resolve, wait);
+    });
+  }
+
+  /** Consumes one event stream until it ends, and returns the reason. */
+  async #runStream(): Promise<string> {
+    const stream = new AbortController();
+    this.#stream = stream;
+    let idleTimer = setTimeout(
+      () => stream.abort(new Error("the request timed out")),
+      requestTimeout,
+    );
+    try {
+      const response = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
+      if (!response.ok || response.body === null) throw await toResponseError(response);
+      const reader = new EventStreamReader();
+      const decoder = new TextDecoder();
+      const chunks = response.body.getReader();
+      // Events stay buffered in the connection until the snapshot has been loaded.
+      await this.#loadSnapshot(stream);
+      this.#backoff = initialBackoff;
+      this.#update({ connection: { kind: "live" } });
+      this.#poll(stream).catch((error: unknown) => stream.abort(error));
+      for (;;) {
+        clearTimeout(idleTimer);
+        idleTimer = setTimeout(
+          () => stream.abort(new Error("the event stream timed out")),
+          streamIdleTimeout,
+        );
+        const { done, value } = await chunks.read();
+        if (done) return "the agent closed the connection";
+        for (const { name, data } of reader.read(decoder.decode(value, { stream: true }))) {
+          if (name === "reset") return "events were missed and the page must resynchronise";
+          this.#update(applyStreamEvent(this.#state, JSON.parse(data)));
+          this.#scheduleRefresh(stream);
+        }
+      }
+    } finally {
+      clearTimeout(idleTimer);
+      stream.abort();
+    }
+  }
+
+  #scheduleRefresh(stream: AbortController): void {
+    this.#refreshTimer ??= setTimeout(() => {
+      this.#refreshTimer = undefined;
+      this.#refresh(stream).catch((error: unknown) => stream.abort(error));
+    }, refreshDelay);
+  }
+
+  async #poll(stream: AbortController): Promise<void> {
+    for (;;) {
+      const interval =
+        this.#state.members.size > largeClusterSize ? largeClusterPollInterval : pollInterval;
+      await new Promise((resolve) => setTimeout(resolve, interval));
+      if (stream.signal.aborted) return;
+      if (!document.hidden) await this.#refresh(stream);
+    }
+  }
+
+  /** Loads the current state and any history entries that the page does not have yet. */
+  async #loadSnapshot(stream: AbortController): Promise<void> {
+    const self = await this.#get<LocalAgentInfo>("v1/self", stream);
+    const known = this.#historyEpoch === self.startedAt ? this.#state.history : [];
+    const after = known.at(-1)?.seq ?? 0;
+    const [history] = await Promise.all([
+      this.#get<{ readonly entries: readonly HistoryEntryJson[] }>(
+        `v1/chronicle?after=${after}`,
+        stream,
+      ),
+      this.#refresh(stream, self),
+    ]);
+    this.#historyEpoch = self.startedAt;
+    this.#update(applyHistoryEntries(this.#state, after, history.entries));
+  }
+
+  /**
+   * Fetches the current state. Pass `knownSelf` to reuse a `/v1/self` response that was just
+   * fetched.
+   */
+  async #refresh(stream: AbortController, knownSelf?: LocalAgentInfo): Promise<void> {
+    const self = knownSelf ?? (await this.#get<LocalAgentInfo>("v1/self", stream));
+    // The agent was restarted with a different version, so load that version's page.
+    if ((this.#state.self ?? self).version !== self.version) location.reload();
+    const [members, lb] = await Promise.all([
+      this.#get<readonly MemberInfo[]>("v1/members", stream),
+      self.balancers.length > 0
+        ? this.#get<LbStatus>("v1/lb", stream).catch(ignoreNotFound)
+        : undefined,
+    ]);
+    this.#update({ self, lb: lb?.balancers.length === 0 ? undefined : lb });
+    this.#update(applyMemberUpdates(this.#state, "all", members));
+  }
+
+  async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
+    const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
+    const response = await fetch(path, { signal: timeoutSignal, cache: "no-store" });
+    if (!response.ok) throw await toResponseError(response);
+    // The Date header is truncated to whole seconds, so add half a second.
+    const skew = Date.parse(response.headers.get("date") ?? "") + 500 - Date.now();
+    if (!Number.isNaN(skew)) this.#update({ clockSkew: Math.abs(skew) < 3_000 ? 0 : skew });
+    return (await response.json()) as Body;
+  }
+
+  #onVisibilityChange(): void {
+    clearTimeout(this.#hiddenTimer);
+    if (document.hidden) {
+      this.#hiddenTimer = setTimeout(
+        () => this.#stream?.abort(new Error("updates are paused while the tab is hidden")),
+        hiddenTabTimeout,
+      );
+    } else {
+      this.#backoff = initialBackoff;
+      this.retry();
+      if (this.#stream?.signal.aborted === false) this.#scheduleRefresh(this.#stream);
+    }
+  }
+}
+
+class NotFoundError extends Error {}
+
+/** Swallows a 404, which means that the agent runs no balancer. */
+function ignoreNotFound(error: unknown): undefined {
+  if (!(error instanceof NotFoundError)) throw error;
+}
+
+async function toResponseError(response: Response): Promise<Error> {
+  const body: { error?: { message?: string } } | null = await response.json().catch(() => null);
+  const message = body?.error?.message ?? `HTTP status ${response.status}`;
+  return response.status === 404 ? new NotFoundError(message) : new Error(message);
+}
+
+/** Returns the reason for a disconnect. `fetch` throws a `TypeError` if it cannot connect. */
+function describeDisconnect(error: unknown): string {
+  return error instanceof TypeError ? "the connection failed" : getErrorMessage(error);
+}
+
+/**
+ * An incremental parser for server-sent events (HTML standard, section 9.2.6).
+ *
+ * The built-in `EventSource` is not used because it hides keep-alive comments, the body of an error
+ * response, and events whose names have no listener.
+ */
+export class EventStreamReader {
+  /** The last line received, if it is not terminated yet. */
+  #partialLine = "";
+  #name = "";
+  readonly #data: string[] = [];
+
+  read(text: string): readonly StreamEvent[] {
+    const lines = (this.#partialLine + text).split(/\r\n|\n|\r(?!$)/);
+    this.#partialLine = lines.pop() ?? "";
+    const events: StreamEvent[] = [];
+    for (const line of lines) {
+      const [, field, value = ""] = /^([^:]*):? ?(.*)$/s.exec(line) ?? [];
+      if (field === "event") this.#name = value;
+      if (field === "data") this.#data.push(value);
+      if (line !== "") continue;
+      const data = this.#data.splice(0);
+      if (data.length > 0) events.push({ name: this.#name || "message", data: data.join("\n") });
+      this.#name = "";
+    }
+    return events;
+  }
+}

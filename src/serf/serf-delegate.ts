@@ -1,0 +1,161 @@
+import { type Address, formatAddress } from "../base/address.js";
+import { estimateRttNanos } from "../base/coordinate-distance.js";
+import type { Bytes, Instant, Millis } from "../base/units.js";
+import type { LocalNameConflict, SwimLayerDelegate } from "../swim/host.js";
+import type { SwimMember } from "../swim/member.js";
+import { DecodeError, tryDecode } from "../wire/errors.js";
+import { internBytes } from "../wire/intern.js";
+import { maxSerfMessageBytes } from "../wire/limits.js";
+import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
+import type { SerfMessage } from "../wire/serf-messages.js";
+import type { BroadcastKind, BroadcastQueues } from "./broadcast-queues.js";
+import type { SerfContext } from "./context.js";
+import { handleLeaveIntent } from "./join-leave.js";
+import type { Membership } from "./membership.js";
+import { encodeLocalState, mergeRemoteState } from "./merge.js";
+import { NameReclaimer } from "./name-reclaimer.js";
+import { forwardRelayedReply } from "./query-replies.js";
+import { encodeLocalTags } from "./tags.js";
+
+/**
+ * Serf's implementation of the SWIM delegate. It dispatches each message to the component that
+ * handles it.
+ */
+export class SerfDelegate implements SwimLayerDelegate {
+  readonly membership: Membership;
+  readonly broadcasts: BroadcastQueues;
+  readonly #ctx: SerfContext;
+  readonly #reclaimer: NameReclaimer;
+
+  constructor(ctx: SerfContext) {
+    this.membership = ctx.membership;
+    this.broadcasts = ctx.broadcasts;
+    this.#ctx = ctx;
+    this.#reclaimer = new NameReclaimer(ctx);
+  }
+
+  meta(): Bytes {
+    const { config, localState } = this.#ctx;
+    return encodeLocalTags(localState.tags, config.delegateVersion);
+  }
+
+  ackPayload(): Bytes | undefined {
+    const { config, coordinates } = this.#ctx;
+    return config.coordinates ? encodeAckPayload(coordinates.coordinate) : undefined;
+  }
+
+  handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void {
+    const { config, coordinates, membership, meter } = this.#ctx;
+    if (!config.coordinates || payload === undefined) return;
+    if (membership.get(member.name) === undefined) return;
+    const coordinate = this.#decode(payload, decodeAckPayload);
+    if (coordinate === undefined) return;
+    const before = coordinates.coordinate;
+    coordinates.update(member.name, coordinate, rtt);
+    const after = coordinates.coordinate;
+    if (after === before) return;
+    meter.sample("serf.coordinate.adjustment-ms", estimateRttNanos(before, after) / 1e6);
+  }
+
+  handleUserMessage(now: Instant, payload: Bytes): void {
+    const { broadcasts, counters, log, meter } = this.#ctx;
+    counters.messagesReceived += 1;
+    meter.sample("serf.msgs.received", payload.length);
+    if (payload.length > maxSerfMessageBytes) {
+      counters.undecodable += 1;
+      log.debug(
+        { type: payload[0], bytes: payload.length },
+        "dropping Serf message that exceeds the size limit",
+      );
+      return;
+    }
+    const message = this.#decode(payload, decodeSerfMessage);
+    if (message === undefined) return;
+    const kind = this.#dispatch(now, message);
+    // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
+    // members.
+    if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
+  }
+
+  localState(): Bytes {
+    return encodeLocalState(this.#ctx);
+  }
+
+  mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void {
+    const { log, localState, stateCodec } = this.#ctx;
+    const remote = this.#decode(state, stateCodec.decode);
+    if (remote === undefined) return;
+    if (remote.kind !== "push-pull") {
+      log.error({ kind: remote.kind }, "unexpected message type in remote state");
+      return;
+    }
+    mergeRemoteState(
+      this.#ctx,
+      now,
+      remote,
+      join && isLocalJoin && localState.joinsIgnoringOld > 0,
+    );
+  }
+
+  /**
+   * Logs a name conflict between two remote nodes. Conflicts over the local name go to {@link
+   * NameConflictResolver}.
+   */
+  handleConflict({ address, name }: SwimMember, claimed: Address): void {
+    const { counters, log } = this.#ctx;
+    const [existingAddress, claimedAddress] = [address, claimed].map(formatAddress);
+    counters.conflicts += 1;
+    log.warn(
+      {},
+      `Name conflict for '${name}' both ${existingAddress} and ${claimedAddress} are claiming`,
+    );
+  }
+
+  handleLocalNameConflict(now: Instant, conflict: LocalNameConflict): void {
+    this.#reclaimer.handleConflict(now, conflict);
+  }
+
+  /**
+   * Handles a message. Returns the queue in which to rebroadcast it, or undefined if it should not
+   * be rebroadcast.
+   */
+  #dispatch(now: Instant, message: SerfMessage): BroadcastKind | undefined {
+    const { inbox, log, membership, queries, userEvents } = this.#ctx;
+    switch (message.kind) {
+      case "leave":
+        return handleLeaveIntent(this.#ctx, now, message) ? "intent" : undefined;
+      case "join":
+        return membership.handleJoinIntent(now, message) ? "intent" : undefined;
+      case "user-event":
+        return userEvents.handle(now, message) ? "event" : undefined;
+      case "query":
+        return inbox.handle(now, message) ? "query" : undefined;
+      case "relay":
+        forwardRelayedReply(this.#ctx, message);
+        return undefined;
+      case "query-response":
+        queries.handleReply(now, message);
+        return undefined;
+      case "push-pull":
+      case "conflict-response":
+      case "key-request":
+      case "key-response":
+        log.warn({ kind: message.kind }, "received message of unexpected kind");
+        return undefined;
+    }
+  }
+
+  /** Decodes `bytes`. If they are invalid, counts and logs the error and returns undefined. */
+  #decode<Value>(bytes: Bytes, decode: (bytes: Bytes) => Value): Value | undefined {
+    const decoded = tryDecode(decode, bytes);
+    if (!(decoded instanceof DecodeError)) return decoded;
+    const { counters, log } = this.#ctx;
+    counters.undecodable += 1;
+    const level = decoded.reason === "type" ? "warn" : "debug";
+    log[level](
+      { type: bytes[0], reason: decoded.message },
+      "dropping message that could not be decoded",
+    );
+    return undefined;
+  }
+}

@@ -1,0 +1,230 @@
+import { InvariantError } from "../../base/errors.js";
+import type { Bytes } from "../../base/units.js";
+import type { MembershipRecord } from "../../serf/membership-record.js";
+import type { SerfStateCodec } from "../../serf/state-codec.js";
+import { defaultPushPullCodec, type PushPullCodec } from "../../swim/push-pull-codec.js";
+import { concatBytes, emptyBytes } from "../../wire/bytes.js";
+import { enforceCountLimit } from "../../wire/field-layouts.js";
+import { maxPushPullMembers } from "../../wire/limits.js";
+import { MsgpackReader, maxLamportTime } from "../../wire/msgpack-reader.js";
+import { sharedWriter } from "../../wire/msgpack-writer.js";
+import { decodeSerfMessage } from "../../wire/serf-codec.js";
+import {
+  type LamportTime,
+  serfPushPullSchema,
+  serfPushPullType,
+} from "../../wire/serf-messages.js";
+import {
+  pushNodeStateLayout,
+  pushPullHeaderLayout,
+  readPushNodeStates,
+  sealStreamFrame,
+} from "../../wire/stream.js";
+import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.js";
+import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
+import type { CopyOnWriteMap } from "./copy-on-write-map.js";
+import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
+
+/*
+ * Push/pull codecs for simulated nodes that share one member list (`SharedMemberList`).
+ *
+ * A push/pull lists every member, so encoding, decoding and merging it entry by entry would take
+ * most of the time in a simulation of thousands of nodes. These codecs encode the shared list once.
+ * A sender splices its own changes into those bytes, and a receiver skips the entries that are
+ * identical to its own records, because merging them has no effect.
+ *
+ * A node must behave exactly as it does with the default codecs, and must send the same bytes.
+ * test/sim/push-pull-codecs.test.ts compares the two. Only `ClusterSimulator.populate` installs
+ * these codecs; the seeded fault-injection tests use the default ones.
+ */
+
+/** The pre-encoded push/pull entries of all members. */
+interface EncodedMemberStates {
+  /** The number of entries in {@link encoded}. */
+  readonly length: number;
+  /** Returns the encoded entries as chunks of arbitrary length. */
+  encoded(): Bytes[];
+  /** Returns a matcher for incoming entries that equal ours and need not be decoded. */
+  createMatcher(): EncodedListMatcher;
+}
+
+/** Describes how one pre-encoded list is derived from a node's records. */
+interface ListEncoding<T> {
+  readonly list: EncodedList;
+  /** Returns the index of `name` in the list, or undefined if it is absent. */
+  indexOf(name: string): number | undefined;
+  encode(record: T, name: string): Bytes;
+  /** Returns true if `record` matches the shared entry at `index`. */
+  isShared(record: T, index: number): boolean;
+}
+
+/**
+ * The number of leading entries that are never skipped. `handlePushPull` treats a list with a single
+ * member as the sign of a restarted peer, so a longer list must not shrink to that.
+ */
+const minEntriesRead = 2;
+
+/**
+ * Creates the SWIM push/pull codec of one simulated node.
+ *
+ * After a join storm a node compares the length of each received list with its own member count
+ * (join-storm-sync.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns
+ * true.
+ */
+export function createSharedPushPullCodec(
+  states: EncodedMemberStates,
+  hasAddedMembers: () => boolean,
+): PushPullCodec {
+  return {
+    seal(message, sealOptions) {
+      if (message.include !== undefined) return defaultPushPullCodec.seal(message, sealOptions);
+      const { join, userState } = message;
+      const counts = { join, members: states.length, userStateBytes: userState.length };
+      const header = encodeWithLayout(pushPullHeaderLayout, counts, messageTypes.pushPull);
+      return sealStreamFrame(concatBytes([header, ...states.encoded(), userState]), sealOptions);
+    },
+    *readMembers(input, count) {
+      if (count <= minEntriesRead || hasAddedMembers())
+        return yield* readPushNodeStates(input, count);
+      const members = yield* readPushNodeStates(input, minEntriesRead);
+      const known = states.createMatcher();
+      for (const { node } of members) known.advancePast(node);
+      let remaining = count - minEntriesRead;
+      while (remaining > 0) {
+        const skipped = known.match(input.bytes, input.position, remaining);
+        input.skip(skipped.size);
+        remaining -= skipped.count;
+        if (remaining === 0) break;
+        for (const member of yield* readPushNodeStates(input, 1)) {
+          members.push(member);
+          known.advancePast(member.node);
+        }
+        remaining -= 1;
+      }
+      return members;
+    },
+  };
+}
+
+/** Returns the Serf codec of the node whose membership table is `membership`. */
+export function createSharedStateCodec(
+  ltimes: EncodedMemberStates,
+  membership: CopyOnWriteMap<MembershipRecord>,
+): SerfStateCodec {
+  return {
+    encode(state) {
+      // Encoding an entry resets the shared writer, so the entries must be encoded before the message.
+      const statusLtimes = { length: ltimes.length, pieces: ltimes.encoded() };
+      return encodeWithLayout(preparedState, { ...state, statusLtimes }, serfPushPullType);
+    },
+    decode(bytes) {
+      if (bytes[0] !== serfPushPullType) return decodeSerfMessage(bytes);
+      const layout = stateLayout<Map<string, LamportTime>>({
+        zeroValue: new Map(),
+        write: unsupported,
+        read: (reader) => readChangedLtimes(reader, bytes, ltimes.createMatcher()),
+      });
+      const state = layout.read(new MsgpackReader(bytes, 1));
+      // Restore the skipped status times of members that have left, because the merge looks them
+      // up. A time was skipped only if it equals our own.
+      for (const name of state.leftMembers) {
+        const record = membership.get(name);
+        if (record === undefined || state.statusLtimes.has(name)) continue;
+        state.statusLtimes.set(name, record.statusLtime);
+      }
+      return state;
+    },
+  };
+}
+
+/** The layout for sending Serf's state with status times that are already encoded. */
+const preparedState = stateLayout<{ length: number; pieces: readonly Bytes[] }>({
+  zeroValue: { length: 0, pieces: [] },
+  write(output, ltimes) {
+    output.map(ltimes.length);
+    for (const piece of ltimes.pieces) output.raw(piece);
+  },
+  read: unsupported,
+});
+
+/** Returns the layout of Serf's push/pull with a different layout for the status times. */
+function stateLayout<Times>(times: FieldLayout<Times>) {
+  const [name] = serfPushPullSchema.statusLtimes;
+  return new StructLayout({ ...serfPushPullSchema, statusLtimes: [name, times] });
+}
+
+function unsupported(): never {
+  throw new InvariantError("this codec supports only one direction");
+}
+
+/** Reads the status times that differ from the receiver's own. `reader` must be reading `bytes`. */
+function readChangedLtimes(
+  reader: MsgpackReader,
+  bytes: Bytes,
+  known: EncodedListMatcher,
+): Map<string, LamportTime> {
+  const times = new Map<string, LamportTime>();
+  let remaining = enforceCountLimit(reader.map(), maxPushPullMembers);
+  while (remaining > 0) {
+    const skipped = known.match(bytes, reader.position, remaining);
+    reader.position += skipped.size;
+    remaining -= skipped.count;
+    if (remaining === 0) break;
+    const name = reader.text();
+    times.set(name, reader.uint(maxLamportTime));
+    known.advancePast(name);
+    remaining -= 1;
+  }
+  return times;
+}
+
+/**
+ * Encodes a node's push/pull state from the shared list, and identifies the entries of a peer's
+ * state that need no decoding. While all views agree, encoding reuses one buffer and merging is one
+ * comparison.
+ */
+export function createEncodedMemberStates<T>(
+  records: CopyOnWriteMap<T>,
+  encoding: ListEncoding<T>,
+): EncodedMemberStates {
+  const { encode, isShared, list, indexOf } = encoding;
+  const ownChanges = (): ListChange[] => {
+    const changes: ListChange[] = [];
+    for (const [name, record] of records.ownEntries()) {
+      const index = indexOf(name);
+      if (index === undefined || isShared(record, index)) continue;
+      changes.push({ index, bytes: encode(record, name) });
+    }
+    for (const name of records.deletedKeys()) {
+      changes.push({ index: indexOf(name) ?? 0, bytes: emptyBytes });
+    }
+    return changes.sort((a, b) => a.index - b.index);
+  };
+  return {
+    get length() {
+      return records.size;
+    },
+    encoded: () => {
+      const pieces = list.withChanges(ownChanges());
+      for (const [name, record] of records.ownEntries()) {
+        if (indexOf(name) === undefined) pieces.push(encode(record, name));
+      }
+      return pieces;
+    },
+    createMatcher: () => {
+      const changed = ownChanges().map(({ index }) => index);
+      return new EncodedListMatcher(list, indexOf, changed);
+    },
+  };
+}
+
+/** Encodes one member's entry in a push/pull. */
+export function encodeMemberState(member: PushNodeState): Bytes {
+  return encodeWithLayout(pushNodeStateLayout, member);
+}
+
+/** Encodes one entry of {@link SerfPushPull.statusLtimes}. */
+export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
+  sharedWriter.begin().key(name).int(ltime);
+  return sharedWriter.finish();
+}

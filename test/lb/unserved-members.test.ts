@@ -1,0 +1,24 @@
+import { expect, test } from "vitest";
+import type { AdminStateCause } from "../../src/lb/model.js";
+import { findUnservedMembers } from "../../src/lb/report/unserved-members.js";
+import { serverStatus } from "../support/balancer-status.js";
+
+test.for<[cause: AdminStateCause, reason: string | undefined]>([
+  ["pending", "no response from 10.0.0.1:80"],
+  ["suspected", "member is suspect and 10.0.0.1:80 is not responding"],
+  ["starting", "application is starting and has not passed its health checks yet"],
+  ["draining", undefined],
+  ["overridden", undefined],
+])("gives a member with cause %s the waiting reason: %s", ([cause, reason]) => {
+  const server = serverStatus("web2", { desired: { admission: "drain", cause } });
+  const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
+  expect(unserved.map((member) => member.reason)).toEqual(reason === undefined ? [] : [reason]);
+});
+
+test("lists a ready member that fails the proxy's own health checks", () => {
+  const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
+  const servers = [serverStatus("web1"), serverStatus("web2", { served })];
+  expect(findUnservedMembers([{ name: "web", servers, free: 0 }])).toMatchObject([
+    { pool: "web", node: "web2", reason: "the proxy's health check of 10.0.0.1:80 is failing" },
+  ]);
+});
