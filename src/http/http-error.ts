@@ -25,7 +25,7 @@ interface ErrorBody {
 
 /** An error that is sent to the client as a JSON error response. */
 export class HttpError extends Error {
-  override readonly name = "Refusal";
+  override readonly name = "HttpError";
   readonly status: HttpErrorStatus;
   /** The JSON response body. */
   readonly body: ErrorBody;

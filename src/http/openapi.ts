@@ -93,7 +93,7 @@ function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): Js
   };
   add(
     403,
-    "The Host or Origin header is not allowed, or a write was sent over TCP and no `http_token` is configured.",
+    "The Host header is not allowed, the request is cross-site, or a write was sent over TCP and no `http_token` is configured.",
   );
   if (parameters || requestSchema) add(400, "A parameter or the request body is invalid.");
   if (requestSchema) {
@@ -339,7 +339,7 @@ const schemas = {
     ),
     run: withDescription("Null if the run did not finish within the wait time.", runOrNull),
   }),
-  Server: describedRecord("The desired and live state of the load balancers.", {
+  Server: describedRecord("The desired and live state of one server in a pool.", {
     node: stringSchema,
     ip: stringSchema,
     port: integerSchema,

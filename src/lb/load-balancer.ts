@@ -52,7 +52,7 @@ export class LoadBalancer {
   private constructor(
     config: LbConfig,
     host: LbHost,
-    mode: "keep" | "look",
+    mode: "manage" | "read-only",
     directory: StateDir,
     opened: ReadonlyMap<BalancerConfig, BalancerResources>,
   ) {
@@ -73,7 +73,7 @@ export class LoadBalancer {
       opened,
       ([balancerConfig, resources]) => new Balancer(balancerConfig, shared, resources),
     );
-    if (mode === "look") return;
+    if (mode === "read-only") return;
     this.#statusFile = new StatusFile(getStatusFilePath(stateDir), host, () => this.status());
     if (virtualIp === undefined || host.publishClaim === undefined) return;
     this.#virtualIp = new VirtualIpController({
@@ -90,17 +90,17 @@ export class LoadBalancer {
    * `lockTimeout` for another process to release the lock. Throws OperatorError if the lock is
    * still held or a file has no markers.
    *
-   * In "look" (read-only) mode it takes no lock and writes nothing, so {@link preview} can run
+   * In "read-only" mode it takes no lock and writes nothing, so {@link preview} can run
    * alongside the managing process.
    */
   static async open(
     config: LbConfig,
     host: LbHost,
-    mode: "keep" | "look" = "keep",
+    mode: "manage" | "read-only" = "manage",
     lockTimeout: Millis = 0,
   ): Promise<LoadBalancer> {
     const { stateDir } = config;
-    const isManaging = mode === "keep";
+    const isManaging = mode === "manage";
     const directory = isManaging
       ? await lockStateDir(stateDir, host, host.now() + lockTimeout)
       : StateDir.openReadOnly(stateDir, host.log);

@@ -225,7 +225,7 @@ const keyChange = {
 
 const commandCodecs = {
   // A gossipd extension; Serf responds with "Unsupported command". Both bodies are JSON (see
-  // observe/topics.ts).
+  // observe/introspection-topics.ts).
   ask: {
     request: structCodec({ body: stringCodec, topic: stringCodec }),
     response: singleFieldCodec("Body", stringCodec),

@@ -142,5 +142,5 @@ export function handleLeaveIntent(ctx: SerfContext, now: Instant, intent: LeaveI
     log.debug({ ltime: intent.ltime }, "Refuting an older leave intent");
     broadcastJoin(ctx, now);
   }
-  return verdict === "spread";
+  return verdict === "rebroadcast";
 }

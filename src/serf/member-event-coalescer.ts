@@ -110,7 +110,7 @@ export class MemberEventCoalescer {
     notifyMembersChanged();
     if (member.name !== config.name) this.firstPeerSeenAt ??= now;
     if (kind === "member-reap") coordinates.forgetNode(member.name);
-    recorder?.member(kind, member);
+    recorder?.recordMemberEvent(kind, member);
     this.#pending.set(member.name, mergeChange(this.#pending.get(member.name), step));
     this.#window.extend(now);
   }

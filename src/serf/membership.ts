@@ -11,10 +11,10 @@ import { type MembershipRecord, type PendingLeave, toMember } from "./membership
 type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };
 
 /**
- * How to handle a leave intent: rebroadcast it (`spread`), `ignore` it, or `refute` it because it
+ * How to handle a leave intent: rebroadcast it (`rebroadcast`), `ignore` it, or `refute` it because it
  * is about the local node, which is not leaving.
  */
-export type LeaveVerdict = "spread" | "ignore" | "refute";
+export type LeaveVerdict = "rebroadcast" | "ignore" | "refute";
 
 /**
  * Maximum number of members in any status. A push/pull lists them all, and peers accept at most
@@ -143,7 +143,7 @@ export class Membership {
     this.#ctx.clocks.member.witness(intent.ltime);
     const existing = this.#records.get(intent.node);
     if (existing === undefined) {
-      return this.intents.add(now, intent.node, intent) ? "spread" : "ignore";
+      return this.intents.add(now, intent.node, intent) ? "rebroadcast" : "ignore";
     }
     // Push/pull carries the time of our last intent but not its kind, so refute a leave at an equal
     // time too.
@@ -160,7 +160,7 @@ export class Membership {
     }
     if (record.member.status === "failed") this.#markLeft(now, record, true);
     if (intent.prune) this.#prune(now, record);
-    return "spread";
+    return "rebroadcast";
   }
 
   /**

@@ -35,7 +35,7 @@ export class SnapshotRecorder {
     scheduleRepeating(timers, now, clockInterval, () => this.#recordClock());
   }
 
-  member(kind: MemberEventKind, member: Member): void {
+  recordMemberEvent(kind: MemberEventKind, member: Member): void {
     if (this.#leaving) return;
     const record = toSnapshotRecord(kind, member);
     if (record !== undefined) this.#record(record);

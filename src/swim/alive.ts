@@ -22,13 +22,13 @@ import {
  * How to handle an alive message.
  *
  * - `ignore`: it is stale or a duplicate.
- * - `introduce`: it is about an unknown member.
+ * - `add`: it is about an unknown member.
  * - `accept`: apply and rebroadcast it.
- * - `inquire`: it changes a member's address, which must be verified first.
- * - `rival`: it associates the local name with another address.
+ * - `verify`: it changes a member's address, which must be verified first.
+ * - `conflict`: it associates the local name with another address.
  * - `refute`: it carries wrong data about the local node.
  */
-type AliveVerdict = "ignore" | "introduce" | "accept" | "inquire" | "rival" | "refute";
+type AliveVerdict = "ignore" | "add" | "accept" | "verify" | "conflict" | "refute";
 
 interface AliveContext extends UpdateContext {
   /**
@@ -77,13 +77,13 @@ export function evaluateAliveMessage(alive: AliveMessage, context: AliveContext)
   if (local && leaving) return "ignore";
   // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
   // distinguish from no entry.
-  if (member === undefined) return alive.incarnation > 0 ? "introduce" : "ignore";
+  if (member === undefined) return alive.incarnation > 0 ? "add" : "ignore";
   if (expired) return alive.incarnation > 0 ? "accept" : "ignore";
   if (!isSameAddress(member.address, alive)) {
     // A name can be reused immediately after a graceful leave. After a failure, it is reserved
     // until the entry expires.
     if (member.state === "left") return "accept";
-    return local ? "rival" : "inquire";
+    return local ? "conflict" : "verify";
   }
   if (local) return evaluateLocalAliveMessage(alive, member);
   return alive.incarnation > member.incarnation ? "accept" : "ignore";
@@ -116,21 +116,21 @@ function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): voi
   switch (evaluateAliveMessage(alive, { member, local, leaving: self.leaving, expired })) {
     case "ignore":
       return;
-    case "introduce":
+    case "add":
       if (members.isFull) rejectAlive(ctx, alive, "member table is full");
       else addNewMember(ctx, now, alive);
       return;
     case "accept":
       if (member !== undefined) applyAlive(ctx, now, member, alive);
       return;
-    case "inquire":
+    case "verify":
       if (member === undefined || config.verifyAddressChanges === false) return;
       addressVerifier.verify(now, member, alive, {
         handleMove: (time, existing, latest) => applyAlive(ctx, time, existing, latest),
         reevaluate: (time, latest) => dispatchAlive(ctx, time, latest),
       });
       return;
-    case "rival":
+    case "conflict":
       self.reportNameConflict(now, { ...alive, state: "alive" }, "gossip");
       return;
     case "refute":

@@ -42,7 +42,7 @@ export class FakeTerminal implements Terminal {
   }
 }
 
-/** A `Screen` through which tests send key presses and resize events. */
+/** A `TerminalScreen` through which tests send key presses and resize events. */
 export class FakeScreen implements TerminalScreen {
   columns = 80;
   rows = 10;

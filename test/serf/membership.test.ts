@@ -69,10 +69,10 @@ class Fixture {
 }
 
 test.for([
-  { before: "alive", after: "leaving", verdict: "spread", events: [] },
-  { before: "leaving", after: "leaving", verdict: "spread", events: [] },
-  { before: "failed", after: "left", verdict: "spread", events: ["member-leave x"] },
-  { before: "left", after: "left", verdict: "spread", events: [] },
+  { before: "alive", after: "leaving", verdict: "rebroadcast", events: [] },
+  { before: "leaving", after: "leaving", verdict: "rebroadcast", events: [] },
+  { before: "failed", after: "left", verdict: "rebroadcast", events: ["member-leave x"] },
+  { before: "left", after: "left", verdict: "rebroadcast", events: [] },
 ] as const)(
   "a leave intent moves a member from $before to $after",
   ({ before, after, verdict, events }) => {
@@ -107,7 +107,9 @@ test.for(["leave", "join"] as const)("ignores a %s intent that is not newer", (k
   const fixture = new Fixture();
   fixture.setupMember("alive");
   const rebroadcast =
-    kind === "leave" ? fixture.leaveIntent(1, "x", 5) === "spread" : fixture.joinIntent(1, "x", 5);
+    kind === "leave"
+      ? fixture.leaveIntent(1, "x", 5) === "rebroadcast"
+      : fixture.joinIntent(1, "x", 5);
   expect(rebroadcast).toBe(false);
   expect(fixture.status("x")).toBe("alive");
 });
@@ -167,7 +169,7 @@ test.for([
   "applies a buffered $kind intent on join, making the member $status",
   ({ kind, status }) => {
     const fixture = new Fixture();
-    if (kind === "leave") expect(fixture.leaveIntent(0, "x", 7)).toBe("spread");
+    if (kind === "leave") expect(fixture.leaveIntent(0, "x", 7)).toBe("rebroadcast");
     else expect(fixture.joinIntent(0, "x", 7)).toBe(true);
     fixture.join(1, "x");
     expect(fixture.status("x")).toBe(status);
@@ -177,7 +179,7 @@ test.for([
 
 test("rebroadcasts an intent for an unknown member only once", () => {
   const fixture = new Fixture();
-  expect(fixture.leaveIntent(0, "x", 7)).toBe("spread");
+  expect(fixture.leaveIntent(0, "x", 7)).toBe("rebroadcast");
   expect(fixture.leaveIntent(0, "x", 7)).toBe("ignore");
   expect(fixture.joinIntent(0, "x", 6)).toBe(false);
 });
@@ -194,7 +196,7 @@ test("refutes a leave intent about the local node unless it is leaving", () => {
   const fixture = new Fixture();
   expect(fixture.leaveIntent(0, "self", 7)).toBe("refute");
   expect(fixture.status("self")).toBe("alive");
-  expect(fixture.leaveIntent(0, "self", 7, { staying: false })).toBe("spread");
+  expect(fixture.leaveIntent(0, "self", 7, { staying: false })).toBe("rebroadcast");
   expect(fixture.status("self")).toBe("leaving");
 });
 

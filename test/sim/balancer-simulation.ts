@@ -175,7 +175,7 @@ export class BalancerSimulation {
         virtualIp: undefined,
         balancers: [this.#config],
       },
-      mode: "keep" as const,
+      mode: "manage" as const,
       audit: { add: () => {} },
       onStatusChange: () => {},
     };

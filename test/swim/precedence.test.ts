@@ -48,7 +48,7 @@ describe("judgeAlive for a remote member", () => {
 
   test.for([
     { incarnation: 0, verdict: "ignore" },
-    { incarnation: 1, verdict: "introduce" },
+    { incarnation: 1, verdict: "add" },
   ])(
     "alive at incarnation $incarnation for an unknown member yields $verdict",
     ({ incarnation, verdict }) => {
@@ -71,9 +71,9 @@ describe("judgeAlive for a remote member", () => {
 
   const moved: Partial<AliveMessage>[] = [{ ip: Uint8Array.of(10, 0, 0, 6) }, { port: 7_947 }];
   test.for<{ state: NodeState; verdict: string }>([
-    { state: "alive", verdict: "inquire" },
-    { state: "suspect", verdict: "inquire" },
-    { state: "dead", verdict: "inquire" },
+    { state: "alive", verdict: "verify" },
+    { state: "suspect", verdict: "verify" },
+    { state: "dead", verdict: "verify" },
     { state: "left", verdict: "accept" },
   ])("alive with a new address for a $state member yields $verdict", ({ state, verdict }) => {
     for (const change of moved) {
@@ -123,7 +123,7 @@ describe("judgeAlive for the local node", () => {
     {
       why: "different address",
       change: { incarnation: 6, ip: Uint8Array.of(10, 0, 0, 6) },
-      verdict: "rival",
+      verdict: "conflict",
     },
   ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
     expect(

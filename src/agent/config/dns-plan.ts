@@ -26,7 +26,7 @@ const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
  */
 const maxDomainLength = 120;
 
-/** Labels that have a built-in meaning and cannot be used as service names. See `NameIndex`. */
+/** Labels that have a built-in meaning and cannot be used as service names. See `DnsNameIndex`. */
 const reservedLabels = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
 /**

@@ -200,7 +200,7 @@ export class LbComponent {
       after: this.#deps.schedule,
       publishClaim: (text) => this.#setVipTag(text),
     };
-    const loadBalancer = await LoadBalancer.open(config, host, "keep", openTimeout);
+    const loadBalancer = await LoadBalancer.open(config, host, "manage", openTimeout);
     return { config, loadBalancer, queries };
   }
 

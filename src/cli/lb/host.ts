@@ -27,7 +27,7 @@ export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
 export async function openLoadBalancer(
   config: LbConfig,
   log: StructuredLogger,
-  mode: "keep" | "look",
+  mode: "manage" | "read-only",
   lockTimeout: Millis = 0,
   hooks: Pick<LbHost, "publishClaim"> = {},
 ): Promise<LoadBalancer> {

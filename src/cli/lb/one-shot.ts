@@ -47,7 +47,7 @@ export const lbApplyCommand: CliCommand = {
     const deadline = performance.now() + timeout;
     const isQuiet = args.isEnabled("q");
     const log = createLineLogger("warn", (line) => terminal.err(line));
-    const balancer = await openLoadBalancer(config, log, "keep", timeout);
+    const balancer = await openLoadBalancer(config, log, "manage", timeout);
     try {
       // Read the members only after acquiring the lock, because a concurrent run may have applied a
       // newer list in the meantime.
@@ -106,7 +106,7 @@ async function loadPreviews(
   const config = await loadLbConfigFromFlags(args, terminal, file);
   const log = createLineLogger("warn", (line) => terminal.err(line));
   const view = await withAgentConnection(args, terminal, fetchClusterView);
-  const balancer = await openLoadBalancer(config, log, "look");
+  const balancer = await openLoadBalancer(config, log, "read-only");
   try {
     return await balancer.preview(view);
   } finally {

@@ -59,7 +59,7 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   // `sidecar` is declared below. It is initialised before this callback runs, because the balancer
   // claims the virtual IP only after the sidecar has supplied a member list.
   const claim = (text: string): void => void sidecar.claim(text);
-  const balancer = await openLoadBalancer(config, log, "keep", lockTimeout, {
+  const balancer = await openLoadBalancer(config, log, "manage", lockTimeout, {
     publishClaim: claim,
   });
   const connect = () => connectAgentFromFlags(args, terminal);

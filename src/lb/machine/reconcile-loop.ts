@@ -26,8 +26,8 @@ const defaultRecheckDelay: Millis = 500;
 export interface SharedBalancerDeps {
   readonly config: LbConfig;
   readonly host: Pick<LbHost, "after" | "log" | "onReconciled" | "now" | "wallClock">;
-  /** "keep" manages the proxy. "look" is read-only and starts no jobs by itself. */
-  readonly mode: "keep" | "look";
+  /** In "read-only" mode, the loop changes nothing and starts no jobs by itself. */
+  readonly mode: "manage" | "read-only";
   readonly audit: Pick<AuditLog, "add">;
   /** Called when the balancer's status changes. */
   readonly onStatusChange: () => void;
@@ -81,7 +81,7 @@ export class ReconcileLoop {
     this.#onRunEnd = onRunEnd;
     this.reconciler = new Reconciler(ctx);
     this.#report = new BalancerReporter(ctx, this.reconciler, audit);
-    this.isPaused = mode === "look";
+    this.isPaused = mode === "read-only";
     this.#driftCheckAt = this.isPaused ? noDeadline : host.now();
     this.#resyncAt = this.#driftCheckAt;
     scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });

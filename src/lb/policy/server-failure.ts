@@ -17,12 +17,12 @@ import type { DownPoolEntry } from "./pool-entries.js";
 /**
  * The result of health-checking the address of a failed member.
  *
- * `silent` means that nothing responds, so the server is dead. `stranger` means that another
+ * `unreachable` means that nothing responds, so the server is dead. `other-service` means that another
  * container has the address: the fingerprint differs, or the service responds again after a failed
  * check but the agent does not. `service` means that the original service still responds, so only
  * gossip or the agent may have failed.
  */
-type AddressVerdict = "unknown" | "silent" | "stranger" | "service";
+type AddressVerdict = "unknown" | "unreachable" | "other-service" | "service";
 
 /**
  * Failed health checks are ignored for this long after an isolation ends. A result from the
@@ -105,17 +105,18 @@ function updateDownState(
   }
   const verdict = checkAddress(ctx, entry);
   const graceEnd = ctx.reconnectedAt + reconnectGrace;
-  if (verdict === "silent" && ctx.now < graceEnd) {
+  if (verdict === "unreachable" && ctx.now < graceEnd) {
     ctx.deadlines.push(graceEnd);
     return;
   }
-  if (verdict === "silent") downState.checkFailed = true;
-  if (verdict === "stranger") downState.orphaned = true;
-  if (!downState.checkFailed || verdict === "silent" || verdict === "unknown") return;
+  if (verdict === "unreachable") downState.checkFailed = true;
+  if (verdict === "other-service") downState.orphaned = true;
+  if (!downState.checkFailed || verdict === "unreachable" || verdict === "unknown") return;
   // If several servers are held, a partition may have healed and their agents will return too, so
   // do not finalise the failure.
   const isOnlyHeld = held.every((heldEntry) => heldEntry === entry);
-  if (downState.phase !== "held" || verdict === "stranger" || isOnlyHeld) downState.final = true;
+  if (downState.phase !== "held" || verdict === "other-service" || isOnlyHeld)
+    downState.final = true;
 }
 
 function checkAddress(
@@ -125,15 +126,15 @@ function checkAddress(
   const target = getHealthCheckTarget(ctx, endpoint);
   const result = requestHealthCheck(ctx, target);
   if (target === undefined || result === "unknown") return "unknown";
-  if (result === "no") return "silent";
+  if (result === "no") return "unreachable";
   const currentFingerprint = ctx.healthChecks.fingerprint?.(target);
   if (fingerprint !== undefined && currentFingerprint && fingerprint !== currentFingerprint)
-    return "stranger";
+    return "other-service";
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
   if (!downState.checkFailed || port === undefined) return "service";
   const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
   return requestHealthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no"
-    ? "stranger"
+    ? "other-service"
     : "service";
 }
 

@@ -68,7 +68,7 @@ export class VirtualBalancer {
     const shared = {
       config,
       host,
-      mode: "keep" as const,
+      mode: "manage" as const,
       audit: { add: (entry: AuditEntry) => this.audit.push(entry) },
       onStatusChange: () => this.onChange(),
     };

@@ -6,8 +6,8 @@ import { readProcessEntry } from "../../src/system/processes.js";
 const module = new URL("../../dist/system/subprocess.js", import.meta.url);
 
 /** A program that spawns a 60-second child, prints its PID and exits. */
-const program = `import { Child } from "${module}";
-const child = new Child(["sleep", "60"], { onOutput() {}, env: process.env, killOnExit: true });
+const program = `import { Subprocess } from "${module}";
+const child = new Subprocess(["sleep", "60"], { onOutput() {}, env: process.env, killOnExit: true });
 process.stdout.write(String(child.pid), () => process.exit());`;
 
 test("kills a killOnExit child when the parent exits", async () => {
