@@ -15,12 +15,12 @@
  */
 import { readDocPage } from "./doc-pages.js";
 
-export interface DocHost {
+interface DocHost {
   readonly name: string;
   readonly address: string;
 }
 
-export interface DocStep {
+interface DocStep {
   readonly host: string;
   /** Line of the page on which the block starts. */
   readonly line: number;

@@ -11,7 +11,7 @@ import {
 /**
  * Name of the query that gossipd agents use to compare their member lists. Serf agents do not
  * respond to it. A response without `v` is version 1; digests of other versions are not comparable
- * (docs/formats.md).
+ * (docs/reference/formats.md).
  */
 export const viewQueryName = "gossipd-view";
 

@@ -170,7 +170,7 @@ function isPeerFailureOutcome(value: unknown): value is PeerFailure["outcome"] {
  * Preset deflate dictionary for `gossipd-why` responses, with the most frequent strings last. It is
  * part of the protocol and must never change, or older agents would decode garbage. Responses that
  * use another dictionary must start with a byte that cannot start a deflate stream
- * (docs/formats.md).
+ * (docs/reference/formats.md).
  */
 export const whyCompressionDictionary = [
   '"clock""busy""stalled""leaving""started","address":"10.0.0.127.0.0.1:7946"',

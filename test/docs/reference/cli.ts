@@ -1,6 +1,6 @@
-import { getOwnFlags, type OptionSpec, type Subcommand } from "../../../src/cli/command.js";
+import { type FlagSpec, getOwnFlags, type Subcommand } from "../../../src/cli/command.js";
 import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
-import { getExamples } from "../../../src/cli/examples.js";
+import { getCommandExamples } from "../../../src/cli/examples.js";
 import { commandRegistry } from "../../../src/cli/registry.js";
 import { blocks, code, codeBlock, prose, type Sections, table } from "./markdown.js";
 
@@ -26,11 +26,11 @@ function renderIndex(entries: readonly Subcommand[]): string {
   return table(["Command", "Description"], rows);
 }
 
-function renderCommand({ command }: Subcommand, rpcFlags: readonly OptionSpec[]): string {
+function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): string {
   const { description, epilogue, name, subcommands = [], usage } = command;
   const flags = getOwnFlags(command);
   const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
-  const examples = getExamples(name).map(
+  const examples = getCommandExamples(name).map(
     ({ title, args }) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,
   );
   return blocks(
@@ -46,7 +46,7 @@ function renderCommand({ command }: Subcommand, rpcFlags: readonly OptionSpec[])
   );
 }
 
-function renderFlags(flags: readonly OptionSpec[]): string {
+function renderFlags(flags: readonly FlagSpec[]): string {
   const rows = flags.map(({ flag, help, kind, placeholder = "VALUE", repeatable }) => [
     code(kind === "switch" ? `-${flag}` : `-${flag} ${placeholder}`),
     prose(repeatable === true ? `${help} Can be repeated.` : help),

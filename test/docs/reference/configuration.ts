@@ -1,4 +1,8 @@
-import { options, type SettingOption, toDisplayValue } from "../../../src/agent/config/settings.js";
+import {
+  type SettingOption,
+  settingOptions,
+  toDisplayValue,
+} from "../../../src/agent/config/settings.js";
 import { blocks, code, prose, type Sections } from "./markdown.js";
 
 const typeNames: Readonly<Record<SettingOption["kind"], string>> = {
@@ -15,7 +19,7 @@ const typeNames: Readonly<Record<SettingOption["kind"], string>> = {
 
 export function renderConfiguration(): Sections {
   const sortKey = ({ name }: SettingOption): string => name.toLowerCase();
-  const keys = options
+  const keys = settingOptions
     .filter(({ key }) => key !== undefined)
     .toSorted((a, b) => (sortKey(a) < sortKey(b) ? -1 : 1));
   const reloadable = keys.filter((option) => option.reloadable);

@@ -2,9 +2,9 @@ import type { Member } from "../../../src/base/member.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,
+  getInheritedEnvironment,
   type HandlerEvent,
-  inheritedEnvironment,
-  secretVariables,
+  secretEnvVariables,
 } from "../../../src/handlers/script/handler-input.js";
 import { code, codeBlock, type Sections, table } from "./markdown.js";
 
@@ -44,7 +44,7 @@ export function renderHandlers(): Sections {
     codeBlock(language, new TextDecoder().decode(buildHandlerInput(event)));
   return {
     variables: renderVariables(web1),
-    secrets: Array.from(secretVariables, (name) => `- ${code(name)}`).join("\n"),
+    secrets: Array.from(secretEnvVariables, (name) => `- ${code(name)}`).join("\n"),
     columns: renderInput("text", { kind: "state", json: false, members }),
     json: renderInput("json", { kind: "state", json: true, members: [web1] }),
   };
@@ -60,7 +60,7 @@ function renderVariables(member: Member): string {
     Queries: { kind: "query", name: "load", ltime: 1 },
   });
   const self = createMember("lb1", 1, { name: "" });
-  const inherited = inheritedEnvironment({}, "127.0.0.1:7373");
+  const inherited = getInheritedEnvironment({}, "127.0.0.1:7373");
   const usage = new Map<string, string[]>();
   for (const [label, event] of events) {
     const environment = buildHandlerEnvironment(event as HandlerEvent, self, inherited);

@@ -2,24 +2,28 @@ import { formatDuration } from "../../../src/base/duration.js";
 import { isObject } from "../../../src/base/json-object.js";
 import {
   balancerKeys,
-  dampingKeys,
-  exclusiveKeys,
-  governorKeys,
-  guardKeys,
+  exclusivePoolKeys,
+  flapDampingKeys,
+  healthCheckKeys,
+  keysByProxyKind,
+  lbTopLevelKeys,
   maxBalancers,
   poolKeys,
-  probeKeys,
-  proxyKeys,
-  topLevelKeys,
+  poolSafeguardKeys,
+  reloadThrottleKeys,
   virtualIpKeys,
 } from "../../../src/lb/config/config-keys.js";
-import { type ConfigKey, type ConfigSchema, keyName } from "../../../src/lb/config/decode.js";
+import {
+  type ConfigKey,
+  type ConfigSchema,
+  getJsonKeyName,
+} from "../../../src/lb/config/decode.js";
 import { capitalise, code, prose, type Sections, table } from "./markdown.js";
 
 export function renderLbJson(): Sections {
   // "balancers" and "kind" select the schema for the other keys, so no schema declares them.
   return {
-    "top-level": renderKeys(topLevelKeys, [
+    "top-level": renderKeys(lbTopLevelKeys, [
       "`balancers`",
       `A list of 1 to ${maxBalancers} objects`,
       "Required",
@@ -31,22 +35,22 @@ export function renderLbJson(): Sections {
       "`command` if `reload` is set, otherwise detected from the content or name of `config`",
       "Type of the proxy.",
     ]),
-    haproxy: renderKeys(proxyKeys.haproxy),
-    nginx: renderKeys(proxyKeys.nginx),
-    command: renderKeys(proxyKeys.command),
+    haproxy: renderKeys(keysByProxyKind.haproxy),
+    nginx: renderKeys(keysByProxyKind.nginx),
+    command: renderKeys(keysByProxyKind.command),
     pool: renderKeys(poolKeys),
-    probe: renderKeys(probeKeys),
-    exclusive: renderKeys(exclusiveKeys),
-    governor: renderKeys(governorKeys),
-    guard: renderKeys(guardKeys),
-    damping: renderKeys(dampingKeys),
+    probe: renderKeys(healthCheckKeys),
+    exclusive: renderKeys(exclusivePoolKeys),
+    governor: renderKeys(reloadThrottleKeys),
+    guard: renderKeys(poolSafeguardKeys),
+    damping: renderKeys(flapDampingKeys),
     "virtual-ip": renderKeys(virtualIpKeys),
   };
 }
 
 function renderKeys<T>(schema: ConfigSchema<T>, ...extraRows: readonly string[][]): string {
   const rows = Object.entries<ConfigKey<unknown>>(schema).map(([field, key]) => [
-    code(keyName(field, key)),
+    code(getJsonKeyName(field, key)),
     prose(
       key.decoder.expects === "true or false"
         ? "`true` or `false`"

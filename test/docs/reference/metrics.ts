@@ -1,17 +1,17 @@
 import { Registry } from "prom-client";
 import {
-  clientFamilies,
-  handlerFamilies,
-  processFamilies,
+  clientMetricFamilies,
+  handlerMetricFamilies,
+  processMetricFamilies,
 } from "../../../src/agent/prometheus/agent-families.js";
-import { balancerFamilies } from "../../../src/agent/prometheus/balancer-families.js";
+import { balancerMetricFamilies } from "../../../src/agent/prometheus/balancer-families.js";
 import { registerEventMetrics } from "../../../src/agent/prometheus/event-metrics.js";
+import { gossipMetricFamilies } from "../../../src/agent/prometheus/gossip-families.js";
 import {
   type MetricFamilies,
   type MetricSource,
   parseMetricKey,
-} from "../../../src/agent/prometheus/family.js";
-import { gossipFamilies } from "../../../src/agent/prometheus/gossip-families.js";
+} from "../../../src/agent/prometheus/metric-family.js";
 import { code, prose, type Sections, sentence, table } from "./markdown.js";
 
 interface Metric {
@@ -26,13 +26,16 @@ export function renderMetrics(): Sections {
   const isHandlerMetric = ({ name }: Metric): boolean => name.startsWith("gossipd_handler_");
   return {
     gossip: renderTable([
-      ...listMetrics(gossipFamilies),
+      ...listMetrics(gossipMetricFamilies),
       ...fromEvents.filter((metric) => !isHandlerMetric(metric)),
     ]),
-    handlers: renderTable([...listMetrics(handlerFamilies), ...fromEvents.filter(isHandlerMetric)]),
-    balancers: renderTable(listMetrics(balancerFamilies)),
-    clients: renderTable(listMetrics(clientFamilies)),
-    process: renderTable(listMetrics(processFamilies)),
+    handlers: renderTable([
+      ...listMetrics(handlerMetricFamilies),
+      ...fromEvents.filter(isHandlerMetric),
+    ]),
+    balancers: renderTable(listMetrics(balancerMetricFamilies)),
+    clients: renderTable(listMetrics(clientMetricFamilies)),
+    process: renderTable(listMetrics(processMetricFamilies)),
   };
 }
 
