@@ -154,7 +154,7 @@ test("applies lb-state only on the named member and rejects unknown states", asy
     return (JSON.parse(stdout) as { Responses: object }).Responses;
   };
   expect(await sendQuery("web asleep")).toEqual({
-    web: 'error: there is no state "asleep", but ready, draining, maint, starting\n',
+    web: 'error: invalid state "asleep" (expected one of: ready, draining, maint, starting)\n',
   });
   expect(await sendQuery("lb maint")).toEqual({});
   expect(await sendQuery("web starting")).toEqual({ web: "starting\n" });

@@ -49,7 +49,7 @@ function listMetrics(families: MetricFamilies): Metric[] {
 function listEventMetrics(): Metric[] {
   const registry = new Registry();
   const ignore = (): void => undefined;
-  const history = { since: () => [], subscribe: ignore, subscribeToRoundTrips: ignore };
+  const history = { since: () => [], subscribe: ignore, subscribeToRtt: ignore };
   registerEventMetrics({ history } as unknown as MetricSource, registry);
   return registry.getMetricsAsArray() as unknown as Metric[];
 }
