@@ -229,7 +229,7 @@ describe("gossipd run behind HAProxy", () => {
       'for at in /proc/[0-9]*; do [ "$(tr "\\0" " " 2>&1 < $at/cmdline)" != "node /srv/web.js " ] || kill -9 "$(basename "$at")"; done',
     );
     const killedAt = performance.now();
-    await web1.waitForLog("is started again");
+    await web1.waitForLog("application exited; restarting");
     await timeUntil(
       "web1 serves again",
       () => load.firstResponseAt("web1", killedAt) !== undefined,
