@@ -9,6 +9,9 @@ export const gossipdImage = process.env.GOSSIPD_IMAGE ?? "gossipd";
 /** Base images of the stacks (see test/docker/stand-in.sh). */
 export const baseImages = ["debian:bookworm-slim", "node:24-bookworm-slim"] as const;
 
+/** Timeout for image builds in ms. An uncached build installs packages, which can take minutes. */
+export const buildTimeout = 600_000;
+
 export interface RunOptions {
   /** Working directory. */
   readonly cwd?: string;

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { docker, findCompose, gossipdImage, run } from "./engine.js";
+import { buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
 
 const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.url));
 
@@ -31,7 +31,8 @@ export class ComposeProject {
   async compose(...args: string[]): Promise<string> {
     const [program, ...first] = await findCompose();
     const composeArgs = [...first, "-p", this.name, "-f", this.#file, ...args];
-    return await run(program, composeArgs, { cwd: this.directory, env: this.#env });
+    const timeout = args[0] === "build" ? { timeout: buildTimeout } : {};
+    return await run(program, composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
   }
 
   /** Removes leftovers of an earlier run, then builds and starts the stack. */

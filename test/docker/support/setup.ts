@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { readResults, renderResults } from "../../../bench/docker/results.js";
-import { baseImages, docker, findCompose, gossipdImage, run } from "./engine.js";
+import { baseImages, buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
 import { TemporaryEngine } from "./temporary-engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -32,7 +32,7 @@ export async function setup(): Promise<() => Promise<void>> {
     await timeStep(`build ${gossipdImage}`, () =>
       run("docker", ["build", "--quiet", "-t", gossipdImage, "-f", "docker/Dockerfile", "."], {
         cwd: root,
-        timeout: 600_000,
+        timeout: buildTimeout,
       }),
     );
   } catch (error) {
