@@ -37,7 +37,7 @@ export function extractRemedyCommands(failures: readonly Finding[]): readonly Re
   return failures.flatMap(({ remedy }) =>
     remedy.flatMap((line) => {
       const [, service, command] =
-        /^on ([\w-]+): (?!check the application|if \d+ is)(.+)$/s.exec(line) ?? [];
+        /^on ([\w-]+): (?!or |check the application|if \d+ is)(.+)$/s.exec(line) ?? [];
       return service === undefined || command === undefined ? [] : [{ service, command }];
     }),
   );
