@@ -15,6 +15,7 @@ import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
+import { KeyringConflictError } from "./disk/keyring-file.js";
 import {
   type AgentOutput,
   type AgentTerminal,
@@ -49,6 +50,8 @@ const leaveTimeout: Millis = seconds(3);
 const portInUseCode = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portInUseHint =
   "Another agent may already be running on this host. To run a second one, use different ports, for example: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
+const keyringConflictHint =
+  "To use the keyring file, unset GOSSIPD_ENCRYPT_KEY and remove the -encrypt flag and the encrypt_key setting.";
 
 /**
  * A second SIGINT within this window is treated as a duplicate. No user presses Ctrl-C twice this
@@ -225,9 +228,10 @@ class AgentRunner {
     this.#syslog = syslog;
   }
 
-  #failStartup({ code, message }: OperatorError): void {
+  #failStartup({ cause, code, message }: OperatorError): void {
     this.#printError(message);
     if (code === portInUseCode) this.#printError(portInUseHint);
+    if (cause instanceof KeyringConflictError) this.#printError(keyringConflictHint);
     if (this.#agent?.isLeaving !== true) this.#finish("failed");
   }
 

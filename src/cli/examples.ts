@@ -13,7 +13,7 @@ export interface CommandExample {
 const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   agent: {
     "Start the first member of a cluster": "agent -node web1 -bind 10.0.0.1",
-    "Start another member and join the first": "agent -node web2 -tag role=web -join 10.0.0.1",
+    "Start a second member and join the cluster": "agent -node web2 -tag role=web -join 10.0.0.1",
     "Run a script whenever a member joins": "agent -event-handler member-join=./on-join.sh",
     "Keep HAProxy or nginx in sync with the cluster": "agent -join 10.0.0.1 -lb lb.json",
   },
@@ -44,7 +44,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   why: {
     "Explain what happened to web2": "why web2",
-    "Show its full timeline for the last day": "why -since 24h -all web2",
+    "Show the full timeline of web2 for the last day": "why -since 24h -all web2",
   },
   event: { "Broadcast a deploy event with a version as its payload": "event deploy v1.4.2" },
   query: {
@@ -58,7 +58,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   info: { "Print the agent's statistics as JSON": "info -format json" },
   monitor: { "Stream the agent's log, including debug messages": "monitor -log-level debug" },
   resolve: {
-    "Show the addresses of the members with the role web": "resolve web",
+    "Show the addresses of members tagged role=web": "resolve web",
     "Show their SRV records": "resolve _web._tcp",
   },
   rtt: { "Estimate the round-trip time between web1 and db1": "rtt web1 db1" },
@@ -127,7 +127,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     "Kill 5% of 1,000 members on a lossy network": "simulate -nodes 1000 -loss 2% -kill 5%",
     "Compare cluster sizes in an HTML report":
       "simulate -nodes 10,100,1000 -repeat 5 -html report.html",
-    "Lose three hosts in a multi-region cluster":
+    "Simulate three host failures in a multi-region cluster":
       "simulate -nodes 50 -profile wan -network regions -kill-hosts 3",
     "Stall 16% of the members for 20 seconds":
       "simulate -nodes 100 -stall 16% -stall-for 20s -format json",

@@ -19,15 +19,15 @@ const commandGroups = {
     wait: "Wait for members to join or load balancers to sync",
     info: "Show the agent's statistics",
     monitor: "Stream the agent's log and events",
-    resolve: "Show the DNS records for a name and explain exclusions",
+    resolve: "Show the DNS records for a name and why any members are omitted",
     rtt: "Estimate the round-trip time between two members",
     reachability: "Test network connectivity to all members",
   },
   "Load balancer commands": {
     lb: "Inspect, sync and control load balancers",
-    drain: "Stop new requests to a member and wait for in-flight ones",
+    drain: "Stop routing to a member and wait for its requests to finish",
     maint: "Take a member out of rotation for maintenance",
-    ready: "Put a member back into rotation after drain or maint",
+    ready: "Put a member back into rotation",
   },
   "Other commands": {
     doctor: "Diagnose problems and suggest fixes",

@@ -108,7 +108,7 @@ function reportUnreachable(
     agentConfig.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
   if (addressError !== undefined) {
     const variable = new FindingCollector("agent", "SERF_RPC_ADDR");
-    const details = { remedy: "set it to HOST:PORT, or unset it" };
+    const details = { remedy: "set the variable to HOST:PORT, or unset it" };
     return isAgentOptional ? variable.warn(message, details) : variable.fail(message, details);
   }
   if (code === "GOSSIPD_ERR_AUTH_REQUIRED" || code === "GOSSIPD_ERR_AUTH_INVALID") {
@@ -126,7 +126,7 @@ function reportUnreachable(
   return findings.fail(summary, {
     cause: "the agent is stopped or listens on a different RPC address",
     remedy:
-      "start it with gossipd agent -config-file FILE, or pass its address with -rpc-addr HOST:PORT",
+      "start the agent (gossipd agent -config-file FILE), or pass its address with -rpc-addr HOST:PORT",
   });
 }
 

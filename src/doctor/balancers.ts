@@ -100,8 +100,7 @@ function checkManager({
   const remedy = `run gossipd agent ${lb}, or run gossipd lb watch ${lb} alongside an existing agent`;
   if (agentStatuses.length > 0) return findings.ok("managed by the agent");
   if (status === undefined) {
-    const cause =
-      "no agent or lb watch process manages these balancers, or it runs as a different user";
+    const cause = "these balancers are not running, or are running as a different user";
     return findings.warn(`no status file in ${config.stateDir}`, { cause, remedy });
   }
   const stale = describeStaleness(status, new Date(), isPidRunning);
@@ -305,7 +304,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       {
         cause: "the last sync did not complete; the proxy keeps its last valid configuration",
         remedy:
-          "fix the error, and the balancer retries automatically; for details, run: gossipd lb status",
+          "fix the error (the balancer retries automatically); for details, run: gossipd lb status",
       },
     );
   }

@@ -264,7 +264,7 @@ function checkClockSkew(responses: ReachabilityResponses): readonly Finding[] {
     const summary = `the clock on ${name} is ${(skew / 1_000).toFixed(1)}s ${ahead > 0 ? "ahead of" : "behind"} the local clock`;
     findings.warn(summary, {
       cause:
-        "the clocks are not synchronised; gossip is unaffected, but log timestamps and certificate checks are",
+        "the clocks are not synchronised, which affects log timestamps and certificate checks but not gossip",
       remedy: "enable NTP on the host with the wrong time: timedatectl set-ntp true",
     });
   }
@@ -283,7 +283,7 @@ function checkMemberCounts(alive: number, responses: ReachabilityResponses): rea
     {
       cause: "gossip has not converged yet, or some members cannot reach each other",
       remedy:
-        "run doctor again in a few seconds, or compare the member lists: gossipd members -agree",
+        "run gossipd doctor again in a few seconds, or compare the member lists: gossipd members -agree",
     },
   );
 }
@@ -301,7 +301,7 @@ async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<rea
       `${partial.length} of ${pluralize(keys.size, "key")} ${partial.length === 1 ? "is" : "are"} ` +
       `not installed on all ${numNodes} members`;
     return findings.fail(summary, {
-      cause: "a key rotation was not completed, or a member was offline during it",
+      cause: "a key rotation was not completed, or a member was offline during the rotation",
       remedy: [
         "see how many members have each key: gossipd keys -list",
         "install the key to keep (gossipd keys -install KEY) and remove the other (gossipd keys -remove KEY)",

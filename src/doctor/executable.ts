@@ -46,7 +46,7 @@ export async function checkExecutable(context: ProgramCheckContext): Promise<rea
   if (loader !== undefined && getPathKind(loader) === "missing") {
     findings.fail(`cannot be executed: the dynamic loader ${loader} is missing`, {
       cause: "it was built for a different C library (glibc on Debian, musl on Alpine)",
-      remedy: "build it on the same base image that it runs on, or link it statically",
+      remedy: "build the program on the base image that will run it, or link it statically",
     });
   }
   const isBinary = loader !== undefined || bytes.includes(0);

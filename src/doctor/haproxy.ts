@@ -117,7 +117,7 @@ async function checkRuntimeSocket(
   if (replies instanceof Error) {
     const { code, message } = replies;
     if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
-      return running.skip(message, { remedy: "run doctor as the HAProxy user or as root" });
+      return running.skip(message, { remedy: "run gossipd doctor as the HAProxy user or as root" });
     }
     return running.fail(`HAProxy is not responding: ${message}`, {
       cause: await describeListener(parsed),
@@ -180,7 +180,7 @@ async function checkMasterSocket(
       `the last ${failedReloads} failed, so HAProxy is still using the previous configuration`,
       {
         cause:
-          "usually an error that validation cannot detect, such as a bind address in use; see HAProxy's log",
+          "this is usually caused by an error that validation cannot detect, such as a bind address in use; see HAProxy's log",
         remedy: [`haproxy -c -f ${file}`, seePorts, reloadRemedy],
       },
     );
@@ -211,7 +211,7 @@ async function checkWithoutSocket(context: ProcessCheckContext): Promise<void> {
     });
   } else if (isInSync === true) {
     running.skip(
-      "not visible from here, but the balancer reports it in sync; it probably runs in another container",
+      "no HAProxy process was found, but the balancer is in sync, so HAProxy probably runs in another container",
     );
   } else {
     const cause = owners.map(describePortOwner).join("; ") || undefined;

@@ -122,7 +122,7 @@ export function checkReadableFile(
   if (kind === "file") {
     if (canAccess(file, constants.R_OK)) return true;
     findings.fail("not readable by the current user", {
-      remedy: [`ls -l ${quotePath(file)}`, "run doctor as the agent's user or as root"],
+      remedy: [`ls -l ${quotePath(file)}`, "run gossipd doctor as the agent's user or as root"],
     });
     return false;
   }

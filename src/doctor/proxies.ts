@@ -81,7 +81,7 @@ async function checkLbConfig(
     if (agentStatuses.length === 0) return findings.fail(config.message);
     // The agent has loaded the file, so the error may only mean that the agent runs on another
     // machine.
-    findings.skip(`loaded by the agent, but not readable from here: ${config.message}`);
+    findings.skip(`loaded by the agent, but not readable by gossipd doctor: ${config.message}`);
     return findings.addAll(agentStatuses.flatMap(checkReportedBalancerStatus));
   }
   const health = { isolated: false, awareness: 0 };
@@ -250,7 +250,7 @@ async function checkListedMembers(
       remedy:
         handler === undefined
           ? []
-          : "find out why the handler did not remove them: gossipd handlers log",
+          : "find out why the handler did not remove these members: gossipd handlers log",
     });
   }
   return findings.okIfNoProblems(`lists every member with role=${role} (${expected.length})`);
@@ -259,7 +259,7 @@ async function checkListedMembers(
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {
   if (handler === undefined) {
     const remedy = `start the agent with: -event-handler '*=${getQuotedBundledPath("handlers/haproxy.sh")}'`;
-    return { cause: "the agent has no event handler to add them", remedy };
+    return { cause: "the agent has no event handler to add the missing members", remedy };
   }
   const { host, port } = context.target;
   // Serf agents do not support `handlers rerun`.
@@ -268,7 +268,7 @@ function explainUnlisted(context: ProxyTaskContext, handler: string | undefined)
     : `run the handler manually: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} ` +
       `sh -c ${quoteOperand(handler)}`;
   const remedy = [
-    "inspect the handler's runs with gossipd handlers and gossipd handlers log",
+    "check the handler's status (gossipd handlers) and recent runs (gossipd handlers log)",
     rerun,
   ];
   return {

@@ -121,7 +121,7 @@ function explainValidationError(
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
-      : `${title} cannot start or reload with an invalid configuration; a running process keeps its previous one`;
+      : `${title} cannot start or reload with an invalid configuration; a running process keeps its previous configuration`;
   const change = line ? [`${fixVerb} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
   return {
     cause,

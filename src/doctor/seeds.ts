@@ -97,11 +97,11 @@ async function reportKeyMismatch(
     return findings.fail("the seed does not use encryption, but this agent does", {
       cause: "all members must share a key, or all must run without encryption",
       remedy:
-        "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this one",
+        "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this agent",
     });
   }
   const reason = deps.encrypted
-    ? "it probably uses a different encryption key"
+    ? "the seed probably uses a different encryption key"
     : "it probably requires encryption";
   return findings.fail(`accepts connections but does not respond to this agent: ${reason}`, {
     cause: "the encryption settings differ, or the port belongs to another program",

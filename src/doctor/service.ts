@@ -211,7 +211,7 @@ async function checkServicePort(
   if (listens === "no") {
     findings.fail(`nothing is listening on port ${port}`, {
       cause: others.length === 0 ? undefined : `open ports on this host: ${others.join(", ")}`,
-      remedy: "start the service, or run doctor again with -try to see its output",
+      remedy: "start the service, or run gossipd doctor again with -try to see its output",
     });
   }
   return listens === "yes" || listens === "loopback";

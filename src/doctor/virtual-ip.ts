@@ -44,7 +44,7 @@ export function checkVirtualIp(
       remedy: "remove each member that is permanently gone: gossipd force-leave NODE",
     });
   } else if (local?.state === "unfit" && local.trouble === null) {
-    findings.warn(`this node is not eligible to hold it: ${local.reason}`, {
+    findings.warn(`this node is not eligible to hold the virtual IP: ${local.reason}`, {
       remedy: "gossipd lb status",
     });
   }

@@ -41,7 +41,9 @@ const describers: {
   probe: describeProbe,
   suspected({ by, node, unheard: whileIsolated }, self) {
     let cause = "Received through gossip";
-    if (by === self) cause = "Probe failed; it will be marked as failed unless it refutes in time";
+    if (by === self)
+      cause =
+        "Probe failed; the member will be marked as failed unless it refutes the suspicion in time";
     if (whileIsolated) cause = "Not broadcast, because this agent cannot reach any member";
     return describe(
       "Suspicions",

@@ -318,7 +318,7 @@ export class NameReclaimer {
     timers.at(releaseAt, (time) => {
       log.info(
         { members: previousByPeer.size },
-        "sending leave for this node's previous address to members that still have it",
+        "sending a leave message to members that still list this node's previous address",
       );
       this.#releasedIncarnation = local.incarnation - 1;
       release();

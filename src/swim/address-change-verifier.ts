@@ -114,7 +114,7 @@ export class AddressChangeVerifier {
     if (this.#pending.size >= maxVerifications) {
       host.log.debug(
         { member: member.name },
-        "too many address changes are being verified; ignoring this one",
+        "ignoring address change; too many verifications are in progress",
       );
       return;
     }

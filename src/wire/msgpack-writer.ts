@@ -53,7 +53,7 @@ export class MsgpackWriter {
 
   /** Writes an integer in [-2^63, 2^64). Values beyond the safe integer range are rounded. */
   int(value: number): void {
-    assert(Number.isInteger(value), "an integer field must be given an integer");
+    assert(Number.isInteger(value), "the value of an integer field must be an integer");
     if (value < 0) this.#writeNegative(value);
     else if (value <= 0x7f) this.byte(value);
     else if (value <= 0xff) this.#writeSized(0xcc, value, 1);

@@ -167,7 +167,7 @@ function* readCompressed(
   for (;;) {
     const complete = scanner.scan(input.bytes);
     if (scanner.position + scanner.pending > maxStreamBytes) {
-      throw new DecodeError("limit", "too many bytes on a stream", true);
+      throw new DecodeError("limit", "stream exceeds the size limit", true);
     }
     if (complete)
       return decodeCompleteFrame(

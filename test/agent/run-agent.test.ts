@@ -90,6 +90,15 @@ test("rejects -tag together with -tags-file", async () => {
   expect(lines.at(-1)).toBe(`${setupPrefix}Tags config not allowed while using tag files`);
 });
 
+test("rejects -encrypt together with -keyring-file and prints a hint", async () => {
+  const key = Buffer.alloc(16).toString("base64");
+  const { lines } = await runFailingAgent("-keyring-file=/nonexistent", `-encrypt=${key}`);
+  expect(lines.slice(-2)).toEqual([
+    `${setupPrefix}Encryption key not allowed while using a keyring`,
+    "==> To use the keyring file, unset GOSSIPD_ENCRYPT_KEY and remove the -encrypt flag and the encrypt_key setting.",
+  ]);
+});
+
 test("prints warnings before the startup error", async () => {
   const { lines } = await runFailingAgent("-role=x", "-profile=moon");
   expect(lines).toEqual([

@@ -104,7 +104,7 @@ describe("lb status exit code", () => {
     );
     expect(result.code).toBe(2);
     expect(result.stdout).toContain(
-      `\nWarning: this status may be stale: process ${2 ** 22 + 1}, which wrote it 1m30s ago, is no longer running.\n`,
+      `\nWarning: this status may be stale: process ${2 ** 22 + 1}, which wrote the status 1m30s ago, is no longer running.\n`,
     );
   });
 
@@ -160,13 +160,13 @@ test.for([
     pid: 1,
     renewedBy: "2026-01-01T12:00:10Z",
     runs: true,
-    warning: "process 1 is running but has not updated it for 20s",
+    warning: "process 1 is running but has not updated the status for 20s",
   },
   {
     pid: 1,
     renewedBy: "2026-01-01T12:00:30Z",
     runs: false,
-    warning: "process 1, which wrote it 20s ago, is no longer running",
+    warning: "process 1, which wrote the status 20s ago, is no longer running",
   },
 ])(
   "returns the staleness warning $warning for PID $pid (running: $runs) and a status valid until $renewedBy",

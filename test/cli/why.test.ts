@@ -196,7 +196,7 @@ No response from: mute.
     cluster.setAckOnly("serf1");
     cluster.setAckOnly("web");
     const withoutHistory = await runCliCommand(cluster.agent, "why", "web");
-    expect(withoutHistory.stdout).toContain("No member with an event history responded.");
+    expect(withoutHistory.stdout).toContain("No member responded with an event history.");
     expect(withoutHistory.code).toBe(2);
     const cleared = { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 9 };
     cluster.record("a", 5_000, cleared as AgentEvent);

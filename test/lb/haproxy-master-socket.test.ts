@@ -63,7 +63,7 @@ test("reports a missing, wrong or unresponsive master socket with a hint", async
   const socket = (path: string, timeout = 5_000): Promise<unknown> =>
     new MasterSocket(path, timeout).state();
   await expect(socket("/no/such.sock")).rejects.toThrow(
-    "master socket /no/such.sock: not found; start HAProxy with -W -S and this path",
+    "master socket /no/such.sock: not found; start HAProxy with -W and pass this path to -S",
   );
   const wrongSocket = await startFakeMaster((client) => client.end("Unknown command\n"));
   await expect(socket(wrongSocket)).rejects.toThrow(/unexpected response to "show proc"/);

@@ -179,7 +179,7 @@ test("does not take an address that a host without a claim is serving", async ()
   await cluster.advance(20_000);
   expect(cluster.holders).toBe("web1");
   expect(cluster.machine("lb1").virtualIp?.status().reason).toBe(
-    "the address responds, but no member claims it",
+    "the address is in use, but no member claims it",
   );
 });
 

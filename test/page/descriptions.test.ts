@@ -67,7 +67,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   [{ ...lost, outcome: "late", took: 620 }, "Late ack from web: Received after 620 ms"],
   [
     { kind: "suspected", node: "web", by: "edge", incarnation: 1, unheard: false },
-    "edge suspects web: Probe failed; it will be marked as failed unless it refutes in time",
+    "edge suspects web: Probe failed; the member will be marked as failed unless it refutes the suspicion in time",
   ],
   [
     { kind: "suspected", node: "web", by: "db", incarnation: 1, unheard: false },

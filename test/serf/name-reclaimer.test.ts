@@ -188,7 +188,7 @@ describe("reclaiming a name from Serf agents", () => {
       const since = mixed.cluster.now;
       const restarted = restartAtNewAddress(mixed);
       const releaseLogLine =
-        "sending leave for this node's previous address to members that still have it";
+        "sending a leave message to members that still list this node's previous address";
       while (!restarted.log.messagesAt("info").includes(releaseLogLine)) mixed.cluster.run(10);
       mixed.cluster.run(500);
       for (const node of mixed.serfNodes) mixed.cluster.join(node, restarted);

@@ -237,13 +237,13 @@ const rejections: RejectionCase[] = [
     what: "a compressed frame of 4 GiB",
     bytes: "0982a4416c676f00a3427566dbffffffff",
     reason: "limit",
-    peerError: "too many bytes on a stream",
+    peerError: "stream exceeds the size limit",
   },
   {
     what: "a compressed frame with 2^32 - 1 fields",
     bytes: "09dfffffffff",
     reason: "limit",
-    peerError: "too many bytes on a stream",
+    peerError: "stream exceeds the size limit",
   },
   ...[1, 3, 4, 5, 7, 11, 12, 14, 99, 255].map((type) => ({
     what: `message type ${type}`,

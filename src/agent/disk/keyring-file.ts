@@ -10,6 +10,13 @@ import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceJsonValue } from "./replace-json.js";
 
+/** Both an encryption key and a keyring file are configured. The message is Serf's. */
+export class KeyringConflictError extends OperatorError {
+  constructor() {
+    super("Encryption key not allowed while using a keyring");
+  }
+}
+
 /**
  * Loads the keyring from `-encrypt` or the keyring file. Returns undefined if encryption is
  * disabled.
@@ -22,8 +29,7 @@ export function loadKeyring(
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
   if (keyringFile === "") return createKeyringFromKey(encryptKey);
-  if (encryptKey !== "")
-    throw new OperatorError("Encryption key not allowed while using a keyring");
+  if (encryptKey !== "") throw new KeyringConflictError();
   const keys = readKeyringFile(keyringFile, warn);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>

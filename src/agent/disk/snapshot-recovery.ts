@@ -145,7 +145,7 @@ function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
     // Serf may have crashed between removing the old file and renaming the compacted one.
     if (disk.kindOf(getCompactionPath(path)) !== "file") return true;
     disk.rename(getCompactionPath(path), path);
-    log.warn({ path }, "snapshot is missing; recovered it from an interrupted compaction");
+    log.warn({ path }, "recovered missing snapshot from an interrupted compaction");
     return false;
   } catch (error) {
     throw createSetupError(path, error);

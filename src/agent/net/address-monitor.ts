@@ -156,7 +156,7 @@ export class AddressMonitor {
     ];
     log.warn(
       { advertised: advertisedText, address: successorText },
-      "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart it with the new address, or omit the option to follow address changes automatically",
+      "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart the agent with the new address, or omit the option to follow address changes automatically",
     );
     history.record({
       kind: "strayed",

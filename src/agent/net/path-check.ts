@@ -162,7 +162,7 @@ const natMessage =
 const wrongAddressMessage =
   "advertised address is unreachable, and other members see this agent at another of its local addresses; set -advertise to the address on the network shared with them";
 const inboundBlockedMessage =
-  "inbound UDP to the advertised address is blocked, although other ports receive replies; allow UDP to the gossip port, or set -advertise to an address that other members can reach";
+  "inbound UDP to the advertised address is blocked, although UDP replies reach other ports on this host; allow UDP to the gossip port, or set -advertise to an address that other members can reach";
 const outboundBlockedMessage =
   "outbound UDP to a member is blocked, although inbound UDP and TCP work; allow UDP to that member's gossip port";
 const udpBlockedMessage =

@@ -101,7 +101,7 @@ export async function formatHandlerTestReport(
     lines.push(formatHostileChanges(hostile.putBack));
   }
   if (outsideUnattributed.length > 0) {
-    lines.push("Other files that the script refers to, changed by it or by another program:\n");
+    lines.push("Other files named in the script that changed during the run:\n");
     for (const path of outsideUnattributed) lines.push(`  ${escapeControls(path)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
@@ -110,7 +110,10 @@ export async function formatHandlerTestReport(
   // exit code.
   for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
     if (!hasTestData) continue;
-    const fix = backup === null ? "Remove it." : `Remove it, or restore the file from ${backup}.`;
+    const fix =
+      backup === null
+        ? "Remove the test data."
+        : `Remove the test data, or restore the file from ${backup}.`;
     lines.push(`${escapeControls(`Action needed: ${path} contains hostile test data. ${fix}`)}\n`);
   }
   return lines.join("");

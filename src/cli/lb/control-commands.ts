@@ -32,7 +32,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "accept",
     summary: "Confirm a mass failure and remove the held servers",
     description:
-      "Confirm that a mass failure is real. Balancers remove the servers that they kept because too many members failed at the same time.",
+      "Confirm that a mass failure is real. When too many members fail at the same time, balancers keep their servers in the pool. This command removes those servers.",
     options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
@@ -73,7 +73,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Move the virtual IP to a member",
     operands: "MEMBER|none",
     description:
-      "Choose the member that should hold the virtual IP, whether it is managed by virtual_ip or by keepalived (track_file). The member takes over immediately; with virtual_ip, it adds the address before the previous holder releases it. Use none to clear the preference without moving the address.",
+      "Choose the member that should hold the virtual IP. This works whether gossipd (virtual_ip) or keepalived (track_file) manages the address. The member takes over immediately; with virtual_ip, it adds the address before the previous holder releases it. Specify 'none' to clear the preference without moving the address.",
     parse: (args) => {
       const node = parseSingleMember(args);
       return { kind: "prefer", node: node === "none" ? undefined : node };
@@ -104,7 +104,7 @@ export const lbControlSubcommands: readonly Subcommand[] = controlCommands.map((
     name: `lb ${name}`,
     usage: operands === undefined ? "[options]" : `[options] ${operands}`,
     ...(operands !== undefined && { positionals: "member" }),
-    description: `${description} The command is sent to every balancer in the cluster unless you specify -node or -balancer. Exits with 1 if a balancer does not respond or returns an error.`,
+    description: `${description} The command is sent to every balancer in the cluster unless you specify -node or -balancer. The exit code is 1 if a balancer does not respond or returns an error.`,
     options: [...options, ...balancerSelectionFlags, ...balancerQueryFlags, ...rpcFlags],
     run: async (args, terminal) => {
       const request = { ...parse(args), balancer: args.string("balancer") };

@@ -36,7 +36,7 @@ export const lbWatchCommand: CliCommand = {
     ...lbConfigFlags,
     ...defineClientFlags({
       "-poll DURATION":
-        "Interval for polling the member list (default 1s). Agents can delay events by up to 3s.",
+        "How often to poll the member list (default 1s). Polling detects changes sooner than events, which agents can delay by up to 3s.",
       "-log-level LEVEL": {
         value: lbLogLevels,
         help: "Minimum level to log to stdout: trace, debug, info, warn or err (default info).",

@@ -133,7 +133,7 @@ function formatCauses(
     ...(advice === undefined ? [] : [`  Next step: ${advice}`]),
   ];
   if (earlier.length > 0) {
-    lines.push("", "Earlier incidents:");
+    lines.push("", "Earlier events:");
     for (const incident of earlier.slice(0, 10)) {
       const { confidence: earlierConfidence, summary: earlierSummary } = incident.diagnosis;
       lines.push(
@@ -145,7 +145,7 @@ function formatCauses(
 }
 
 function formatNoIncidents({ collected, since, status }: WhyReport): string {
-  if (collected.reports.length === 0) return "No member with an event history responded.";
+  if (collected.reports.length === 0) return "No member responded with an event history.";
   if (status === "alive" || status === undefined) {
     return `No incidents were recorded in the last ${formatDuration(since)}.`;
   }

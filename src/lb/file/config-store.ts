@@ -221,7 +221,7 @@ export class ConfigStore {
       if (before !== undefined && !buffersEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);
-      assert(this.#staged !== undefined, "the file must have been staged");
+      assert(this.#staged !== undefined, "the restored config file must be staged");
       const { bytes: restored } = this.#staged;
       await this.#install(this.#staged, target, before);
       this.#staged = undefined;

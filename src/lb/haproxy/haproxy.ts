@@ -170,8 +170,7 @@ export class HaproxyDriver implements ProxyDriver {
     for (const pool of desired.pools) {
       const lines = buildPoolLines(pool, request);
       const nodes = findNodesWithoutSlot(pool, lines);
-      if (nodes.length > 0)
-        this.#deps.log.warn({ pool: pool.name, nodes }, "no free slots for servers");
+      if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no free server slots");
       blocks.set(pool.name, lines.map(renderServerLine));
     }
     if (template !== undefined) {
@@ -333,7 +332,7 @@ export class HaproxyDriver implements ProxyDriver {
   #reloadReason(config: ParsedHaproxyConfig, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
-      return `the last reload failed (${failedReloads} in a row), and HAProxy will exit if its current worker does`;
+      return `the last reload failed (${failedReloads} in a row), and HAProxy will exit if its current worker exits`;
     }
     const loaded = this.#getLoaded(process);
     if (loaded === undefined) return `cannot verify which config process ${process} is running`;

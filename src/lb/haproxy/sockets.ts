@@ -14,7 +14,7 @@ const hints = {
     denied: 'grant this user access with "user", "group" or "mode" on the "stats socket" line',
   },
   master: {
-    missing: "start HAProxy with -W -S and this path",
+    missing: "start HAProxy with -W and pass this path to -S",
     denied: "grant this user access, for example with -S PATH,group,haproxy,mode,660",
   },
 };

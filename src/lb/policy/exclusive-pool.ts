@@ -89,7 +89,7 @@ export class ExclusivePool implements PoolPolicy {
         addDesiredServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
       if (cause === "held") {
         const unclaimed =
-          "no member claims to be the primary; keeping the last primary until one does";
+          "no member claims to be the primary; keeping the previous primary until a member claims the role";
         addPoolHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
       }
     }

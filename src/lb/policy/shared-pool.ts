@@ -221,7 +221,7 @@ export class SharedPool implements PoolPolicy {
         ctx,
         "last server",
         endpoints,
-        `no healthy members remain; keeping the failed servers ${releaseCondition}`,
+        `no healthy members remain; keeping the last server ${releaseCondition}`,
       );
     } else if (this.#recovery !== undefined) {
       const reason =

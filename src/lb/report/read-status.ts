@@ -66,9 +66,9 @@ export function describeStaleness(
   if (keeper === null) return undefined;
   const age = formatStatusAge(at, now);
   if (!isRunning(keeper.pid))
-    return `process ${keeper.pid}, which wrote it ${age} ago, is no longer running`;
+    return `process ${keeper.pid}, which wrote the status ${age} ago, is no longer running`;
   if (now.getTime() > Date.parse(keeper.renewedBy)) {
-    return `process ${keeper.pid} is running but has not updated it for ${age}`;
+    return `process ${keeper.pid} is running but has not updated the status for ${age}`;
   }
   return undefined;
 }

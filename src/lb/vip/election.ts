@@ -262,7 +262,7 @@ export class VirtualIpElection {
         ? { reason: "no member holds the address" }
         : occupied(
             failedChecks === 0
-              ? "the address responds, but no member claims it"
+              ? "the address is in use, but no member claims it"
               : "checking whether the address is in use",
           );
     }
@@ -276,12 +276,12 @@ export class VirtualIpElection {
     }
     if (isSuspectOrDown(holder)) return { reason: `${name} is down` };
     if (holderFailedChecks < failureThreshold)
-      return occupied(`${name} holds the address, but it is unreachable from this node`);
+      return occupied(`${name} holds the address but is unreachable from this node`);
     // If only this node cannot reach the holder, the address flaps. The growing hold-down slows
     // that down.
     if (claimState === "held")
       return occupied(
-        `${name} is not responding, but this node lost the address too recently to take over`,
+        `${name} is not responding, but this node recently lost the address and must wait before taking over`,
       );
     return { reason: `${name} is not responding` };
   }

@@ -278,7 +278,7 @@ function describeProbe(probe: AgentEventOfKind<"probe">, fmt: ExplanationFormatt
   if (probe.unheard) clauses.push("no packets received from any member");
   if ((probe.delay ?? 0) * 5 >= duration)
     clauses.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
-  if (probe.heard === true) clauses.push("other packets from it still arrived");
+  if (probe.heard === true) clauses.push("other packets from the target still arrived");
   return clauses.join("; ");
 }
 

@@ -111,7 +111,7 @@ export class ClusterSimulator {
 
   /** Starts a new process for `node`. It does not join any cluster. */
   start(node: SimNode, options: NodeStartOptions = {}, shared?: SharedSerfState): SimProcess {
-    assert(node.process?.up !== true, "a node has one process at a time");
+    assert(node.process?.up !== true, "a node must not run more than one process at a time");
     if (options.elsewhere === true) this.#hosts.move(node);
     node.startCount += 1;
     node.hostUp = true;

@@ -144,7 +144,7 @@ export class SimProcess {
 
   /** Applies one input and executes the resulting outputs. */
   dispatch<Result>(input: (now: Instant) => Result): Result {
-    assert(this.isRunning, "only a running process accepts input");
+    assert(this.isRunning, "a process must be running to accept input");
     try {
       return input(this.now);
     } finally {

@@ -171,7 +171,10 @@ export class SimulatedTcp {
   #send(end: StreamEnd, attempt: number): void {
     const { network, now } = this.#world;
     const [from, to] = [end.process, end.peer.process];
-    assert(from !== undefined && to !== undefined, "only an established connection can send");
+    assert(
+      from !== undefined && to !== undefined,
+      "a connection must be established before sending",
+    );
     end.sending = true;
     for (const segment of [...end.unsent]) {
       const bytes = typeof segment === "string" ? 0 : segment.length;

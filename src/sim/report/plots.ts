@@ -52,7 +52,7 @@ export function buildPlots(results: readonly ClusterSizeResult[]): Plot[] {
 function joinPlot(results: readonly ClusterSizeResult[]): Plot {
   return createTimePlot(
     "Join convergence",
-    "Share of members with a complete member list.",
+    "Percentage of members with a complete member list.",
     secondsAxis("seconds since the joins started"),
     percentAxis("converged members, %"),
     results.flatMap(({ join, nodes }, colour) =>
@@ -71,14 +71,14 @@ function crashPlots(results: readonly ClusterSizeResult[]): Plot[] {
   return [
     createTimePlot(
       "Failure dissemination",
-      "Share of surviving members that have marked a crashed member as failed, across all crashes.",
+      "Percentage of surviving members that have marked a crashed member as failed, across all crashes.",
       secondsAxis("seconds since the crash"),
       percentAxis("members notified, %"),
       crashes.map(({ colour, dashed, ends, label }) => toLine(label, colour, ends.curve, dashed)),
     ),
     createTimePlot(
       "Detection times",
-      "Cumulative share of crashed members detected by every surviving member.",
+      "Cumulative percentage of crashed members detected by every surviving member.",
       secondsAxis("seconds since the crash"),
       percentAxis("crashes detected by all, %"),
       crashes.map(({ ends: { all, allTimes }, ...line }) => ({
@@ -103,7 +103,7 @@ function disseminationPlot(results: readonly ClusterSizeResult[]): Plot {
         ];
   return createTimePlot(
     single === undefined ? "User event dissemination" : "Gossip dissemination",
-    "Share of members that have received the message.",
+    "Percentage of members that have received the message.",
     secondsAxis("seconds since the broadcast"),
     percentAxis("members reached, %"),
     lines,

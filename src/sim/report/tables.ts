@@ -37,7 +37,7 @@ export function buildTables(
 function joinTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Join convergence (all members join through one seed)",
-    note: "Time until the given share of members has a complete member list.",
+    note: "Time until half, 99 % and all of the members have a complete member list.",
     columns: ["members", "half", "99 %", "all", "incomplete"],
     rows: results.flatMap(({ join, nodes }) =>
       join === undefined ? [] : [[formatCount(nodes), ...disseminationCells(join)]],
@@ -48,8 +48,8 @@ function joinTable(results: readonly ClusterSizeResult[]): ReportTable {
 function disseminationTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Dissemination time",
-    note: "Time for a user event, a tag change and graceful leaves to reach the given share of members.",
-    columns: ["members", "news", "half", "99 %", "all", "missed"],
+    note: "Time until each type of update reaches half, 99 % and all of the members.",
+    columns: ["members", "update", "half", "99 %", "all", "missed"],
     rows: results.flatMap(({ leaves, nodes, tags, userEvent }) => [
       [formatCount(nodes), "event", ...disseminationCells(userEvent)],
       [formatCount(nodes), "tags", ...disseminationCells(tags)],
@@ -87,8 +87,8 @@ function crashTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Failure detection time",
     note:
-      "First: until one member detects the failure. All: until every surviving member does. " +
-      "Statistics are over the crashed members. A killed process refuses connections; a lost " +
+      "First: time until any member detects the failure. All: time until every survivor detects it. " +
+      "Each crashed member is one sample. A killed process refuses connections; a lost " +
       "host does not respond.",
     columns: ["members", "crashed", "number", ...headers("first"), ...headers("all"), "missed"],
     rows: results.flatMap(({ hostsLost, killed, nodes }) => [
@@ -122,7 +122,7 @@ function falsePositiveTable(results: readonly ClusterSizeResult[]): ReportTable 
   return {
     title: "False positives",
     note:
-      "Healthy members that were declared failed, and the number of members notified. Stalled " +
+      "How many healthy members were declared failed, and how many members were notified. Stalled " +
       "and leaving members are counted separately.",
     ...buildRows(results, ({ excusedAlarms, falseAlarms: { believedFor, members, views } }) => ({
       "declared failed": formatCount(members),
@@ -147,7 +147,7 @@ function formatFalsePositives(members: number, views: number): string {
 function costTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Simulation cost",
-    note: "Virtual time is per run. CPU time and memory cover all runs of that cluster size.",
+    note: "Virtual time is per run. CPU time and memory cover all runs for each cluster size.",
     ...buildRows(results, ({ cost, seeds, virtualTime }) => ({
       runs: formatCount(seeds.length),
       "virtual time": formatMedianRange(virtualTime, formatSimTime),

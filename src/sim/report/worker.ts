@@ -44,7 +44,7 @@ function runOne(size: ClusterSizeParams, seed: number): ScenarioReport {
 }
 
 function post(message: WorkerMessage): void {
-  assert(parentPort !== null, "this module runs in a worker thread");
+  assert(parentPort !== null, "this module must run in a worker thread");
   parentPort.postMessage(message);
 }
 

@@ -83,7 +83,7 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
     ],
     advice:
       `Restart the agent on ${name} with a reachable address in -bind or -advertise, or omit ` +
-      "the address so that it follows the host's.",
+      "the address so that the agent detects it automatically.",
   };
 };
 

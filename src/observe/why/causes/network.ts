@@ -75,7 +75,7 @@ export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
     summary: `${name} was isolated from the network.`,
     because: [
       `it lost contact with ${fmt.names(lost)}${wasIsolated ? " and received no packets from any member" : ""}`,
-      detectors.length > 0 && `probes from ${fmt.names(detectors)} to it also failed`,
+      detectors.length > 0 && `${fmt.names(detectors)} also failed to reach it`,
     ],
     advice: `Check the network link, switch port and network settings of ${name}.`,
   };

@@ -20,7 +20,7 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
       confidence: "likely",
       members: reporters,
       summary: `TCP connections to ${name} are being refused although its agent kept running.`,
-      because: [...reasons, "it reports that its agent was running throughout"],
+      because: [...reasons, "it reports that its agent was running the whole time"],
       advice: `Check for a firewall rule that rejects TCP to the gossip port of ${name}.`,
     };
   }
