@@ -15,7 +15,7 @@ export type OperatorErrorCode =
   | "GOSSIPD_ERR_FAILED"
   /** An argument or option is unknown, has the wrong type or is out of range. */
   | "GOSSIPD_ERR_INVALID_ARGUMENT"
-  /** A setting, or a file that it names, is invalid or unreadable. */
+  /** A setting is invalid, or it refers to a file that is invalid or unreadable. */
   | "GOSSIPD_ERR_INVALID_CONFIG"
   /** A member filter is not a valid regular expression. */
   | "GOSSIPD_ERR_INVALID_FILTER"
@@ -31,7 +31,7 @@ export type OperatorErrorCode =
   | "GOSSIPD_ERR_PERMISSION_DENIED"
   /** A host name could not be resolved. */
   | "GOSSIPD_ERR_HOST_NOT_FOUND"
-  /** Nothing listens at the RPC address. */
+  /** Nothing is listening on the RPC address. */
   | "GOSSIPD_ERR_CONNECTION_REFUSED"
   /** The RPC address could not be reached for another reason. */
   | "GOSSIPD_ERR_CONNECT_FAILED"
@@ -56,7 +56,9 @@ export type OperatorErrorCode =
   /** The embedded agent has stopped or left the cluster. */
   | "GOSSIPD_ERR_AGENT_STOPPED";
 
+/** Options for the {@link OperatorError} constructor. */
 export interface OperatorErrorOptions {
+  /** The underlying error. */
   readonly cause?: unknown;
   /** Defaults to the code of `cause` if that is an OperatorError, otherwise to `GOSSIPD_ERR_FAILED`. */
   readonly code?: OperatorErrorCode | undefined;
@@ -64,8 +66,8 @@ export interface OperatorErrorOptions {
 
 /**
  * An error that the operator must fix. The message is a single line that names the option, file or
- * address, the value found and the value expected. It is printed without a stack trace, and the
- * exit code is 1.
+ * address, the value found and the value expected. The CLI prints it without a stack trace and
+ * exits with code 1.
  */
 export class OperatorError extends Error {
   override readonly name = "OperatorError";

@@ -59,7 +59,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   monitor: { "Stream the agent's log, including debug messages": "monitor -log-level debug" },
   resolve: {
     "Show the addresses of members tagged role=web": "resolve web",
-    "Show their SRV records": "resolve _web._tcp",
+    "Show the SRV records of members tagged role=web": "resolve _web._tcp",
   },
   rtt: { "Estimate the round-trip time between web1 and db1": "rtt web1 db1" },
   reachability: { "Ping all members and print each ack": "reachability -verbose" },
@@ -117,7 +117,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   keys: {
     "List the installed keys": "keys -list",
     "Install a new key on all members": 'keys -install "$NEW_KEY"',
-    "Make it the primary key": 'keys -use "$NEW_KEY"',
+    "Make the new key the primary key": 'keys -use "$NEW_KEY"',
     "Remove the old key": 'keys -remove "$OLD_KEY"',
   },
   "force-leave": {

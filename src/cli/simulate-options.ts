@@ -71,30 +71,32 @@ export const simulateFlags = defineFlags({
   "-jitter DURATION":
     "Maximum random delay added to the latency. Overrides the value from -network.",
   "-loss SHARE": "Packet loss rate, such as 2%.",
-  "-kill MEMBERS": `Members whose process is killed, as ${shareOrCount} (default 1).`,
-  "-kill-hosts MEMBERS": "Members whose host goes down and stops responding (default 0).",
+  "-kill MEMBERS": `Number of members whose process is killed, as ${shareOrCount} (default 1).`,
+  "-kill-hosts MEMBERS": "Number of members whose host goes down and stops responding (default 0).",
   "-kill-within DURATION": "Spread the kills over this duration (default: all at the same time).",
   "-leave MEMBERS":
-    "Members that leave gracefully, all at the same time and before the kills (default 1).",
-  "-stall MEMBERS": "Members that stall temporarily, starting when the kills do (default 0).",
+    "Number of members that leave gracefully at the same time, before any are killed (default 1).",
+  "-stall MEMBERS":
+    "Number of members that stall temporarily, starting when the first member is killed (default 0).",
   "-stall-for DURATION": "Duration of each stall (default 10s).",
   "-start START": {
     value: startModes,
     help:
-      "Initial state: cold (all members start together and join the first) or settled (already " +
+      "Initial state: cold (all members start together and join the first member) or settled (already " +
       `converged). The default is cold for up to ${maxColdStartNodes} members.`,
   },
   "-steady DURATION": "Duration of the idle traffic measurement (default 30s).",
   "-watch DURATION":
-    "Time to keep running after the kills (default: until all members detect them, at most " +
-    "the maximum suspicion timeout).",
+    "Time to keep running after members are killed. By default, the run ends when every " +
+    "member has detected the failures, or after the maximum suspicion timeout.",
   "-compress":
     "Compress messages as agents do, which slows the simulation considerably (default true " +
     `for up to ${maxCompressingNodes} members).`,
   "-disable-refusal-detection":
-    'Do not treat "connection refused" as evidence of failure, like the agent flag of the same name.',
+    "Always wait for the full suspicion timeout, even if a member's host refuses connections. Same as the agent flag.",
   "-seed NUMBER": "Random seed (default 1). The same seed gives the same results.",
-  "-repeat COUNT": "Number of seeds to run for each size. Reports medians and ranges.",
+  "-repeat COUNT":
+    "Number of runs per cluster size, each with a different random seed. The report shows medians and ranges.",
   "-format FORMAT": outputFormatFlag,
   "-html FILE": "Also write a self-contained HTML report with plots, overwriting FILE.",
 });

@@ -43,8 +43,8 @@ export const queryParamParsers = {
 };
 
 export const bodyFieldParsers = {
-  name: (): BodyField<string> => ({
-    schema: stringSchema,
+  name: (description: string): BodyField<string> => ({
+    schema: withDescription(description, stringSchema),
     isRequired: true,
     read(raw = "", key) {
       if (isString(raw) && raw !== "") return raw;

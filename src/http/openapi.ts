@@ -223,7 +223,7 @@ const schemas = {
     rssBytes: integerSchema,
     members: integers("alive", "leaving", "left", "failed", "suspected"),
     balancers: arraySchema(stringSchema),
-    handlers: withDescription("Configured event handlers.", integerSchema),
+    handlers: withDescription("Number of configured event handlers.", integerSchema),
     profile: stringSchema,
     rpc: withDescription(
       "RPC address for local clients, as host:port. Empty if RPC is disabled.",
@@ -453,11 +453,23 @@ const schemas = {
     leaving: booleanSchema,
   }),
   LbOrder: describedRecord("A load balancer command, as sent by `gossipd lb`.", {
-    kind: enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
+    kind: withDescription(
+      "Command to run. Each corresponds to the `gossipd lb` subcommand of the same name.",
+      enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
+    ),
     "balancer?": withDescription("Name of the balancer. Defaults to all balancers.", stringSchema),
-    "pool?": withDescription("Used by `accept`.", stringSchema),
-    "node?": withDescription("Used by `forgive`, `override` and `prefer`.", stringSchema),
-    "admission?": withDescription("Used by `override`.", enumSchema(...adminStates, "none")),
+    "pool?": withDescription(
+      "Pool whose held servers `accept` removes. Defaults to all pools.",
+      stringSchema,
+    ),
+    "node?": withDescription(
+      "Name of the member that `forgive`, `override` or `prefer` applies to.",
+      stringSchema,
+    ),
+    "admission?": withDescription(
+      "State that `override` forces the member into. `none` removes the override.",
+      enumSchema(...adminStates, "none"),
+    ),
     "for?": withDescription("Duration of an override, such as 10m.", stringSchema),
   }),
   UserEventRequest: buildBodySchema(eventRequestFields),

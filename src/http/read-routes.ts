@@ -60,7 +60,7 @@ export const readRoutes: readonly HttpRoute[] = [
     summary: "Explain how a DNS name resolves",
     parameters: {
       name: queryParamParsers.text(
-        "Name to resolve, such as web, _web._tcp or db1.node. The domain is optional.",
+        "Name to resolve, such as `web`, `_web._tcp` or `db1.node`. The domain is optional.",
       ),
     },
     successResponse: createResponseSpec(
@@ -99,9 +99,11 @@ export const readRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/chronicle", "chronicle", {
     summary: "List the agent's event history, oldest first",
     parameters: {
-      node: queryParamParsers.text("Return only entries that may concern this member."),
+      node: queryParamParsers.text(
+        "Return only entries about this member, and entries whose truncated member list may have included it.",
+      ),
       within,
-      after: queryParamParsers.count("Return only entries with a higher `seq`."),
+      after: queryParamParsers.count("Return only entries whose `seq` is greater than this value."),
     },
     successResponse: createResponseSpec(
       "The matching entries that are still retained.",
@@ -117,7 +119,7 @@ export const readRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/lb", "lb", {
     summary: "Get the desired and live state of the load balancers",
     successResponse: createResponseSpec(
-      "The same content as `status.json`.",
+      "The status of each load balancer, in the same format as the `status.json` file.",
       schemaRef("LbStatus"),
     ),
     parameters: {},
@@ -142,10 +144,12 @@ export const readRoutes: readonly HttpRoute[] = [
     summary: "List recorded handler runs, oldest first",
     parameters: {
       script: queryParamParsers.text("Return only runs of this handler."),
-      node: queryParamParsers.text("Return only runs that may have included this member."),
+      node: queryParamParsers.text(
+        "Return only runs that included this member, and runs whose truncated member list may have included it.",
+      ),
       within,
       limit: queryParamParsers.count(
-        "Maximum number of runs to return, counting from the most recent.",
+        "Maximum number of runs to return. The most recent runs are selected.",
       ),
     },
     successResponse: createResponseSpec(
@@ -166,7 +170,7 @@ export const readRoutes: readonly HttpRoute[] = [
     handler: (c) => sendJson(c, { ok: true }),
   }),
   defineGetRoute("/readyz", "readyz", {
-    summary: "Check that the agent has joined, membership is stable and the agent is not leaving",
+    summary: "Check that the agent is ready (joined, not leaving, and with stable membership)",
     successResponse: createResponseSpec("The agent is ready.", schemaRef("Readiness")),
     otherResponses: { 503: createResponseSpec("The agent is not ready.", schemaRef("Readiness")) },
     handler(c) {

@@ -39,14 +39,18 @@ const maxWaitMillis = 60_000;
 const maxResponseBytes = 4 * 1_048_576;
 
 const messageFields = {
-  name: bodyFieldParsers.name(),
-  payload: bodyFieldParsers.text("Payload as a string. Mutually exclusive with payloadBase64."),
-  payloadBase64: bodyFieldParsers.text(),
+  name: bodyFieldParsers.name("Name of the user event or query."),
+  payload: bodyFieldParsers.text(
+    "Payload as a UTF-8 string. Cannot be combined with `payloadBase64`.",
+  ),
+  payloadBase64: bodyFieldParsers.text(
+    "Binary payload in padded base64. Cannot be combined with `payload`.",
+  ),
 };
 
 const coalesceDescription =
-  "Allow events with the same name in quick succession to be coalesced, so that handlers " +
-  "receive only the latest.";
+  "Whether handlers may receive only the latest of several events with the same name that " +
+  "arrive close together.";
 
 export const eventRequestFields = {
   ...messageFields,
@@ -59,20 +63,31 @@ export const queryRequestFields = {
   tags: bodyFieldParsers.pairs(
     "Send the query only to members whose tags match these regular expressions.",
   ),
-  acks: withFieldDefault(false, bodyFieldParsers.boolean()),
-  relayFactor: withFieldDefault(0, bodyFieldParsers.count({ minimum: 0, maximum: 255 })),
+  acks: withFieldDefault(
+    false,
+    bodyFieldParsers.boolean(
+      "Whether each recipient acknowledges the query, even if it does not respond.",
+    ),
+  ),
+  relayFactor: withFieldDefault(
+    0,
+    bodyFieldParsers.count(
+      { minimum: 0, maximum: 255 },
+      "Number of other members that relay each response for redundancy.",
+    ),
+  ),
   timeoutMillis: bodyFieldParsers.count(
     { minimum: 1, maximum: maxWaitMillis },
-    "Time to wait for responses. The default depends on the cluster size.",
+    "Time to wait for responses, in milliseconds. The default depends on the cluster size.",
   ),
 };
 
-const waitDescription = "Maximum time to wait for the run to finish.";
+const waitDescription = "Maximum time to wait for the run to finish, in milliseconds.";
 
 export const rerunRequestFields = {
   id: bodyFieldParsers.count({ minimum: 1 }, "ID of the run to repeat."),
   script: bodyFieldParsers.text(
-    "Handler whose last failed run is repeated, or its last run if none failed.",
+    "Handler to rerun. Repeats its last failed run, or its last run if none failed.",
   ),
   waitMillis: withFieldDefault(
     0,
@@ -96,7 +111,7 @@ export const writeRoutes: readonly HttpRoute[] = [
     },
   }),
   definePostRoute("/v1/query", "query", {
-    summary: "Send a query and collect responses until it times out",
+    summary: "Send a query and collect responses until the timeout",
     requestSchema: schemaRef("QueryRequest"),
     successResponse: createResponseSpec(
       "The acks and responses received.",

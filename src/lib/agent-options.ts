@@ -50,7 +50,7 @@ export interface AgentOptions {
 
   /**
    * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none responds.
-   * Seeds that go missing later are resolved and joined again.
+   * A seed that later disappears from the cluster is resolved and joined again.
    */
   readonly join?: readonly string[] | undefined;
   /**
@@ -64,7 +64,7 @@ export interface AgentOptions {
    */
   readonly retryInterval?: number | undefined;
   /**
-   * Number of `retryInterval` periods without a successful join after which the agent stops.
+   * Stops the agent if no join succeeds within this many `retryInterval` periods.
    * Default: 0 (unlimited).
    */
   readonly retryMaxAttempts?: number | undefined;

@@ -38,8 +38,7 @@ import {
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 
 /**
- * A cluster member that runs inside the current process. It is the same agent that `gossipd agent`
- * runs.
+ * A cluster member that runs inside the current process. It behaves like the agent started by `gossipd agent`.
  *
  * The agent responds to probes on the application's event loop, so blocking the loop for several
  * seconds causes other members to declare it failed. It keeps the process alive until {@link leave}
@@ -186,7 +185,7 @@ export class Agent {
   /**
    * Forces the failed member `node` into the `left` state. If `prune` is true (default: false), the
    * member is removed from the member list immediately. An unknown name is not an error. Rejects
-   * with an {@link OperatorError} if the intent is not broadcast within `broadcastTimeout`.
+   * with an {@link OperatorError} if the change is not broadcast within `broadcastTimeout`.
    */
   async forceLeave(
     node: string,

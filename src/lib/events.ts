@@ -11,10 +11,11 @@ import type { Member } from "./members.js";
 export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" | "reap"}`;
 
 /**
- * A change in cluster membership. Changes are coalesced until one second passes without another,
- * for at most three seconds. Each member is reported with its final state.
+ * A change in cluster membership. Changes are coalesced until none has arrived for one second, up
+ * to a maximum of three seconds. Each member is reported with its final state.
  */
 export interface MemberEvent {
+  /** Type of the change. */
   readonly type: MemberEventType;
   /** The affected members, sorted by name. Never empty. */
   readonly members: readonly Member[];
@@ -22,9 +23,11 @@ export interface MemberEvent {
 
 /** A custom event that a member broadcast to the cluster. */
 export interface UserEvent {
+  /** Identifies the event as a user event. */
   readonly type: "user";
+  /** Name of the event, such as `deploy`. */
   readonly name: string;
-  /** The buffer is shared by all listeners and must not be modified. */
+  /** The payload. All listeners share this buffer, so do not modify it. */
   readonly payload: Uint8Array;
   /** Lamport time. An event that causally follows another has a higher value. */
   readonly ltime: number;
@@ -37,9 +40,11 @@ export interface UserEvent {
 
 /** An incoming query, to which the local member may respond. */
 export interface QueryEvent {
+  /** Identifies the event as a query. */
   readonly type: "query";
+  /** Name of the query. */
   readonly name: string;
-  /** The buffer is shared by all listeners and must not be modified. */
+  /** The payload. All listeners share this buffer, so do not modify it. */
   readonly payload: Uint8Array;
   /** Lamport time. A query that causally follows another has a higher value. */
   readonly ltime: number;

@@ -20,6 +20,7 @@ export interface Member {
   readonly port: number;
   /** The member's tags. The object has a null prototype, so it has no inherited keys. */
   readonly tags: StringRecord;
+  /** Membership status, as seen by the agent. */
   readonly status: MemberStatus;
 }
 
@@ -28,7 +29,9 @@ export interface Member {
  * regular expressions that must match the entire value.
  */
 export interface MemberFilter {
+  /** Pattern for the member name. */
   readonly name?: string | undefined;
+  /** Pattern for the status, such as `alive` or `left|failed`. */
   readonly status?: string | undefined;
   /** Patterns for tag values, keyed by tag name. */
   readonly tags?: StringRecord | undefined;

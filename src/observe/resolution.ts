@@ -20,16 +20,21 @@ export interface Resolution {
   readonly servers: readonly string[];
 }
 
+/** A target that a DNS name resolves to. */
 export interface ResolvedPlace {
+  /** IP address in the A or AAAA record. */
   readonly ip: string;
   /** Port of the SRV record, or null if the target has none. */
   readonly port: number | null;
+  /** Weight of the SRV record. */
   readonly weight: number;
   /** The DNS name that resolves to `ip`. */
   readonly target: string;
 }
 
+/** A member that was considered for a DNS response. */
 export interface ResolvedMember {
+  /** Name of the member. */
   readonly name: string;
   /** The member's target, or null if it is excluded from responses. */
   readonly place: ResolvedPlace | null;

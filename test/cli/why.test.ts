@@ -227,7 +227,7 @@ No response from: mute.
   test("documents each exit code in its help", async () => {
     const cluster = await FakeCluster.create("a");
     const { stdout } = await runCliCommand(cluster.agent, "why", "-help");
-    for (const phrase of ["Exits with 0 if", ", 1 if NODE is unknown", "and 2 if the cause"])
+    for (const phrase of ["The exit code is 0 if", ", 1 if NODE is unknown", "and 2 if the cause"])
       expect(stdout.replace(/\s+/g, " ")).toContain(phrase);
   });
 

@@ -196,9 +196,9 @@ export type PartialSettings = Partial<Settings>;
 const help: Readonly<Record<keyof Settings, string>> = {
   bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, [IPV6] or [IPV6]:PORT (default 0.0.0.0:7946).",
   interface:
-    "Network interface to bind to. Uses the interface's first address that is not link-local, or the -bind address, which must belong to the interface.",
+    "Network interface to bind to. If -bind specifies an address, it must belong to this interface. Otherwise, the agent uses the interface's first address that is not link-local.",
   advertise:
-    "Address to advertise to other members (default: the bind address and port). When bound to all addresses, the agent advertises the source address of its route to the seeds, or else a private address.",
+    "Address to advertise to other members (default: the bind address and port). When bound to all addresses, the agent advertises the local address that it uses to reach the seeds, and falls back to a private address.",
   configPaths:
     "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
   nodeName: "Name of this member, which must be unique in the cluster (default: the hostname).",
@@ -211,19 +211,19 @@ const help: Readonly<Record<keyof Settings, string>> = {
   keyringFile:
     "File containing a JSON array of base64-encoded encryption keys. The first key encrypts messages, and any of them can decrypt. Cannot be combined with -encrypt.",
   eventHandlers:
-    "Shell command to run for each event. An optional filter selects event types, or makes it a state handler that runs whenever a set of members changes.",
+    "Shell command to run for each event. An optional filter limits it to certain event types. With the state filter, it runs whenever the list of alive members changes.",
   handlerTimeout:
     "Maximum run time of an event handler, after which the handler and its child processes are terminated (default 60s; 0 disables the limit).",
   handlerJournal:
-    "File in which to persist the history of handler runs across restarts. It is limited to a few megabytes and readable only by its owner. Not available in Serf.",
+    "File in which to persist the history of handler runs across restarts. The file is limited to a few megabytes and readable only by its owner. Not available in Serf.",
   lbFile:
     "JSON file that configures the load balancers to keep in sync with the cluster. Equivalent to the load_balancer configuration key. Not available in Serf.",
   loadBalancer: "Inline load balancer configuration, in the same format as the -lb file.",
   startJoin:
-    "Address of a member to join at start-up. The agent exits if it cannot join any of them.",
+    "Address of a member to join at start-up. The agent exits if none of the addresses can be joined.",
   replayOnJoin: "Replay user events that were sent before this agent joined.",
   retryJoin:
-    "Address of a seed to join, retrying until it succeeds. The seed is resolved and joined again whenever it goes missing. Use exec=COMMAND to read addresses from a shell command, or a name starting with _ to look up SRV records.",
+    "Address of a seed to join. The agent retries until the join succeeds, and resolves and joins the address again if the seed disappears from the cluster. Use exec=COMMAND to read addresses from a shell command, or a name that starts with an underscore to look up SRV records.",
   retryInterval:
     "Maximum delay between -retry-join attempts; retries back off up to this value (default 30s, minimum 1s).",
   retryMaxAttempts:
@@ -232,11 +232,11 @@ const help: Readonly<Record<keyof Settings, string>> = {
   protocol: "Serf protocol version to use, from 2 to 5 (default 5).",
   compression: "Disable compression of outgoing messages.",
   refusalDetection:
-    'Do not treat "connection refused" as evidence of failure; always wait for the full suspicion timeout. By default, a member fails as soon as other members confirm that its host refuses connections. Not available in Serf.',
+    "Always wait for the full suspicion timeout, even if a member's host refuses connections. By default, a member is declared failed as soon as other members confirm that its host refuses connections. Not available in Serf.",
   isolationCheck:
-    "Suspect unresponsive members even when no member is reachable. By default, the agent assumes that it is isolated and gives them more time. Not available in Serf.",
+    "Suspect unresponsive members even when no member is reachable. By default, an agent that cannot reach any member assumes that its own network is down and gives them more time. Not available in Serf.",
   broadcastTimeout:
-    "Maximum time that leave, force-leave and tag changes wait for their broadcast to be sent (default 5s, minimum 1s).",
+    "Maximum time to wait for a leave, force-leave or tag change to be broadcast (default 5s, minimum 1s).",
   rpcAddr: "Address to bind the RPC listener to (default 127.0.0.1:7373).",
   rpcAuth: "Token that RPC clients must present to authenticate (default: no authentication).",
   httpAddr:
@@ -244,9 +244,9 @@ const help: Readonly<Record<keyof Settings, string>> = {
   httpToken:
     "Bearer token required for HTTP requests that change state. If it is not set, such requests are accepted only over a Unix socket.",
   httpHosts:
-    "Additional hostnames that browsers may use to reach the HTTP server. The names of this host and its local network are always allowed.",
+    "Additional hostnames that browsers may use to reach the HTTP server. This host's own names and local network names are always allowed.",
   dnsAddr:
-    "Address to serve DNS on over UDP and TCP, as HOST:PORT or PORT (binds to 127.0.0.1). For example, web.gossipd resolves to the ready members with the role web (default: disabled). Not available in Serf.",
+    "Address to serve DNS on over UDP and TCP, as HOST:PORT or PORT (binds to 127.0.0.1). DNS is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
   dnsDomain: "Domain under which DNS names are served (default gossipd).",
   dnsTtl: "TTL of DNS responses (default 0, which disables caching).",
   dnsServices:
@@ -255,7 +255,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "IP addresses and CIDR ranges, such as 10.0.0.0/8, that may query the DNS server (default: this host and private networks).",
   logLevel: "Log level: trace, debug, info, warn or err (default info).",
   logFormat:
-    "Log format: text for Serf's format, or json for one JSON object per line (default text). Syslog and the monitor command always use text. Not available in Serf.",
+    'Log format: text for Serf\'s format, or json for one JSON object per line (default text). Syslog and "gossipd monitor" always use text. Not available in Serf.',
   leaveOnTerminate:
     "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
   skipLeaveOnInterrupt: "Stop immediately on SIGINT without leaving the cluster (default false).",
@@ -267,7 +267,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
   tombstoneTimeout:
     "How long a member that has left stays in the member list before it is reaped (default 24h).",
   disableNameResolution:
-    "Only log a name conflict, instead of resolving it by a majority vote of the members (default false).",
+    "Log name conflicts instead of resolving them by a majority vote of the members (default false).",
   disableCoordinates: "Disable network coordinates (default false).",
   validateNodeNames:
     "Require node names to contain only letters, digits, dashes and dots, and to be at most 128 characters long (default false).",
@@ -282,7 +282,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
   discover:
     "Cluster name to use for discovering and joining members on the local network with multicast DNS (mDNS).",
   mdnsInterface:
-    "Network interface to use for mDNS (default: the -iface interface; otherwise the agent responds on all interfaces and queries on the default route).",
+    "Network interface to use for mDNS (default: the value of -iface). If neither is set, the agent responds on all interfaces and sends queries on the interface with the default route.",
   mdnsDisableIpv4: "Disable mDNS over IPv4.",
   mdnsDisableIpv6: "Disable mDNS over IPv6.",
   enableSyslog: 'Also send logs to syslog, with the tag "serf".',
@@ -301,13 +301,13 @@ const help: Readonly<Record<keyof Settings, string>> = {
   checkFall:
     "Number of consecutive failed checks required to mark the application not ready (default 3).",
   restart:
-    "Restart policy for when the application exits (default no). Restarts use exponential backoff from 0.1s to 30s, reset after 10s of uptime. N limits the number of consecutive restarts.",
+    "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and resets after 10s of uptime. Use on-failure:N to limit the number of consecutive restarts.",
   stopSignal:
-    "Signal, by name or number, that is sent to the application's process group to stop it (default TERM). Sending this signal to gossipd shuts down both, like TERM and INT.",
+    "Name or number of the signal sent to the application's process group to stop it (default TERM). Like TERM and INT, this signal starts a graceful shutdown when gossipd receives it.",
   stopDelay:
     "Minimum time to stay in the draining state before the stop signal is sent (default 0). Use it with load balancers that do not acknowledge a drain, such as those driven by Serf handler scripts.",
   stopTimeout:
-    "Time to wait after the stop signal before killing the application (default: 7s minus the time spent draining, at least 1s, to fit within Docker's 10s grace period).",
+    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, but at least 1s, which fits within Docker's 10s grace period.",
 };
 
 /**

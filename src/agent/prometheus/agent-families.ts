@@ -149,10 +149,11 @@ export const clientMetricFamilies: MetricFamilies = {
     streams: "gossipd_http_streams Number of open HTTP event streams.",
     streamsCut:
       "gossipd_http_streams_cut_total Total number of HTTP event streams closed because the client was too slow.",
-    answers: "gossipd_http_answers_total{status} Total number of HTTP responses, by status class.",
+    answers:
+      "gossipd_http_answers_total{status} Total number of HTTP responses sent, by status class (such as 2xx).",
   }),
   "gossipd_dns_answers_total{protocol,rcode}": {
-    help: "Total number of DNS responses, by protocol and response code.",
+    help: "Total number of DNS responses sent, by protocol and response code.",
     read: ({ dns }) =>
       Array.from(dns.stats?.answers ?? [], ([key, value]) => {
         const [protocol = "", rcode = ""] = key.split(" ");

@@ -27,11 +27,11 @@ const liveStates = ["ready", "drain", "maint", "down"] as const;
 
 const poolFamilies: MetricFamilies<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
-    help: "Number of servers in the pool's desired state, by admin state.",
+    help: "Desired number of servers in the pool. The `admission` label is the admin state: ready, drain or out.",
     read: ({ servers }) => countByLabel(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
-    help: "Number of servers in the pool's desired state, by the cause of their admin state.",
+    help: "Desired number of servers in the pool, by the reason for their admin state.",
     read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
@@ -73,7 +73,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
       "gossipd_balancer_changes_total Total number of reconciliations that changed the config file or the running proxy.",
     failures: "gossipd_balancer_failures_total Total number of failed reconciliations.",
     refusals:
-      "gossipd_balancer_refusals_total Total number of generated config files that failed the proxy's validation.",
+      "gossipd_balancer_refusals_total Total number of generated config files that the proxy refused because they failed validation.",
     reloads: "gossipd_balancer_reloads_total Total number of confirmed proxy reloads.",
     reloadFailures: "gossipd_balancer_reload_failures_total Total number of failed proxy reloads.",
     rollbacks:

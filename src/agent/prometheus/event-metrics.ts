@@ -25,12 +25,12 @@ interface EventCounter {
 
 const eventCounters: Readonly<Record<string, EventCounter>> = {
   "gossipd_probe_troubles_total{outcome}": {
-    help: "Total number of probes whose direct ping was not acknowledged in time, by final outcome.",
+    help: "Total number of probes whose direct ping was not acknowledged in time, by outcome: late (the ack arrived late), helped (an indirect probe succeeded), tcp (only the TCP fallback succeeded) or lost (the probe failed).",
     values: ["late", "helped", "tcp", "lost"],
     read: (event) => event.kind === "probe" && event.outcome,
   },
   "gossipd_suspicions_total{by}": {
-    help: "Total number of suspicions recorded by this node, by whether it or another member raised them.",
+    help: "Total number of suspicions recorded by this node. The `by` label is self if this node raised the suspicion, or others if another member did.",
     values: ["self", "others"],
     read: (event, self) => event.kind === "suspected" && (event.by === self ? "self" : "others"),
   },
@@ -39,17 +39,17 @@ const eventCounters: Readonly<Record<string, EventCounter>> = {
     read: (event) => event.kind === "confirmed",
   },
   "gossipd_suspicions_cleared_total{why}": {
-    help: "Total number of suspicions cleared without the member failing, by reason.",
+    help: 'Total number of suspicions cleared without the member failing. The `why` label is "refuted" if the member refuted the suspicion, or "we were cut off" if this node was isolated.',
     values: ["refuted", "we were cut off"],
     read: (event) => event.kind === "cleared" && event.why,
   },
   "gossipd_members_failed_total{why}": {
-    help: "Total number of members declared failed, by reason.",
+    help: "Total number of members declared failed. The `why` label gives the reason: timeout (the suspicion timed out), refused (the host refused connections) or told (another member reported the failure).",
     values: ["timeout", "refused", "told"],
     read: (event) => event.kind === "gone" && event.state === "failed" && event.why,
   },
   "gossipd_stalls_total{how}": {
-    help: "Total number of times the agent process stalled, by cause.",
+    help: "Total number of times the agent process stalled. The `how` label gives the cause: paused (the process was not running), busy (the event loop was blocked) or clock (the system clock jumped).",
     values: ["paused", "busy", "clock"],
     read: (event) => event.kind === "stalled" && event.how,
   },

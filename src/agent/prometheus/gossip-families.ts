@@ -43,7 +43,7 @@ export const gossipMetricFamilies: MetricFamilies = {
   }),
   ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
     conflicts:
-      "gossipd_name_conflicts_total Total number of conflicts in which a member's name was claimed from a different address.",
+      "gossipd_name_conflicts_total Total number of name conflicts, in which two addresses claimed the same member name.",
   }),
   ...createFamiliesFromFields(({ serf }) => serf.counters, {
     membersRefused:
@@ -53,7 +53,7 @@ export const gossipMetricFamilies: MetricFamilies = {
   // Failure detector metrics. Probe outcomes are in event-metrics.ts, because they are derived from
   // the event history.
   "gossipd_claims_total{claim}": {
-    help: "Total number of alive, suspect and dead messages accepted from other members, by type.",
+    help: "Total number of alive, suspect and dead messages accepted from other members. The `claim` label is the message type.",
     read: ({ serf: { swimCounters: counters } }) => ({
       alive: counters.aliveClaims,
       suspect: counters.suspectClaims,
@@ -150,14 +150,14 @@ export const gossipMetricFamilies: MetricFamilies = {
     }),
   },
   "gossipd_query_answers_received_total{answer}": {
-    help: "Total number of acks and responses received for this node's queries, excluding duplicates.",
+    help: "Total number of acks and responses received for this node's queries, excluding duplicates. The `answer` label is ack or response.",
     read: ({ serf: { counters } }) => ({
       ack: counters.queryAcks,
       response: counters.queryResponses,
     }),
   },
   "gossipd_query_answers_sent_total{answer}": {
-    help: "Total number of query acks and responses sent by this node.",
+    help: "Total number of query acks and responses sent by this node. The `answer` label is ack or response.",
     read: ({ serf: { counters } }) => ({
       ack: counters.acksSent,
       response: counters.responsesSent,

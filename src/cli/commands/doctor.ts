@@ -51,8 +51,9 @@ const doctorFlags: readonly FlagSpec[] = [
     "-keepalived FILE":
       "keepalived configuration file to check, if keepalived manages a virtual IP.",
     "-service COMMAND...":
-      "Command line of a local service to check. Reports missing programs, files and directories, and whether its port is open.",
-    "-try": "Run each service that is not listening for up to 3s and show its output.",
+      "Command line of a local service to check. Reports missing programs, files and directories, and whether the service's port is open.",
+    "-try":
+      "If a -service command is not listening on its port, run it for up to 3s and show its output.",
     "-rpc-addr HOST:PORT":
       "RPC address of the agent. Defaults to the address in the agent's configuration, then SERF_RPC_ADDR, then 127.0.0.1:7373.",
     "-rpc-auth TOKEN":

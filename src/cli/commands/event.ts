@@ -7,7 +7,7 @@ export const eventCommand: CliCommand = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   description:
-    "Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Events have no responses; use the query command if you need them.",
+    'Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Events have no responses; use "gossipd query" if you need a response.',
   options: defineClientFlags({
     "-coalesce":
       "Allow members to deliver only the latest of several events with the same name that arrive close together (default true). Use -coalesce=false to deliver every event.",

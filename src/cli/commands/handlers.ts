@@ -34,7 +34,7 @@ const logCommand: CliCommand = {
     "-failed": "Show only unsuccessful runs.",
     "-since DURATION": "Show only runs that started within this period, such as 10m.",
     "-limit NUMBER": `Maximum number of runs to show (default ${defaultLimit}; 0 shows all).`,
-    "-output": "Include the end of each run's output.",
+    "-output": "Include the last part of each run's output.",
     "-format FORMAT": outputFormatFlag,
   }),
   run: async (args, terminal) => {
@@ -73,7 +73,7 @@ const rerunCommand: CliCommand = {
   name: "handlers rerun",
   usage: "[options] [RUN|SCRIPT]",
   description:
-    'Repeats a handler run. RUN is a run ID from "handlers log". SCRIPT selects that script\'s last failed run, or its last run if none failed. The default is the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running after -wait.',
+    'Repeats a handler run. RUN is a run ID from "gossipd handlers log". SCRIPT selects that script\'s last failed run, or its last run if none failed. The default is the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.',
   options: defineClientFlags({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": outputFormatFlag,

@@ -40,7 +40,7 @@ export const keysCommand: CliCommand = {
     "-install KEY":
       "Add a base64-encoded key to every member's keyring. It is used only for decryption until you select it with -use.",
     "-use KEY":
-      "Make this the primary key, which encrypts messages. It must be installed on every member.",
+      "Make KEY the primary key, which encrypts messages. It must already be installed on every member.",
     "-remove KEY": "Remove a key from every member's keyring. The primary key cannot be removed.",
     "-list": "List each key and the number of members that have it.",
   }),

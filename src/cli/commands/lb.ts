@@ -26,7 +26,7 @@ export const lbCommand: CliCommand = {
   name: "lb",
   usage: "COMMAND [options]",
   description:
-    "Keep HAProxy, nginx or another proxy in sync with the cluster's members. An agent does this itself when its configuration has a load_balancer section. Use these commands to inspect and control balancers, or to run one outside the agent.",
+    'Inspects and controls the balancers that keep HAProxy, nginx or another proxy in sync with the cluster. Balancers normally run inside an agent that has a load_balancer configuration. Use "gossipd lb watch" or "gossipd lb apply" to run them outside the agent.',
   options: [],
   subcommands,
   run: async ({ positionals: [subcommand] }) => {

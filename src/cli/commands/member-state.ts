@@ -31,7 +31,7 @@ const stateQueryTimeout: Millis = seconds(6);
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
-  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member stays in the cluster with the tag state=draining until you run "gossipd ready". Load balancers are found by their balancer tag. The exit code is 1 if any of them does not confirm before the timeout.',
+  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member stays in the cluster with the tag state=draining until you run "gossipd ready". Load balancers are the members that have the "balancer" tag. The exit code is 1 if any load balancer does not confirm before the timeout.',
 );
 
 export const maintCommand = createStateCommand(
@@ -43,7 +43,7 @@ export const maintCommand = createStateCommand(
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  "Puts NODE (default: the local member) back into rotation after drain or maint by deleting its state tag. The exit code is 1 if any load balancer does not confirm before the timeout.",
+  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". This deletes the state tag, except under "gossipd run", where the readiness checks take control of the tag again. The exit code is 1 if any load balancer does not confirm before the timeout.',
 );
 
 /**

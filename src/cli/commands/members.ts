@@ -45,7 +45,7 @@ export const membersCommand: CliCommand = {
   name: "members",
   usage: "[options]",
   description:
-    "Lists the members of the cluster, sorted by name. The text format escapes control characters, and spaces in names, so that each member has one row with the same columns. JSON output keeps the original values. Members that the agent's load balancers exclude for flapping are marked as flap-damped.",
+    "Lists the members of the cluster, sorted by name. Text output has one row per member, so control characters are escaped, as are spaces in names. JSON output keeps the original values. Members that the agent's load balancers exclude for flapping are marked as flap-damped.",
   options: [
     ...defineFlags({
       "-detailed": "Include protocol versions in text output.",
@@ -53,9 +53,9 @@ export const membersCommand: CliCommand = {
         value: formats,
         help: "Output format: text (default), json, csv, hosts, env or template.",
       },
-      "-template TEXT|@FILE": "Template for -format template, inline or read from a file.",
+      "-template TEXT|@FILE": "Template to use with -format=template, given inline or as @FILE.",
       "-domain SUFFIX":
-        "With -format hosts, also include dotted names in this domain. They are skipped by default because a member can choose any name.",
+        "With -format=hosts, also include member names that end in this domain. Names that contain dots are skipped by default, because a member can choose any name.",
     }),
     ...memberFilterFlags,
     ...defineClientFlags({
@@ -63,7 +63,7 @@ export const membersCommand: CliCommand = {
       "-agree":
         "Compare every member's view of the cluster and report the differences. Serf agents do not respond. Supports text and json output.",
       "-watch":
-        "Keep running and show changes: as a live table on a terminal (press q to quit), or otherwise as one line per change. Supports text and json output.",
+        "Keep running and show changes. Displays a live table on a terminal (press q to quit), and prints one line per change otherwise. Supports text and json output.",
     }),
   ],
   epilogue,

@@ -15,7 +15,7 @@ export const resolveCommand: CliCommand = {
   name: "resolve",
   usage: "[options] NAME",
   description:
-    "Shows the DNS records that the agent returns for NAME, and why each member is included or excluded. The domain is optional: web returns the members with the role web, _web._tcp adds their ports, and db1.node returns a single member. The exit code is 1 if the name has no addresses.",
+    'Shows the DNS records that the agent returns for NAME, and why each member is included or excluded. The domain is optional. For example, "web" returns the members that have the tag role=web, "_web._tcp" adds their ports, and "db1.node" returns a single member. The exit code is 1 if the name has no addresses.',
   options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);

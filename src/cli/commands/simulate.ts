@@ -23,10 +23,10 @@ export const simulateCommand: CliCommand = {
   name: "simulate",
   usage: "[options]",
   description:
-    "Simulates a cluster and reports convergence times, traffic per member and false positives. " +
-    "Members run the agent's protocol code on a virtual clock and network, so the same seed " +
-    "gives the same results. Each run sends a user event, changes a member's tags, has members " +
-    "leave and then crashes members.",
+    "Simulates a cluster and reports convergence times, traffic per member and false " +
+    "positives. Members run the agent's protocol code on a virtual clock and network, so the " +
+    "same seed gives the same results. Each run has four phases: a user event, a tag change, " +
+    "graceful leaves and crashes.",
   options: simulateFlags,
   run: async (args, terminal) => {
     if (args.positionals.length > 0)

@@ -25,10 +25,10 @@ export const topCommand: CliCommand = {
   name: "top",
   usage: "[options]",
   description:
-    "Shows a live view of the agent and its members: status, estimated and last measured round-trip " +
-    "time, lost probes, suspicions, local health, handlers and load balancers. Prints a single " +
-    "snapshot if the output is not a terminal. Serf agents report fewer details, and load " +
-    "balancers are shown only on the agent's own host.",
+    "Shows a live view of the agent and its members: status, estimated and last measured " +
+    "round-trip time, lost probes, suspicions, local health, handlers and load balancers. " +
+    "Prints a single snapshot if the output is not a terminal. Serf agents report fewer " +
+    "details. Load balancers are shown only if you run the command on the agent's host.",
   options: [
     ...memberFilterFlags,
     ...defineFlags({
@@ -36,7 +36,7 @@ export const topCommand: CliCommand = {
         value: memberSortOrders,
         help: "Sort order: trouble (problems first; the default), name or rtt (slowest first).",
       },
-      "-interval DURATION": "Refresh interval between events (default 1s, minimum 200ms).",
+      "-interval DURATION": "Refresh interval when no events arrive (default 1s, minimum 200ms).",
       "-once": "Print one snapshot and exit, even on a terminal.",
     }),
     outputFormatFlag,

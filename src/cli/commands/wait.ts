@@ -46,7 +46,7 @@ export const waitCommand: CliCommand = {
   options: defineClientFlags({
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
-    "-exactly": "Require exactly the number in -members.",
+    "-exactly": "Require exactly -members matching members, instead of at least that many.",
     "-name REGEXP": `Count only members whose name matches. ${anchoredPatternHelp}`,
     "-status REGEXP": "Count only members whose status matches (default alive).",
     "-tag KEY=REGEXP...": `Count only members whose tag KEY matches. ${anchoredPatternHelp}`,

@@ -19,8 +19,8 @@ export const whyCommand: CliCommand = {
   description:
     "Explains why a member failed, left or was suspected. Collects the event history for NODE " +
     "from all members, then prints the likely cause and a merged timeline of failed probes, " +
-    "suspicions, recovery, handler runs and load balancer changes. Times are converted to " +
-    "the local clock. Serf agents keep no history and are listed separately. Exits with 0 " +
+    "suspicions, recovery, handler runs and load balancer changes. Times are converted to the " +
+    "local clock. Serf agents keep no history and are listed separately. The exit code is 0 " +
     "if a cause was found or there was no incident, 1 if NODE is unknown or the agent cannot " +
     "be queried, and 2 if the cause is unknown or no member returned a history.",
   options: [

@@ -31,7 +31,8 @@ export const handlerTestCommand: CliCommand = {
     "-node NAME": "Node name of the simulated agent (default: the host name).",
     "-tag KEY=VALUE...": "Set a tag on the simulated agent.",
     "-watch-dir DIR...": "Also report changes to files in this directory.",
-    "-timeout DURATION": "Time limit for the script, like handler_timeout (default 60s).",
+    "-timeout DURATION":
+      "Maximum run time of the script (default 60s). Equivalent to the agent's handler_timeout.",
     "-hostile": "Run the script a second time with hostile tags (default true).",
     "-show": "Print the script's environment and standard input without running it.",
     "-format FORMAT": outputFormatFlag,

@@ -32,7 +32,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "accept",
     summary: "Confirm a mass failure and remove the held servers",
     description:
-      "Confirm that a mass failure is real. When too many members fail at the same time, balancers keep their servers in the pool. This command removes those servers.",
+      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep their servers in the pool. This command removes those servers.",
     options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
@@ -41,7 +41,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Clear a member's flap penalty",
     operands: "MEMBER",
     description:
-      "Clear the flap penalty of a member that was taken out of rotation for failing repeatedly.",
+      "Clears the flap penalty of a member that was taken out of rotation for failing repeatedly.",
     parse: (args) => ({ kind: "forgive", node: parseSingleMember(args) }),
   },
   {
@@ -49,7 +49,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Force a member in or out of rotation",
     operands: "MEMBER ready|drain|out|none",
     description:
-      'Force a member\'s servers to ready, drain (no new requests) or out, regardless of its status in the cluster. Use none to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
+      'Forces a member\'s servers into the state "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
     options: defineFlags({
       "-for DURATION": "Remove the override after this time (default: never).",
     }),
@@ -73,7 +73,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Move the virtual IP to a member",
     operands: "MEMBER|none",
     description:
-      "Choose the member that should hold the virtual IP. This works whether gossipd (virtual_ip) or keepalived (track_file) manages the address. The member takes over immediately; with virtual_ip, it adds the address before the previous holder releases it. Specify 'none' to clear the preference without moving the address.",
+      'Moves the virtual IP to MEMBER immediately. The address can be managed by gossipd (virtual_ip) or by keepalived (track_file). With virtual_ip, MEMBER adds the address before the previous holder releases it. Use "none" to clear the preference without moving the address.',
     parse: (args) => {
       const node = parseSingleMember(args);
       return { kind: "prefer", node: node === "none" ? undefined : node };
@@ -83,13 +83,13 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "pause",
     summary: "Stop balancers from applying changes",
     description:
-      'Stop balancers from changing config files and proxies until you run "gossipd lb resume".',
+      'Stops balancers from changing config files and proxies until you run "gossipd lb resume".',
     parse: () => ({ kind: "pause" }),
   },
   {
     name: "resume",
     summary: "Resume paused balancers",
-    description: "Resume paused balancers and apply any pending changes immediately.",
+    description: "Resumes paused balancers, which apply any pending changes immediately.",
     parse: () => ({ kind: "resume" }),
   },
 ];

@@ -30,7 +30,7 @@ export const lbApplyCommand: CliCommand = {
   name: "lb apply",
   usage: "[options]",
   description:
-    "Sync the proxies with the agent's member list once and print the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs wait for each other. The exit code is 0 if every proxy is confirmed to be in sync.",
+    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs wait for each other. The exit code is 0 if every proxy is confirmed to be in sync.",
   options: [
     ...lbConfigFlags,
     ...defineClientFlags({
@@ -71,7 +71,7 @@ export const lbRenderCommand: CliCommand = {
   name: "lb render",
   usage: "[options]",
   description:
-    "Print the proxy config file for the current member list without writing it. If several balancers are configured, select one with -balancer.",
+    "Prints the proxy config file for the current member list without writing it. If several balancers are configured, select one with -balancer.",
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(1, async (args, terminal) => {
     const [preview, ...extra] = await loadPreviews(args, terminal);
@@ -86,7 +86,7 @@ export const lbDiffCommand: CliCommand = {
   name: "lb diff",
   usage: "[options]",
   description:
-    "Show what a sync would change without applying it: a unified diff of the config file, followed by runtime API steps, reloads, held servers and rejected members. The exit code is 0 if there are no changes, 1 if there are changes, and 2 on error.",
+    "Shows what a sync would change without applying it: a unified diff of the config file, followed by runtime API steps, reloads, held servers and rejected members. The exit code is 0 if there are no changes, 1 if there are changes, and 2 on error.",
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(2, async (args, terminal) => {
     const previews = await loadPreviews(args, terminal);

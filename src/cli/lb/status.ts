@@ -44,7 +44,7 @@ export const lbStatusCommand: CliCommand = {
   name: "lb status",
   usage: "[options]",
   description:
-    "Show each balancer's desired, on-disk and live state, its last sync and its next action. The exit code is 0 if every balancer is in sync or converging, 1 if one has failed, is paused or is holding servers, and 2 if the status is unavailable or stale.",
+    "Shows each balancer's desired, on-disk and live state, its last sync and its next action. The exit code is 0 if every balancer is in sync or converging, 1 if one has failed, is paused or is keeping failed servers after a mass failure, and 2 if the status is unavailable or stale.",
   options: [
     ...lbConfigFlags,
     ...defineFlags({

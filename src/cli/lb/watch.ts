@@ -31,7 +31,7 @@ export const lbWatchCommand: CliCommand = {
   name: "lb watch",
   usage: "[options]",
   description:
-    'Keep the proxies in sync with the member list of a running gossipd or Serf agent, using only its RPC interface. The proxies keep running when this command is stopped. If the agent becomes unreachable, all servers are kept while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
+    'Keeps the proxies in sync with the member list of a running gossipd or Serf agent, using only its RPC interface. The proxies keep running when this command is stopped. If the agent becomes unreachable, all servers are kept while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
   options: [
     ...lbConfigFlags,
     ...defineClientFlags({

@@ -46,11 +46,11 @@ const fraction = numberDecoder("a fraction of the pool", 0, 1);
 /** Health check keys. `path` applies only if `type` is "http". */
 export const healthCheckKeys = {
   type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
-    "Health check type. `http` passes on any response to a GET with a status below 500, or on a non-HTTP response. `tcp` passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to a GET, such as PostgreSQL; otherwise only the gossip status is used.",
+    "Health check type. `http` passes on any response to a GET with a status below 500, or on a non-HTTP response. `tcp` passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to a GET, such as PostgreSQL. With `http`, the balancer relies on gossip alone for such services.",
   ),
   path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
   timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
-    "Timeout for each attempt. A slower service is treated as unresponsive, including when it first joins, so choose a path that responds quickly.",
+    "Timeout for each attempt. A service that takes longer is treated as unresponsive, even when its member has just joined, so choose a path that responds quickly.",
   ),
   tries: keyWithDefault(integerDecoder("a number of attempts", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",
@@ -77,17 +77,17 @@ export const poolKeys = {
   port: optionalKey(
     integerDecoder("a port", 1, 65_535),
     "members without the tag are rejected",
-  ).describe("Service port for members that do not have the `port_tag` tag."),
+  ).describe("Service port for members that lack the tag named by `port_tag`."),
   portTag: keyWithDefault(tag, "port").describe("Tag that holds a member's service port."),
   addressTag: keyWithDefault(tag, "lb_addr").describe(
     "Tag that holds a member's service IP address, if it differs from the gossip address.",
   ),
   weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
-    "Weight for members that do not have the `weight_tag` tag.",
+    "Weight for members that lack the tag named by `weight_tag`.",
   ),
   weightTag: keyWithDefault(tag, "weight").describe("Tag that holds a member's weight (0 to 256)."),
   requiredTags: keyWithDefault(listDecoder(tag, 0, 32), []).describe(
-    "Tags that every member of the pool must have. A member is rejected if one is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List the tags that your template prints, so that one bad member cannot make rendering fail for the whole pool.",
+    "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List the tags that your template prints, so that one bad member cannot make rendering fail for the whole pool.",
   ),
   includeSelf: keyWithDefault(booleanDecoder, false).describe(
     "Allow the member that runs the balancer to be a server in the pool.",
@@ -103,7 +103,7 @@ export const poolKeys = {
     "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
-    "Action for a suspect member. `drain` stops new requests. `weight` reduces its weight to a tenth. `out` also closes its sessions, which is fastest for requests that the proxy can retry, but drops the others if the suspicion is false. `none` does nothing.",
+    "Action for a suspect member. `drain` stops new requests. `weight` reduces its weight to a tenth. `out` stops new requests and closes its sessions. This fails over fastest, but a false suspicion then drops requests that the proxy cannot retry. `none` does nothing.",
   ),
   maxSuspects: keyWithDefault(fraction, 0.25).describe(
     "Maximum fraction of the pool that can be taken out of rotation on suspicion. At least one server always remains.",
@@ -195,7 +195,7 @@ export const balancerKeys = {
     "only the managed blocks are written",
   ).describe("LiquidJS template that generates the whole config file."),
   pools: requiredKey(listDecoder(objectDecoder(poolKeys), 1, maxPools)).describe(
-    "Server pools in the config file. At least one is required.",
+    "Server pools to manage in the config file.",
   ),
   governor: keyWithDefault(
     objectDecoder(reloadThrottleKeys),
@@ -268,7 +268,7 @@ const nginxKeys = {
   mainFile: optionalKey(
     filePathDecoder("the path of a file"),
     "`config`, or else the main config file of the running nginx",
-  ).describe("Main nginx config file, if `config` is a file that it includes."),
+  ).describe("Main nginx config file. Set this if `config` is an included file."),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
     "the running nginx that uses the config file, or else the `pid` in its main config file",
@@ -283,7 +283,7 @@ const commandKeys = {
     "Command that validates a config file, as a list of arguments. `%f` is replaced with the file's path. No shell is used.",
   ),
   reload: requiredKey(commandLineDecoder).describe(
-    "Command that reloads the proxy, as a list of arguments.",
+    'Command that reloads the proxy, as a list of arguments such as `["nginx", "-s", "reload"]`.',
   ),
   confirm: optionalKey(commandLineDecoder, "only the exit status of `reload` is checked").describe(
     "Command that exits with status 0 once the proxy is running the new config.",
@@ -308,7 +308,7 @@ export const virtualIpKeys = {
     "the interface whose subnet contains the address",
   ).describe("Network interface to assign the address to."),
   port: requiredKey(integerDecoder("a port", 1, 65_535)).describe(
-    "Port that the proxy listens on. Its `bind` line must use a wildcard address, so that it accepts connections on both the virtual IP and the host's own address. Standby balancers check this port.",
+    "Port that the proxy listens on. The `bind` line must use a wildcard address, so that the proxy accepts connections on both the virtual IP and the host's own address. Standby balancers check this port.",
   ),
   checkPath: optionalKey(
     urlPathDecoder,
@@ -323,7 +323,7 @@ export const virtualIpKeys = {
     "Timeout for each check.",
   ),
   holdDown: keyWithDefault(durationDecoder(0, minutes(10)), seconds(2)).describe(
-    "Time for which a balancer that involuntarily lost the address has the lowest priority. It doubles with each loss within 5 minutes, up to 1 minute.",
+    "How long a balancer stays at the lowest priority after it unexpectedly loses the virtual IP. The time doubles with each loss within 5 minutes, up to 1 minute.",
   ),
 };
 
@@ -337,13 +337,13 @@ export const lbTopLevelKeys = {
     "Interval between periodic full syncs.",
   ),
   watchInterval: keyWithDefault(durationDecoder(100), seconds(1)).describe(
-    "Interval between checks for proxy restarts and server drift. Drift is checked less often when more than 100 servers are all ready (every 10 s for 1,000).",
+    "Interval between checks for proxy restarts and server drift. If there are more than 100 servers and all are ready, drift is checked less often: every 10s for 1,000 servers.",
   ),
   settleTime: keyWithDefault(durationDecoder(0, minutes(10)), seconds(1)).describe(
-    "Time for which membership must be stable after start-up before the first change is written.",
+    "How long membership must be stable after start-up before the balancer writes its first change.",
   ),
   settleLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
-    "Maximum time to wait for stable membership, provided that the agent has joined the cluster.",
+    "Maximum time to wait for stable membership at start-up. The limit applies only if the agent has joined the cluster.",
   ),
   trackFile: optionalKey(filePathDecoder("the path of a file"), "none").describe(
     "File to write for keepalived's `track_file`. It contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",

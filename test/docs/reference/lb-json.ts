@@ -31,7 +31,7 @@ export function renderLbJson(): Sections {
     ]),
     balancer: renderKeys(balancerKeys, [
       "`kind`",
-      prose('"haproxy", "nginx" or "command"'),
+      formatExpectedValue('"haproxy", "nginx" or "command"'),
       "`command` if `reload` is set, otherwise detected from the content or name of `config`",
       "Type of the proxy.",
     ]),
@@ -51,15 +51,23 @@ export function renderLbJson(): Sections {
 function renderKeys<T>(schema: ConfigSchema<T>, ...extraRows: readonly string[][]): string {
   const rows = Object.entries<ConfigKey<unknown>>(schema).map(([field, key]) => [
     code(getJsonKeyName(field, key)),
-    prose(
-      key.decoder.expects === "true or false"
-        ? "`true` or `false`"
-        : capitalise(key.decoder.expects),
-    ),
+    formatExpectedValue(key.decoder.expects),
     formatDefault(key),
     prose(key.description),
   ]);
   return table(["Key", "Value", "Default", "Description"], [...extraRows, ...rows]);
+}
+
+/** Formats a decoder's description of valid values, which is worded for error messages. */
+function formatExpectedValue(expects: string): string {
+  const text = expects
+    .replaceAll(/\b(?:true|false)\b/g, "`$&`")
+    .replace(/^a command as a list.*/, "a list of strings")
+    .replace("items, each an object", "objects")
+    .replace("items, each a tag name", "tag names")
+    .replace("an interface of", "an interface name of")
+    .replace('".", "_" or "-"', "dots, underscores or dashes");
+  return prose(capitalise(text), { keepQuotes: true });
 }
 
 /** Formats a key's default as it would be written in the file. */

@@ -42,15 +42,18 @@ export function codeBlock(language: string, text: string): string {
 const literalPattern =
   /(`[^`]*`|"[^"]*"(?!:)|\{"[^}]*\}|\["[^\]]*\]|(?<=^|[\s(])(?:-[a-z][a-z0-9-]*(?:=\w+| \w+=\w+)?|\$?[a-zA-Z]+_\w+(?![\w=/-]|\.\w)))/;
 
-/** Converts help text to Markdown: formats literals as code and escapes markup in the rest. */
-export function prose(text: string): string {
+/**
+ * Converts help text to Markdown: formats literals as code and escapes markup in the rest. Set
+ * `keepQuotes` if quoted text stands for a JSON string.
+ */
+export function prose(text: string, { keepQuotes = false } = {}): string {
   return text
     .split(literalPattern)
     .map((part, index) => {
       if (index % 2 === 0) return part.replaceAll(/[<*]|(?<!\w)_/g, "\\$&");
       if (part.startsWith("`")) return part;
-      // Help text quotes command lines, because a terminal has no code font.
-      return code(/^"(?:gossipd |.* -[a-z])/.test(part) ? part.slice(1, -1) : part);
+      // Help text quotes commands and literal values, because a terminal has no code font.
+      return code(!keepQuotes && /^".+"$/.test(part) ? part.slice(1, -1) : part);
     })
     .join("");
 }
