@@ -58,8 +58,8 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   info: { "Print the agent's statistics as JSON": "info -format json" },
   monitor: { "Stream the agent's log, including debug messages": "monitor -log-level debug" },
   resolve: {
-    "Show the addresses of members tagged role=web": "resolve web",
-    "Show the SRV records of members tagged role=web": "resolve _web._tcp",
+    "Show the addresses of the members with the role web": "resolve web",
+    "Show the SRV records of the members with the role web": "resolve _web._tcp",
   },
   rtt: { "Estimate the round-trip time between web1 and db1": "rtt web1 db1" },
   reachability: { "Ping all members and print each ack": "reachability -verbose" },

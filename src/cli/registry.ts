@@ -19,15 +19,15 @@ const commandGroups = {
     wait: "Wait for members to join or load balancers to sync",
     info: "Show the agent's statistics",
     monitor: "Stream the agent's log and events",
-    resolve: "Show the DNS records for a name and why any members are omitted",
+    resolve: "Show the DNS records for a name and why members are excluded",
     rtt: "Estimate the round-trip time between two members",
     reachability: "Test network connectivity to all members",
   },
   "Load balancer commands": {
     lb: "Inspect, sync and control load balancers",
-    drain: "Stop routing to a member and wait for its requests to finish",
+    drain: "Drain a member and wait for in-flight requests to finish",
     maint: "Take a member out of rotation for maintenance",
-    ready: "Put a member back into rotation",
+    ready: "Put a member back into rotation after draining or maintenance",
   },
   "Other commands": {
     doctor: "Diagnose problems and suggest fixes",

@@ -43,7 +43,7 @@ export const maintCommand = createStateCommand(
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". This deletes the state tag, except under "gossipd run", where the readiness checks take control of the tag again. The exit code is 1 if any load balancer does not confirm before the timeout.',
+  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". It deletes the member\'s state tag. Under "gossipd run", the tag follows the application\'s readiness checks again instead. The exit code is 1 if any load balancer does not confirm before the timeout.',
 );
 
 /**

@@ -17,12 +17,20 @@ export const handlerTestCommand: CliCommand = {
   name: "handlers test",
   usage: "[options] SCRIPT",
   description:
-    "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a shell command in the same form as for -event-handler, but without an event filter. This is not a dry run: the script is executed in the current directory. The report shows its exit status, its output, and the files that changed during the run in the current directory and in each -watch-dir. " +
-    "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB modify the real files. Changes to real files are never reverted, because another program may have made them. The report lists these changes, and the previous content of each watched file is saved. " +
-    "The exit code is 0 if the script succeeded without warnings, and 1 otherwise.",
+    "Runs a script as the agent would, with the same environment and standard input. No agent " +
+    "is needed. SCRIPT is a shell command, as in -event-handler but without a filter. This " +
+    "is not a dry run: the script is executed in the current directory. The report shows its " +
+    "exit status, its output, and the files that changed during the run in the current " +
+    "directory and in each -watch-dir. For member and state events, the script then runs " +
+    "again with hostile tags (spaces, glob patterns and commands) in a private copy of the " +
+    "current directory, which is deleted afterwards. The copy is not a sandbox: writes to " +
+    "absolute paths, to parent directories and to files over 1 MiB reach the real files. " +
+    "Changes to real files are never reverted, because another program may have made them. " +
+    "They are reported, and the previous content of each watched file is saved. The exit code " +
+    "is 0 if the script succeeded without warnings, and 1 otherwise.",
   options: defineFlags({
     "-members FILE":
-      'JSON file with the event\'s members, in the format of "members -format json". Defaults to two sample web servers.',
+      'JSON file with the event\'s members, in the format of "gossipd members -format json". Defaults to two sample web servers.',
     "-event KIND": {
       value: [...memberEventKinds, "state", "state+json", "user:NAME", "query:NAME"],
       help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",

@@ -32,7 +32,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "accept",
     summary: "Confirm a mass failure and remove the held servers",
     description:
-      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep their servers in the pool. This command removes those servers.",
+      "Confirms that a mass failure is real. Balancers then remove the servers that they kept because too many members failed at the same time.",
     options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },

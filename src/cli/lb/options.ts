@@ -6,7 +6,7 @@ import { getErrorHint } from "../rpc-options.js";
 
 export const lbConfigFlags = defineFlags({
   "-lb FILE":
-    "Load balancer config file, or an agent config file with a load_balancer section (default: $GOSSIPD_LB). If neither is set, the status, diff and render subcommands use the running agent's configuration.",
+    'Load balancer config file, or an agent config file with a load_balancer section (default: $GOSSIPD_LB). Without a file, "gossipd lb status", "gossipd lb diff" and "gossipd lb render" use the running agent\'s configuration.',
 });
 
 export const balancerSelectionFlags = defineFlags({

@@ -36,7 +36,7 @@ export const lbWatchCommand: CliCommand = {
     ...lbConfigFlags,
     ...defineClientFlags({
       "-poll DURATION":
-        "How often to poll the member list (default 1s). Polling detects changes sooner than events, which agents can delay by up to 3s.",
+        "Interval between polls of the member list (default 1s). Polling detects changes sooner than events, which the agent can delay by up to 3s.",
       "-log-level LEVEL": {
         value: lbLogLevels,
         help: "Minimum level to log to stdout: trace, debug, info, warn or err (default info).",
