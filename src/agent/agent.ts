@@ -31,8 +31,8 @@ import { DrainCoordinator } from "./services/drain.js";
 const joinGrace: Millis = seconds(1);
 
 /**
- * Manages the lifecycle of one cluster member. Callers invoke {@link start}, {@link listen}, {@link
- * startAndJoin}, optionally {@link leave}, and {@link stop}, in that order.
+ * Manages the lifecycle of the local cluster member. The methods must be called in this order:
+ * {@link start}, {@link listen}, {@link startAndJoin}, optionally {@link leave}, and {@link stop}.
  */
 export class Agent {
   readonly context: AgentContext;
@@ -73,8 +73,8 @@ export class Agent {
       { stop: () => closeGossipSockets(sockets) },
     ];
     try {
-      // Bind the sockets first. That fails if another agent with the same settings is already using
-      // the snapshot file.
+      // Recover the snapshot only after the sockets are bound. If another agent with the same
+      // settings is running, the bind fails before we touch the snapshot file that it is using.
       const snapshot = recoverSnapshot(plan.config.settings, logs.forComponent("serf"), metrics);
       cleanups.push({ stop: () => snapshot?.file?.close() });
       const agent = new Agent(host, { sockets, metrics, snapshot });
@@ -153,7 +153,10 @@ export class Agent {
     for (const component of this.#components) component.onMembersChanged?.();
   }
 
-  /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
+  /**
+   * Applies a reloaded configuration. Returns an error message if the new log level is invalid, in
+   * which case the other settings are still applied.
+   */
   reload(config: AgentConfig, warn: WarningCallback): string | undefined {
     const { lbComponent, liveSettings, dns, log } = this.context;
     const settingsDiffer = liveSettings.differsFrom(config.settings);
@@ -212,8 +215,9 @@ export class Agent {
    * Idempotent.
    */
   stop(): Promise<void> {
-    // Set the flag before calling `#shutdown`, because an application in restart backoff reports
-    // its exit synchronously during that call.
+    // Set the flag before calling `#shutdown`. If the supervised application is waiting to be
+    // restarted, it reports its exit synchronously during that call, which must not trigger a
+    // leave.
     this.#isStopping = true;
     this.#stopped ??= this.#shutdown();
     return this.#stopped;

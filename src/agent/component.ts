@@ -14,7 +14,7 @@ export interface Component {
    * failure.
    */
   listen?(): void | Promise<void>;
-  /** Called when the member list changes or becomes complete. */
+  /** Called when the member list changes, and when the initial join completes. */
   onMembersChanged?(): void;
   /**
    * Called once when the agent starts to leave or shut down. The member list is unreliable from
@@ -30,7 +30,10 @@ interface SupervisedAppHost {
   readonly log: StructuredLogger;
   /** The environment that the application inherits from the agent. */
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** Sets the state tag that balancers see, unless the operator or a drain overrides it. */
+  /**
+   * Sets the default value of the member's `state` tag, which balancers read. A state set by the
+   * operator or by a drain takes precedence.
+   */
   setState(state: "starting" | "ready"): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
   onExit(): void;

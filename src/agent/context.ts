@@ -84,7 +84,7 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   readonly joinState: JoinState;
   /** Resolves the addresses and joins the cluster through them. */
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
-  /** Records that a seed has responded, which completes the initial join. */
+  /** Records that a seed has responded, which marks the initial join as complete. */
   readonly recordContact: () => void;
   /** Returns the member list, or undefined until the initial join has completed. */
   readonly members: () => readonly Member[] | undefined;
@@ -123,7 +123,7 @@ interface ConnectedStage
 
 /**
  * Creates and wires up the local node without starting it. `onMembersChanged` is called when the
- * member list changes or becomes complete. Throws `OperatorError`.
+ * member list changes and when the initial join completes. Throws `OperatorError`.
  */
 export function createAgentContext(
   host: AgentHost,

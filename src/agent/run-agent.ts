@@ -54,8 +54,8 @@ const keyringConflictHint =
   "To use the keyring file, unset GOSSIPD_ENCRYPT_KEY and remove the -encrypt flag and the encrypt_key setting.";
 
 /**
- * A second SIGINT within this window is treated as a duplicate. No user presses Ctrl-C twice this
- * quickly.
+ * A second SIGINT within this window is treated as a forwarded duplicate of the first, because it
+ * is too soon to be a second Ctrl-C.
  */
 const duplicateSigintWindow: Millis = 50;
 
@@ -65,7 +65,10 @@ const duplicateSigintWindow: Millis = 50;
  */
 const signalExitWindow: Millis = seconds(10);
 
-/** Signals that stop some applications but have a different meaning for others. */
+/**
+ * Forwarded signals that some applications treat as a request to stop. If the application exits
+ * soon after one of them, the agent warns that the drain was skipped.
+ */
 const possibleStopSignals: readonly NodeJS.Signals[] = ["SIGQUIT", "SIGUSR1", "SIGUSR2"];
 
 /** Signals that the agent forwards to the application. SIGHUP also reloads the agent. */

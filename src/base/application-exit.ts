@@ -7,8 +7,8 @@ export function formatExitStatus(status: number): string {
 }
 
 /**
- * Classifies the description of an application's exit by its signal name, or by the status 128 + N
- * that a shell reports for signal N.
+ * Classifies an exit description as `killed` (SIGKILL), `crashed` (such as SIGSEGV or SIGABRT) or
+ * `other`. It recognizes signal names and the status 128 + N that a shell reports for signal N.
  */
 export function classifyExit(exitDescription: string): "killed" | "crashed" | "other" {
   if (/SIGKILL|status 137/.test(exitDescription)) return "killed";

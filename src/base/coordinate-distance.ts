@@ -13,7 +13,8 @@ export interface VivaldiPosition {
  * the same dimensionality.
  */
 export function computeRawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
-  // This runs four times per ack, so avoid allocating intermediate arrays.
+  // This function is called several times for every probe ack, so avoid allocating intermediate
+  // arrays.
   const length = a.vec.length;
   let sum = 0;
   for (let index = 0; index < length; index += 1) {

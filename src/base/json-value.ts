@@ -69,8 +69,8 @@ export function formatLineAndColumn(text: string, index: number): string {
 }
 
 /**
- * Recognises other configuration formats by their first line that is not blank, a comment or a
- * section header.
+ * Detects whether `text` is in a configuration format other than JSON, and returns the format's
+ * name. It examines the first line that is not blank, a comment or a section header.
  */
 function detectOtherFormat(text: string): string | undefined {
   const firstLine = text.split("\n").find((line) => !/^(#|\[[a-z][\w.-]*]$|$)/i.test(line.trim()));

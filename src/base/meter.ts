@@ -1,6 +1,6 @@
 /**
- * A sink for metrics that are emitted as they occur. Simple counts are kept in plain counters
- * instead, which the driver polls (see swim/counters.ts).
+ * Records metrics at the time they occur. Frequent protocol events are instead counted in plain
+ * counters, which the agent polls (see swim/counters.ts).
  *
  * Metric names match Serf's without the prefix, for example `memberlist.udp.sent`.
  */

@@ -13,8 +13,8 @@ export interface TextStream {
 export type DropNoticeFormatter = (count: number, error: Error | undefined) => string;
 
 /**
- * Maximum amount of data buffered for a stalled reader. This is a few thousand lines, each of which
- * has some memory overhead beyond its text.
+ * Maximum amount of data buffered for a stalled reader, which is enough for a few thousand lines.
+ * Actual memory use is higher, because each buffered write has its own overhead.
  */
 const maxBufferedBytes = 262_144;
 

@@ -83,8 +83,8 @@ export function shellQuote(text: string): string {
 }
 
 /**
- * Quotes `text` only if it contains special characters. A leading dash is kept, so the command may
- * still parse it as a flag.
+ * Quotes `text` for a POSIX shell only if it contains special characters. This does not prevent a
+ * command from parsing text with a leading dash as a flag.
  */
 export function shellQuoteIfNeeded(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : shellQuote(text);

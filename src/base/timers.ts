@@ -7,8 +7,8 @@ import type { Instant, Millis } from "./units.js";
 export type TimerCallback = (now: Instant) => void;
 
 /**
- * Schedules callbacks. Timers cannot be cancelled, so a callback must check its captured state and
- * do nothing if it is stale.
+ * Schedules callbacks. Timers cannot be cancelled, so a callback must check whether the state that
+ * it was scheduled for is still current, and do nothing otherwise.
  */
 export interface Timers {
   at(when: Instant, run: TimerCallback): void;

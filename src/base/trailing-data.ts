@@ -6,7 +6,10 @@ export type WarningCallback = (warning: string) => void;
 export interface JsonFile {
   readonly path: string;
   readonly text: string;
-  /** The lower-case keys that a warning may name. */
+  /**
+   * The lower-case keys that may be quoted in a warning about trailing data. Any other text could
+   * be a secret.
+   */
   readonly knownKeys?: ReadonlySet<string>;
 }
 

@@ -34,8 +34,8 @@ export class HelpRequestedError extends Error {
 export class UsageError extends Error {
   override readonly name = "UsageError";
   /**
-   * Any text, by default the message. The usage that is printed with the error documents each flag
-   * that this text mentions.
+   * Text that selects the flags to document in the usage printed with the error: every flag that it
+   * mentions is included. Defaults to the error message.
    */
   readonly flags: string;
 
@@ -69,14 +69,15 @@ export function parseArguments(
   if (tail === undefined && subcommands === undefined) return parseFlags(options, argv, true);
   const leading = parseFlags(options, argv, false);
   const { length, 1: payload = "" } = leading.positionals;
-  // Never treat `-rpc-addr` or `-rpc-auth` as a payload, which would broadcast the token to the
-  // cluster.
+  // Never treat `-rpc-addr=` or `-rpc-auth=` as the payload. Otherwise the RPC token could be
+  // broadcast to the cluster.
   const hasTrailingFlags = length > nameAndPayloadCount || /^--?rpc-(addr|auth)=/.test(payload);
   return tail === "payload" && hasTrailingFlags ? parseFlags(options, argv, true) : leading;
 }
 
 /**
- * Flag parsing stops at `--` and, unless `interspersed` is set, at the first positional argument.
+ * Splits the arguments into flags and positional arguments. Flag parsing stops at `--` and, unless
+ * `interspersed` is set, at the first positional argument.
  */
 function parseFlags(
   options: readonly FlagSpec[],
@@ -105,7 +106,8 @@ function parseFlags(
 }
 
 /**
- * Returns the validated value of a flag, which is `attached` with `=` or else consumed from `rest`.
+ * Returns the validated value of a flag. It is `attached` if the flag was written as `-flag=value`.
+ * Otherwise a flag that needs a value consumes the next argument from `rest`.
  */
 function takeValue({ flag, kind }: FlagSpec, attached: string | undefined, rest: string[]) {
   if (kind === "switch") return String(parseBooleanFlag(flag, attached ?? "true"));
@@ -117,8 +119,8 @@ function takeValue({ flag, kind }: FlagSpec, attached: string | undefined, rest:
 }
 
 /**
- * Whether a help flag appears anywhere before `--`. As in Serf, this includes the position of
- * another flag's value.
+ * Whether a help flag appears anywhere before `--`. As in Serf, it counts even where it would
+ * otherwise be the value of another flag.
  */
 export function hasHelpFlag(argv: readonly string[]): boolean {
   const end = argv.indexOf("--");

@@ -143,14 +143,15 @@ export interface CliCommand {
   readonly name: string;
   /** The part of the usage line after the name, such as `[options] ADDR...`. */
   readonly usage: string;
-  /** Description for the help page, which wraps it. */
+  /** The command's description, which is word-wrapped on the help page. */
   readonly description: string;
   readonly options: readonly FlagSpec[];
   /** Shell completion hint for the positional arguments. */
   readonly positionals?: ValueHint;
   /**
-   * Marks trailing arguments that are not parsed as flags: `payload` is the single argument after
-   * the name, and `application` is everything from the first positional argument on.
+   * Declares trailing arguments that are not parsed as flags. `payload` is the single argument
+   * after the event or query name, and `application` is everything from the first positional
+   * argument on.
    */
   readonly tail?: "payload" | "application";
   /**

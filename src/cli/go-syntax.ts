@@ -32,7 +32,10 @@ function formatGoLiteral(value: unknown): string {
   return `map[interface {}]interface {}{${pairs.join(", ")}}`;
 }
 
-/** Serf decodes integers above 127 as unsigned, which Go prints in hex here. */
+/**
+ * Formats an integer as `serf monitor` prints it. Serf decodes values above 127 as unsigned, and Go
+ * syntax shows unsigned integers in hex.
+ */
 function formatGoInteger(value: number | bigint): string {
   return value <= 127 ? String(value) : `0x${value.toString(16)}`;
 }

@@ -120,9 +120,9 @@ interface Invocation {
 }
 
 /**
- * Finds the command, which is the first argument that is neither a flag nor a flag's value. If the
- * leading flags are not valid for any candidate, returns the first candidate so that it can report
- * the error.
+ * Finds the command, which is the first argument that is neither a flag nor a flag's value. Which
+ * flags take a value depends on the command, so each argument that could be the command is tried in
+ * turn. If none accepts the preceding flags, returns the first so that it can report the error.
  */
 async function findCommand(argv: readonly string[]): Promise<Invocation | undefined> {
   const end = argv[0]?.startsWith("-") === true ? argv.length : 1;

@@ -28,7 +28,7 @@ export function createResultPrinter(args: ParsedArgs, terminal: Terminal) {
     terminal.out(isJson ? `${formatGoJson(value)}\n` : text());
 }
 
-/** Throws `OperatorError` if `name` is not one of `formats`. */
+/** Returns `name` typed as one of `formats`. Throws `OperatorError` if it is not one of them. */
 export function validateOutputFormat<Format extends string>(
   formats: readonly Format[],
   name: string,

@@ -27,12 +27,12 @@ const knownInits: readonly string[] = [
 const shell = "/bin/sh";
 
 /**
- * A minimal init for images that have only a shell.
+ * A minimal init, written in shell, for images that have no init program.
  *
- * A background job reads from /dev/null unless stdin is passed through another descriptor. `wait` reaps
- * orphans and returns on every signal, hence the loop. A signal that arrives before the child exists is
- * delivered once it does. The variables have a prefix because assigning to one would overwrite an
- * environment variable of the same name.
+ * Stdin is passed through another descriptor, because a background job would otherwise read from
+ * /dev/null. `wait` reaps orphans but returns on every signal, so it runs in a loop. A signal that
+ * arrives before the child has started is forwarded afterwards. The shell variables have a prefix
+ * so that they do not overwrite environment variables that the child inherits.
  */
 const shellInit = `forward() {
   [ -n "$_gossipd_child" ] && kill -s "$1" "$_gossipd_child" 2>/dev/null || _gossipd_pending=$1
@@ -72,8 +72,9 @@ export function delegatePidOneToInit(): void {
 }
 
 /**
- * Replaces the process with the first of `inits` that works, or with a shell. Returns if that is not
- * possible, or if the restarted program would lose some of its input.
+ * Replaces the process with the first of `inits` that works, or else with a shell, which then runs
+ * the program again as its child. Returns without doing so if exec is not possible, or if
+ * arguments, environment variables or inherited file descriptors would be lost.
  */
 export function restartUnderInit(current: RestartableProcess, inits: readonly string[]): void {
   if (current.execve === undefined) return;

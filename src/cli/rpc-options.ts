@@ -25,8 +25,8 @@ export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): rea
 }
 
 /**
- * The agent's address refused the connection. The message matches Serf's, and {@link hint} is
- * printed separately to stderr.
+ * Thrown when the agent's RPC address refuses the connection. The message matches Serf's, and
+ * {@link hint} is printed separately to stderr.
  */
 class NoAgentError extends OperatorError {
   readonly hint: string;

@@ -29,8 +29,8 @@ export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<voi
 }
 
 /**
- * Queries gossipd members through a gossipd or Serf agent. Resolves with the responses, keyed by
- * node name.
+ * Sends a gossipd-specific query through the local agent, which may be gossipd or Serf. Resolves
+ * with the responses, keyed by node name.
  */
 export function queryGossipdMembers(
   agent: RpcClient,

@@ -34,14 +34,14 @@ const startModes = ["cold", "settled"] as const;
 const [minNodes, maxNodes] = [2, 1_000_000];
 
 /**
- * Largest cluster that starts cold by default. The traffic of a simultaneous join grows
- * quadratically.
+ * Largest cluster in which, by default, the simulation starts with all members joining at once (a
+ * cold start). The traffic of such a join grows quadratically with the cluster size.
  */
 const maxColdStartNodes = 200;
 
 /**
- * Largest cluster that uses compression by default, as real agents do. Compression dominates the
- * simulation's run time.
+ * Largest simulated cluster in which packets are compressed by default, as they are by real agents.
+ * In larger clusters, compression would dominate the simulation's run time.
  */
 const maxCompressingNodes = 100;
 
@@ -159,7 +159,8 @@ function parseLossRate(args: ParsedArgs): number {
 function parseFaultCounts(args: ParsedArgs, nodes: number) {
   const counts = {
     nodes,
-    // Very small clusters have no member to spare, so the defaults drop to zero.
+    // A cluster of fewer than three members is too small to lose one, so by default no member is
+    // killed.
     killed: parseMemberCount(args, "kill", nodes, nodes < 3 ? 0 : 1),
     hostsLost: parseMemberCount(args, "kill-hosts", nodes, 0),
     leaving: parseMemberCount(args, "leave", nodes, nodes < 5 ? 0 : 1),

@@ -80,7 +80,8 @@ function writeToFile(fd: number, text: string | Bytes): Error | undefined {
 }
 
 function formatDroppedLinesWarning(lines: number, error: Error | undefined): string {
-  // A full disk may have left a partial line, so start a new one.
+  // A write that failed on a full disk may have left a partial line, so start the notice on a new
+  // line.
   const [prefix, reason] =
     error === undefined ? ["", "the reader was too slow"] : ["\n", formatSystemError(error)];
   return `${prefix}==> Warning: log lines lost: ${lines} (${reason})\n`;

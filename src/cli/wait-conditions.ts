@@ -48,7 +48,8 @@ export function createMemberCountCondition(
 }
 
 /**
- * How long the member list must stay unchanged if the agent cannot report whether it has settled.
+ * How long the member list must stay unchanged to count as settled. Used only for Serf agents,
+ * which do not report this themselves.
  */
 const quietPeriod: Millis = seconds(2);
 
@@ -94,7 +95,10 @@ function toSettledState({
 /** Maximum number of names to list in a status line. */
 const maxListedNames = 5;
 
-/** Checks that every member that supports digests has the same view of membership as the agent. */
+/**
+ * Checks that all members that respond to the view digest query have the same member list as the
+ * local agent. The condition is unmet if no member responds.
+ */
 export async function checkViewsAgree(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
   const alive = getAliveMemberNames(members);

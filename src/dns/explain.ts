@@ -4,7 +4,8 @@ import { type DnsMemberView, DnsNameIndex, type DnsNamingConfig } from "./name-i
 import type { DnsTarget } from "./targets.js";
 
 /**
- * Returns the DNS result for `name` with the reason for each member. The domain suffix is optional.
+ * Resolves `name` as the DNS server would, and explains why each candidate member is included or
+ * excluded. The cluster domain may be omitted from `name`.
  */
 export function explainResolution(
   naming: DnsNamingConfig,

@@ -18,8 +18,8 @@ export interface DnsNamingConfig {
   /** The cluster domain, in lower case and without a trailing dot. */
   readonly domain: string;
   /**
-   * Configured services by lower-case, single-label name, for selections that role and tag names
-   * cannot express.
+   * The configured services, keyed by lower-case single-label name. A service selects members by
+   * tags in ways that the built-in role and tag names cannot.
    */
   readonly services: ReadonlyMap<string, TagSelector>;
 }
@@ -79,8 +79,8 @@ export class DnsNameIndex {
   readonly #byName = new Map<string, LbMember>();
   readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
   /**
-   * Cached matches, at most one per existing name. Keys that are not derived from a role start with
-   * a dot.
+   * Cached lookup results, at most one per existing name. Keys for names other than roles start
+   * with a dot, so that they cannot collide with role names.
    */
   readonly #matches = new Map<string, DnsTargetMatch>();
   #byTag: ReadonlyMap<string, readonly LbMember[]> | undefined;

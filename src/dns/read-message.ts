@@ -90,7 +90,8 @@ class DnsReader {
       this.#bytes.readUInt16BE(offset),
     );
     const questions: DnsQuestion[] = [];
-    // An inflated count is harmless: parsing fails at the end of the packet.
+    // The count needs no upper bound, because parsing fails as soon as it reaches the end of the
+    // packet.
     for (let remaining = count; remaining > 0; remaining -= 1) questions.push(this.#readQuestion());
     const questionSection = { count, bytes: this.#bytes.subarray(dnsHeaderBytes, this.#offset) };
     const records: DnsRecord[] = [];

@@ -74,8 +74,8 @@ interface DnsReply
 }
 
 /**
- * UDP size limits: without EDNS0 (RFC 1035), the size that avoids fragmentation (DNS Flag Day
- * 2020), and on loopback.
+ * UDP response size limits for a client without EDNS0 (RFC 1035), for a remote client with EDNS0
+ * (DNS Flag Day 2020, avoids fragmentation), and for a local client with EDNS0.
  */
 const [classicUdpBytes, safeUdpBytes, loopbackUdpBytes] = [512, 1_232, 8_192] as const;
 
@@ -231,7 +231,7 @@ function toTargetRecord(
 ): DnsRecord {
   const { ip, port = 0, target, weight } = dnsTarget;
   if (type !== "SRV") return { name, ttl, type, data: ip };
-  // HAProxy divides SRV weights by 256 and has a minimum weight of 1.
+  // Scale the weight by 256, because HAProxy divides SRV weights by 256 to get the server weight.
   const data = { priority: 1, weight: Math.min(65_535, weight * 256), port, target };
   return { name, ttl, type, data };
 }

@@ -16,7 +16,7 @@ export interface OutgoingDnsMessage {
   readonly name: string;
   /**
    * The answer records, which are always written in full. The caller must check with {@link
-   * getRecordSize} that they fit.
+   * getDnsRecordBytes} that they fit.
    */
   readonly answers: readonly DnsRecord[];
   readonly authorities?: readonly DnsRecord[];

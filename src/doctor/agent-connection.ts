@@ -13,7 +13,10 @@ import { PeerClient } from "./peer-client.js";
 /** An open RPC connection to a running agent, together with the state that the agent reported. */
 export interface AgentConnection extends ClusterCheckContext {
   readonly stats: RpcStats;
-  /** Undefined for a Serf agent, which does not support the `setup` command. */
+  /**
+   * The agent's response to the `setup` topic. Undefined for a Serf agent, which does not support
+   * it.
+   */
   readonly setup: AgentSetup | undefined;
   readonly handlerStates: readonly HandlerState[] | undefined;
   readonly application: ApplicationState | undefined;
@@ -102,8 +105,8 @@ function reportUnreachable(
   findings: FindingCollector,
 ): readonly Finding[] {
   const { agentConfig, proxyConfigs, services, addressError } = options;
-  // An unreachable agent is only a warning if the user is checking a configuration, or only
-  // `-service` commands, because neither needs one.
+  // An unreachable agent is only a warning if the user is checking a configuration or only
+  // `-service` commands, because those checks do not need a running agent.
   const isAgentOptional =
     agentConfig.isConfigured || (services.length > 0 && proxyConfigs.length === 0);
   if (addressError !== undefined) {

@@ -227,8 +227,8 @@ function extractCodeLines(text: string): readonly { code: string; line: number }
 }
 
 /**
- * Programs that handlers often call and hosts often lack. Other missing programs show up as exit
- * status 127 at run time.
+ * Programs that handlers often call but that are often not installed. Scripts are checked only for
+ * these; any other missing program shows up as exit status 127 at run time.
  */
 const commonTools =
   "bash|curl|gossipd|handlebars|haproxy|jq|nc|nginx|node|python3|serf|service|socat|sudo|systemctl|wget";

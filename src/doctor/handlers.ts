@@ -84,7 +84,10 @@ function findScriptArgument([, ...rest]: readonly string[]): string | undefined 
   return undefined;
 }
 
-/** Duration above which a handler run counts as slow, because it delays subsequent events. */
+/**
+ * Duration in milliseconds above which a handler run is reported as slow. A slow run delays the
+ * events queued behind it.
+ */
 const slowRunThreshold = 5_000;
 
 /**

@@ -47,7 +47,7 @@ export async function inspectHaproxy(
   };
 }
 
-/** Returns the servers of each backend, omitting backends that legitimately have none. */
+/** Returns the servers of each backend, omitting backends that are expected to have no servers. */
 function listServerGroups(parsed: ParsedHaproxyConfig): readonly ServerGroup[] {
   const allServers = listDeclaredServers(parsed);
   return parsed.backends

@@ -79,8 +79,8 @@ async function checkLbConfig(
   if (config instanceof Error) {
     const findings = new FindingCollector("config", "load balancer configuration");
     if (agentStatuses.length === 0) return findings.fail(config.message);
-    // The agent has loaded the file, so the error may only mean that the agent runs on another
-    // machine.
+    // The agent has loaded this file, so skip the check instead of failing it. The file may be
+    // unreadable here only because the agent runs on another machine.
     findings.skip(`loaded by the agent, but not readable by gossipd doctor: ${config.message}`);
     return findings.addAll(agentStatuses.flatMap(checkReportedBalancerStatus));
   }

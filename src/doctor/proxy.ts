@@ -19,8 +19,8 @@ const proxyKinds = {
     status: 503,
     validateFlags: "-c -f",
     /**
-     * Extracts the line number from a validation error. `fixVerb` introduces that line in the
-     * remedy.
+     * Extracts the line number from a config validation error. `fixVerb` is the verb with which the
+     * remedy tells the operator to fix that line.
      */
     linePattern: /:(\d+)\]/,
     fixVerb: "change",

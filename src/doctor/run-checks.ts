@@ -138,8 +138,8 @@ function resolveHandlers(
 
 function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> {
   const { agent, self, setup } = connection;
-  // An agent whose host has changed address is unreachable for that reason, so reachability
-  // findings, which would blame the network, are dropped.
+  // If the host's address has changed, that already explains why the agent is unreachable, so drop
+  // the reachability findings, which would wrongly blame the network.
   const isRelevant = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
   yield ["cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
   if (setup === undefined) return;

@@ -8,7 +8,7 @@ export interface SeedCheckDeps {
   /** Resolves a seed to its addresses, or to an error message. */
   resolveSeed(seed: string): Promise<readonly Address[] | string>;
   /**
-   * Pings an address as a member with the configured keys would, or without encryption if
+   * Pings an address over TCP and UDP. The pings are encrypted with the configured keys unless
    * `plaintext` is set.
    */
   probe(address: Address, plaintext: boolean): Promise<Reachability>;

@@ -117,7 +117,7 @@ async function validateKeepalivedConfig(
   const { failure, output } = await runProgram(argv, { timeout: validationTimeout });
   if (failure === undefined) return;
   const [line, ...more] = output.split("\n").filter((text) => text.trim() !== "");
-  // This error is reported as a warning, because keepalived runs the scripts regardless.
+  // keepalived runs its scripts despite this security error, so report it only as a warning.
   if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
     findings.warn(
       "script security is disabled, so keepalived does not check who can modify its scripts",

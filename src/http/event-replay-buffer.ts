@@ -42,8 +42,8 @@ export class EventReplayBuffer {
   readonly #epoch = randomBytes(6).toString("hex");
   readonly #maxChars: number;
   /**
-   * Holds at most `#maxChars` characters, or a single event. Strings with non-ASCII characters may
-   * use two bytes per character.
+   * The buffered events. Their total length is at most `#maxChars` characters, unless a single
+   * event exceeds it. Memory use can be two bytes per character for non-ASCII text.
    */
   readonly #events: BufferedEvent[] = [];
   #size = 0;
@@ -98,7 +98,10 @@ export class EventReplayBuffer {
     return this.#nextSeq;
   }
 
-  /** Returns the event ID from which a client resumes at event `seq`. */
+  /**
+   * Returns the SSE ID of the event before `seq`. A client that reconnects with this ID resumes at
+   * `seq`.
+   */
   idBefore(seq: number): string {
     return `${this.#epoch}-${seq - 1}`;
   }

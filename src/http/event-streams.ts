@@ -4,7 +4,8 @@ import type { HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";
 
 /**
- * Approximate size of one write. A slow client holds at most about this much memory, or one event.
+ * Approximate number of characters per socket write. This bounds the data buffered for a slow
+ * client, unless a single event is larger.
  */
 const maxWriteChars = 16_384;
 
@@ -74,8 +75,8 @@ export class EventStreams {
   }
 
   /**
-   * Formats the stream position and an optional reset. A bare `id` dispatches no event, but the
-   * client sends it when it reconnects.
+   * Formats an SSE `id` line for the stream position, plus a `reset` event if given. An `id`
+   * without data dispatches no event, but the client sends it as Last-Event-ID when it reconnects.
    */
   #formatPreamble(seq: number, reset: ResumePoint["reset"]): string {
     const id = `id: ${this.#log.idBefore(seq)}\n`;
@@ -100,7 +101,10 @@ export class EventStreams {
     }
   }
 
-  /** Writes to one batch of `remaining` and schedules the next batch. */
+  /**
+   * Flushes the next batch of streams in `remaining` and schedules the rest for a later event loop
+   * iteration.
+   */
   #flushBatch(remaining = [...this.#streams]): void {
     for (const stream of remaining.splice(-streamsPerTick)) this.#write(stream);
     this.#isFlushing = remaining.length > 0;

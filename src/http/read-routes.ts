@@ -194,7 +194,8 @@ export const readRoutes: readonly HttpRoute[] = [
 ];
 
 /**
- * Sends an introspection request to the agent and returns the response with the type of that topic.
+ * Sends an introspection request to the agent and returns its response, typed according to the
+ * topic.
  */
 export function requestAgentTopic<Name extends IntrospectionTopicName>(
   c: RouteContext,
@@ -237,7 +238,7 @@ function getResumePoint(c: RouteContext, since: string | undefined): ResumePoint
   const { events } = c.env.server;
   const lastEventId = c.env.incoming.headers["last-event-id"];
   if (typeof lastEventId === "string" && lastEventId !== "") {
-    // An ID that we cannot parse came from a different server.
+    // An ID that cannot be parsed was issued by a different server, so tell the client to reset.
     return events.resumeAfter(lastEventId) ?? { seq: events.nextSeq, reset: { why: "restarted" } };
   }
   if (since === undefined) return { seq: events.nextSeq, reset: undefined };

@@ -44,8 +44,8 @@ export function rejectIfBacklogged({ server }: HttpExchange): void {
 }
 
 /**
- * Authorises a write request to `path` and logs it. Throws `HttpError` if the token is missing or
- * wrong.
+ * Authorises a write request to `path` and logs it. Unix socket connections need no token.
+ * Otherwise throws `HttpError` if the token is missing or wrong, or if none is configured.
  */
 export function requireToken({ connection, incoming, server }: HttpExchange, path: string): void {
   if (!connection.isTrusted) checkToken(incoming.headers, server.host.token);
@@ -76,11 +76,11 @@ function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string):
 }
 
 /**
- * Returns true if the Host header names this server, which defeats DNS rebinding: a rebound page
+ * Returns true if the Host header is acceptable. This prevents DNS rebinding, in which a browser
  * sends the attacker's hostname. `allowedHosts` lists additional names from the configuration.
  *
  * Non-browser clients such as Prometheus, scripts and health checks may use any name on a
- * non-loopback address, because they do not run pages.
+ * non-loopback address, because DNS rebinding only affects browsers.
  */
 export function isAllowedHost(
   { headers, socket }: HostCheckRequest,

@@ -17,7 +17,10 @@ interface HttpConnection {
   readonly isTrusted: boolean;
   /** Number of requests whose response has not been fully sent. */
   inFlight: number;
-  /** Total size of the large responses that the client has not read yet. */
+  /**
+   * Total size of the responses that the client has not read yet, excluding those of at most
+   * `smallResponseBytes`.
+   */
   unsentBytes: number;
 }
 
@@ -53,7 +56,8 @@ export interface HttpRoute<Params = Record<string, unknown>> {
   readonly operationId: string;
   readonly summary: string;
   /**
-   * The accepted query parameters. If set, all others are rejected; if omitted, they are ignored.
+   * The accepted query parameters. If this is set, unlisted parameters are rejected. If it is
+   * omitted, the query string is ignored.
    */
   readonly parameters?: QueryParameterSpecs<Params>;
   /** Descriptions of the request headers that the route reads, by name. */

@@ -36,7 +36,7 @@ export interface HttpServerOptions {
 
 /**
  * The agent's HTTP server. The request handler is loaded on the first request, because most agents
- * never receive one and Hono with its adapter uses 4 MB.
+ * never receive one and loading Hono and its Node.js adapter costs 4 MB of memory.
  */
 export class HttpServer {
   readonly #state: HttpServerState;

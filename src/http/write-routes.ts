@@ -95,7 +95,9 @@ export const rerunRequestFields = {
   ),
 };
 
-/** Routes that modify the cluster or the agent. All of them require the token. */
+/**
+ * Routes that modify the cluster or the agent. They require the token, except over a Unix socket.
+ */
 export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/event", "sendEvent", {
     summary: "Broadcast a user event",

@@ -5,8 +5,8 @@ import type { LbMember } from "./model.js";
 import { parseDrainResponses } from "./queries.js";
 
 /**
- * The state that a node waits for all balancers to report: removed from rotation, or back in
- * rotation.
+ * The drain state that a node waits for every balancer to report: `out` (removed from rotation) or
+ * `serving` (back in rotation).
  */
 export type DrainTargetState = "out" | "serving";
 
@@ -166,9 +166,9 @@ function collectAcks(
   const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
   const isServed = responses.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, latest }]) => {
-    // A handler script may respond under a balancer name that is not in the member's tag, and then
-    // all responses count. If any name matches the tag, the balancers that the tag omits are
-    // ignored, because they carry no traffic.
+    // Wait only for the balancers listed in the member's tag, because the others carry no traffic.
+    // If none of the responses uses a listed name, as can happen when a handler script responds,
+    // wait for the names that responded instead.
     const usesTaggedNames = latest.size === 0 || names.some((name) => latest.has(name));
     return (usesTaggedNames ? names : [...latest.keys()]).map((balancer) => {
       const { state, inUse = 0, since = now } = latest.get(balancer) ?? {};

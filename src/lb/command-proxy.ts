@@ -16,7 +16,10 @@ import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "./p
 import { runProgram } from "./run-program.js";
 import { computeShortHash } from "./text-hash.js";
 
-/** State store key for the config version and servers that the last successful reload loaded. */
+/**
+ * State store key under which the config version and servers of the last successful reload are
+ * saved.
+ */
 const lastLoadKey = "command";
 
 interface LastLoad {
@@ -119,8 +122,8 @@ function withFileName(argv: readonly string[], file: string): string[] {
 }
 
 /**
- * Runs a command. A non-zero exit status means that the program rejected the file. A timeout or a
- * missing exit status says nothing about the file.
+ * Runs a command and throws if it fails. A non-zero exit status is treated as a rejection of the
+ * config file. A timeout or a missing exit status is not, because the file may be valid.
  */
 async function runCommand(argv: readonly string[], timeout: Millis): Promise<undefined> {
   const { code, failure, timedOut } = await runProgram(argv, { timeout });
@@ -145,8 +148,8 @@ function toLiveServers({ pools }: DesiredState): readonly LiveServer[] {
 }
 
 /**
- * Parses the stored record, which another version may have written. An unreadable record costs one
- * extra reload.
+ * Parses the stored record of the last reload, which another gossipd version may have written. An
+ * unreadable record is harmless and only causes one extra reload.
  */
 function parseLastLoad(value: unknown): LastLoad {
   const { version, servers } = isObject(value) ? value : {};

@@ -15,8 +15,8 @@ import type { ProxyDriver } from "./proxy.js";
 import { formatErrorLine } from "./validation.js";
 
 /**
- * Backstop timeouts that apply in addition to the drivers' own timeouts, so that no task can hang
- * forever.
+ * Outer timeout for proxy operations. It applies in addition to the drivers' own timeouts, so that
+ * no task can hang forever.
  */
 const proxyTimeout: Millis = seconds(10);
 const validationSlack: Millis = seconds(5);
@@ -162,8 +162,8 @@ function createWriteHandlers(
 }
 
 /**
- * Returns the result of `promise`, or throws OperatorError after `timeout`. This is a backstop for
- * operations whose own timeouts fail.
+ * Returns the result of `promise`, or throws OperatorError after `timeout`. This protects against
+ * operations whose own timeout does not fire.
  */
 async function withTimeout<T>(
   promise: Promise<T>,

@@ -15,7 +15,7 @@ const retryDelay: Millis = 50;
  */
 type AttemptResult = { readonly fingerprint: string } | "silent" | "refused";
 
-/** Longer service fingerprints are truncated. */
+/** Maximum length of a service fingerprint. Longer ones are truncated. */
 const maxFingerprintLength = 200;
 
 /**

@@ -32,7 +32,10 @@ const staggerStep: Millis = 500;
 /** Polling interval while waiting for the state directory lock at startup. */
 const lockRetryInterval: Millis = 50;
 
-/** Number of distinct stagger delays. Additional balancers share them, which bounds the delay. */
+/**
+ * Number of distinct stagger delays. If there are more balancers than this, several share a delay,
+ * which bounds the longest one.
+ */
 const maxStaggerSlots = 4;
 
 /** Keeps the proxies of one configuration in sync with cluster membership. */
@@ -129,8 +132,8 @@ export class LoadBalancer {
   }
 
   /**
-   * Whether any pool can include the local member. If so, the balancer is useful even without other
-   * members.
+   * Whether any pool can include the local member. If so, the load balancer can have a server to
+   * configure even in a single-node cluster.
    */
   get includesSelf(): boolean {
     return this.#config.balancers.some(({ pools }) => pools.some((pool) => pool.includeSelf));

@@ -8,7 +8,8 @@ export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
   /** IP address as a string, without brackets. */
   readonly ip: string;
   /**
-   * Gossip port, or undefined if unknown. Together with {@link ip} it is unique among live members.
+   * Gossip port, or undefined if unknown. No two live members have the same {@link ip} and gossip
+   * port.
    */
   readonly gossipPort?: number;
   /** Whether the member is suspect and has not refuted yet. Always false over RPC. */
@@ -35,7 +36,8 @@ export interface ClusterView {
     readonly awareness: number;
   };
   /**
-   * Whether the agent has joined the cluster or has no seeds. The view is incomplete until then.
+   * Whether the agent has joined the cluster, or has no seeds to join. While this is false, the
+   * view is incomplete.
    */
   readonly joined: boolean;
 }
@@ -159,7 +161,10 @@ export interface LiveServer {
   readonly port: number;
   readonly weight: number;
   readonly state: "ready" | "drain" | "maint";
-  /** Result of the proxy's own health checks. True if the proxy has none. */
+  /**
+   * Whether the server passes the proxy's own health checks. Always true if the proxy does not
+   * check it.
+   */
   readonly up: boolean;
   /** Number of in-flight requests or sessions. */
   readonly inUse: number;
@@ -227,8 +232,8 @@ export function compareByPoolAndName(a: LiveServer, b: LiveServer): number {
 }
 
 /**
- * Returns the key that identifies a server within a pool. No component of the key can contain a
- * space.
+ * Returns the key that identifies a server within a pool, built from its node name, IP and port. It
+ * is unambiguous, because none of them can contain a space.
  */
 export function getServerKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" | "port">): string {
   return `${node} ${ip} ${port}`;

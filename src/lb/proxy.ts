@@ -8,12 +8,15 @@ import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./m
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
  * that triggers a rollback.
  *
- * The proxy keeps serving its previous configuration but may not survive the exit of its current
- * process, so a valid file is restored immediately.
+ * The running process keeps its previous configuration, but the proxy could not restart with the
+ * rejected file, so a valid file is restored immediately.
  */
 export class ConfigRejectedError extends OperatorError {}
 
-/** Thrown when a reload is already in progress, whoever started it. The reload is retried later. */
+/**
+ * Thrown when a reload is already in progress, whether gossipd or another program started it. The
+ * reload is retried later.
+ */
 export class ProxyBusyError extends OperatorError {}
 
 /**
@@ -44,9 +47,9 @@ export interface ProxyDriver {
   checkTransport?(pool: string): HealthCheckTransport;
 
   /**
-   * Renders the complete configuration file, as a cold start should load it. `current` is the text
-   * on disk, or undefined if the file does not exist. Throws OperatorError for missing markers, a
-   * template error or a forbidden value.
+   * Renders the complete configuration file, so that a proxy that starts from it has the desired
+   * state. `current` is the text on disk, or undefined if the file does not exist. Throws
+   * OperatorError for missing markers, a template error or a forbidden value.
    */
   render(
     current: string | undefined,

@@ -21,8 +21,8 @@ const maxResponseBytes = 1_000;
 export interface LbStatusResponse {
   readonly balancer: string;
   /**
-   * Revision of the version hash algorithm (`v` on the wire), or undefined for the first. Versions
-   * from different revisions are not comparable.
+   * Revision of the algorithm that computes `version` (`v` on the wire), or undefined for the first
+   * revision. Versions from different revisions are not comparable.
    */
   readonly form?: number | undefined;
   /** Versions of the desired and the live state, or null if unknown. */
@@ -79,8 +79,8 @@ export function handleLbQuery(
 }
 
 /**
- * Order of drain responses. If they do not all fit, the balancers that have finished draining are
- * omitted first.
+ * Sort order of drain responses by state. If they do not all fit in the payload, those at the end
+ * (`out`) are omitted first.
  */
 const drainStatePriority = ["serving", "unknown", "draining", "out"] as const;
 

@@ -14,7 +14,10 @@ export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */
   readonly timeout: Millis;
   readonly cwd?: string;
-  /** The complete environment, except for PATH. Defaults to that of this process. */
+  /**
+   * The program's complete environment. PATH is set separately (see {@link buildSearchPath}).
+   * Defaults to the environment of this process.
+   */
   readonly env?: Environment;
 }
 
@@ -81,8 +84,8 @@ async function kill(child: Subprocess): Promise<SubprocessExit> {
 }
 
 /**
- * Appends the sbin directories, where proxies are installed but which an unprivileged user's PATH
- * omits.
+ * Returns PATH with the sbin directories appended. Proxies are installed there, but an unprivileged
+ * user's PATH usually omits them.
  */
 function buildSearchPath(): string {
   return [process.env.PATH ?? defaultSearchPath, "/usr/local/sbin", "/usr/sbin"].join(":");

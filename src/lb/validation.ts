@@ -7,9 +7,9 @@ export type ValidationResult<T> =
   | { readonly error: string; readonly value?: undefined };
 
 /**
- * Node names that are safe in a config comment, a runtime API command and a path. This excludes
- * `;`, newlines and `\`, which are special there, and `/`, which separates backend and server.
- * Serf's `validate_node_names` accepts no other characters and no longer names.
+ * Matches node names that are safe in a config comment, a runtime API command and a path. It
+ * excludes `;`, newlines and `\`, which are special there, and `/`, which separates backend and
+ * server.
  */
 const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
 

@@ -35,8 +35,8 @@ export interface VirtualIpClaim {
 }
 
 /**
- * Upper bound on terms. Tags are untrusted, and a huge term would leave no higher one for other
- * members.
+ * Upper bound on election terms. Tags are untrusted, and without a bound a peer could publish a
+ * term too large to increment.
  */
 const maxTerm = 2 ** 40;
 
@@ -54,8 +54,8 @@ export function parseVipClaim(text: string | undefined): VirtualIpClaim | undefi
 }
 
 /**
- * Returns the term that follows the highest of `terms`. At `maxTerm` it saturates, and names break
- * ties.
+ * Returns the highest of `terms` plus one, capped at `maxTerm`. Claims with equal terms are ordered
+ * by member name.
  */
 export function getNextElectionTerm(terms: readonly number[]): number {
   return Math.min(maxTerm, Math.max(0, ...terms) + 1);

@@ -125,7 +125,9 @@ export async function* iterateQueryReplies(
   startQuery: (sink: (reply: rpc.RpcQueryReply) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   const query = new EventEmitter();
-  /** Buffers at most one ack and one response per member. */
+  /**
+   * Queues replies until they are consumed. It is bounded by one ack and one response per member.
+   */
   const replies: AsyncIterable<QueryReply[]> = on(query, "reply", { close: ["over"] });
   const { stop, done } = await startQuery((reply) => query.emit("reply", toQueryReply(reply)));
   let isDone = false;

@@ -22,8 +22,8 @@ import type { ClusterEvent } from "./events.js";
 import type { AgentLifecycle } from "./lifecycle.js";
 
 /**
- * Settings that apply only to a standalone agent process. The settings of `gossipd run` are
- * excluded separately.
+ * Settings that apply only to a standalone agent process and so are not library options. Those
+ * specific to `gossipd run` are not listed here.
  */
 const standaloneOnlySettings: ReadonlySet<keyof Settings> = new Set([
   ...(["configPaths", "role", "msgpackTimeFormat", "enableSyslog", "syslogFacility"] as const),

@@ -8,9 +8,7 @@ export class AgentLifecycle {
   readonly closed = this.#closed.promise;
   #stop: () => Promise<void> = async () => {};
   #reason: string | undefined;
-  /**
-   * Reject functions of the pending operations. Bounded only by the application's concurrent calls.
-   */
+  /** The `reject` callbacks of the pending operations, one per call in progress. */
   readonly #pending = new Set<(error: OperatorError) => void>();
 
   get isClosed(): boolean {
@@ -42,7 +40,9 @@ export class AgentLifecycle {
     }
   }
 
-  /** Stops the agent. Repeated calls wait for the first one, whose reason is kept. */
+  /**
+   * Stops the agent. Later calls wait for the first one to finish, and their `reason` is ignored.
+   */
   async close(reason: string): Promise<void> {
     if (this.#reason === undefined) {
       this.#reason = reason;

@@ -4,7 +4,7 @@ import type { SwimObservation } from "../swim/observation.js";
 
 /**
  * An event that an agent observed or caused, as stored in its {@link EventHistory}. Events are
- * serialised to JSON as they are, so they must never contain keys, tokens, payloads or script
+ * serialised to JSON without redaction, so they must never contain keys, tokens, payloads or script
  * output.
  */
 export type AgentEvent =
@@ -93,8 +93,8 @@ interface AgentLeaving {
 }
 
 /**
- * Maximum number of member names in one event, so that a thousand simultaneous joins do not crowd
- * out the rest of the history.
+ * Maximum number of member names in one event. It bounds the size of the history when many members
+ * change at once.
  */
 export const maxListedNodes = 16;
 

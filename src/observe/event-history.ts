@@ -16,7 +16,10 @@ export interface EventHistoryEntry {
   /** Sequence number. Starts at 1 and increases by one per event. */
   readonly seq: number;
   readonly at: WallTime;
-  /** The recorded event. The key `deed` is part of the public JSON format. */
+  /**
+   * The recorded agent event. The property is named `deed` for compatibility with the public JSON
+   * format.
+   */
   readonly deed: AgentEvent;
 }
 
@@ -50,8 +53,8 @@ export class EventHistory {
   readonly #wallClock: () => WallTime;
   readonly #capacity: number;
   /**
-   * Grows to twice `#capacity` before it is trimmed. Only the last `#capacity` entries are visible
-   * to readers.
+   * The entries, oldest first. The array grows to twice `#capacity` before it is trimmed, but
+   * readers see only the last `#capacity` entries.
    */
   #entries: EventHistoryEntry[] = [];
   #lastSeq = 0;

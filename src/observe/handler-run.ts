@@ -6,7 +6,7 @@ export const maxRunOutputBytes = 2_048;
 /**
  * Outcome of a handler run: `ok` (exit status 0), `failed` (any other exit), `timed out` (exceeded
  * `handler_timeout`), `stopped` (the agent shut down) or `interrupted` (the agent crashed during
- * the run, and its successor found the unfinished run in the journal).
+ * the run, and found it unfinished in the journal after restarting).
  */
 export type HandlerRunResult =
   | "running"
@@ -73,8 +73,8 @@ export interface HandlerState {
   /** The run in progress, if any. */
   readonly running: HandlerRun | null;
   /**
-   * Number of members and messages that are queued for this handler, or for another handler that
-   * shares its queue. At most 1 for state handlers.
+   * Number of member changes, user events and queries in this handler's queue, which may be shared
+   * with other handlers. At most 1 for state handlers.
    */
   readonly waiting: number;
   /** Set while the handler is backing off after a failure. */
@@ -121,17 +121,20 @@ export const runDurationBucketBounds: readonly Millis[] = [
   10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000,
 ];
 
-/** The membership as a member event handler knows it, assuming that its runs succeeded. */
+/**
+ * The membership as a handler would know it from the member events that it received, compared with
+ * the actual membership.
+ */
 export interface HandlerMemberView {
   /** Number of members for which the handler received a join and no later departure. */
   readonly present: number;
   /**
-   * Members that the handler considers present but that are not alive, with no event queued. At
-   * most `maxListedNodes`.
+   * Members that the handler considers present, but that are not alive and have no departure event
+   * queued. At most `maxListedNodes`.
    */
   readonly gone: readonly string[];
   /**
-   * Alive members that the handler does not know about, with no event queued. At most
+   * Alive members for which the handler has received no join and has none queued. At most
    * `maxListedNodes`.
    */
   readonly unknown: readonly string[];

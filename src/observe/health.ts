@@ -26,8 +26,8 @@ export function evaluateAgentHealth(
 }
 
 /**
- * Describes why the agent is unhealthy or not ready, or returns undefined if it is neither. The
- * text is printed after "NAME is".
+ * Describes why the agent is unhealthy or not ready, or returns undefined if there is no problem.
+ * The text completes the sentence "NAME is ...".
  */
 function findHealthProblem(
   { self, state }: AgentHealthInput,
@@ -37,8 +37,8 @@ function findHealthProblem(
   if (state === "starting") {
     return "unhealthy: the application has not passed its health checks (state starting)";
   }
-  // Only the documented states count, so that a user-defined `state` tag cannot fail a readiness
-  // probe.
+  // Only `draining` and `maint` count as not ready, so that a `state` tag that is used for another
+  // purpose cannot fail a readiness probe.
   if (requireReady && (state === "draining" || state === "maint")) {
     return `not ready: its state is ${state}`;
   }

@@ -19,7 +19,7 @@ export interface IntrospectionTopics {
   /** Returns the status of the supervised application. */
   readonly application: {
     readonly ask: Record<never, never>;
-    /** `application` is null if the agent supervises none. */
+    /** The response. `application` is null if the agent does not supervise one. */
     readonly answer: { readonly application: ApplicationState | null };
   };
   /** Returns the event history, oldest first. */
@@ -46,7 +46,10 @@ export interface IntrospectionTopics {
     readonly ask: {
       readonly id?: number;
       readonly script?: string;
-      /** Matches runs that received this member. Long member lists are truncated in the record. */
+      /**
+       * Limits the result to runs that received this member. A run can be missed if its recorded
+       * member list was truncated.
+       */
       readonly node?: string;
       readonly results?: readonly HandlerRunResult[];
       /** Maximum time since the run started, in milliseconds. */
@@ -57,9 +60,9 @@ export interface IntrospectionTopics {
     readonly answer: { readonly runs: readonly HandlerRun[] };
   };
   /**
-   * Reruns a handler for its original event, using the current member state. Selects run `id`;
-   * otherwise the last failed run of `script`, falling back to its last run; otherwise the last
-   * failed run of any handler.
+   * Reruns a handler for its original event, using the current member state. If `id` is given,
+   * reruns that run. If `script` is given, reruns its last failed run, or its last run if none
+   * failed. Otherwise reruns the last failed run of any handler.
    */
   readonly "handlers-rerun": {
     readonly ask: {

@@ -19,15 +19,14 @@ export interface MemberInfo {
    * RTT to the member estimated from network coordinates, or null if either coordinate is unknown.
    */
   readonly rttMillis: Millis | null;
-  /**
-   * RTT and time (ISO 8601) of the last ping that was acked in time, or null if there was none
-   * recently.
-   */
+  /** RTT of the last ping that was acked in time, or null if there was none recently. */
   readonly lastRttMillis: Millis | null;
   readonly lastAckedAt: string | null;
   /** Number of unanswered probes of this member in the event history. */
   readonly lostProbes: number;
-  /** Members that suspect this member, in order of suspicion. At most 16. */
+  /**
+   * Members that suspect this member, in the order in which they raised the suspicion. At most 16.
+   */
   readonly suspectedBy: readonly string[];
   /** Start of the suspicion, as ISO 8601. */
   readonly suspectedSince: string | null;

@@ -36,7 +36,7 @@ export interface PortState {
    * determine the state.
    */
   readonly listens: "yes" | "loopback" | "no" | "unknown";
-  /** Other listening ports that remote hosts can reach. At most 16. */
+  /** The host's other listening ports that accept remote connections. At most 16. */
   readonly others: readonly number[];
 }
 
@@ -44,8 +44,8 @@ export interface PortState {
 export const reachabilityQueryName = "gossipd-reach";
 
 /**
- * JSON payload of the reachability query. A responder only ever connects to addresses of known
- * members.
+ * JSON payload of the reachability query. It names a member instead of an address, so that a
+ * responder cannot be made to connect to an arbitrary host.
  */
 export interface ReachabilityRequest {
   /** Name of the member whose gossip address should be checked. */

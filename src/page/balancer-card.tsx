@@ -93,7 +93,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
 
 /**
  * Returns the colour tone for a balancer's condition. Waiting for a drain or a reload is routine,
- * so it is a warning only if the balancer is blocked or a server is unhealthy.
+ * so it is shown as a warning only if the balancer is blocked or a server is unhealthy.
  */
 function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
   const { condition, holds, pools, refused } = balancer;

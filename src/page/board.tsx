@@ -29,7 +29,7 @@ interface BoardProps {
 
 const laneTitleWidth = 124;
 
-/** A grid of all members, with one lane per value of a tag. */
+/** A grid of all members, with one group (lane) for each value of the grouping tag. */
 export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Element {
   const { members, self, selected, tag } = props;
   const { select } = usePageActions();

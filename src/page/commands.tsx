@@ -17,7 +17,7 @@ type AgentInfo = Pick<
 
 /**
  * Returns the `gossipd why` command for a member, or undefined if the agent has RPC disabled or the
- * name is unsafe to pass.
+ * name cannot safely be used as a command-line argument.
  */
 export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCommand | undefined {
   const { name, rpc, rpcAuth } = agent;

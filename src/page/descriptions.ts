@@ -225,7 +225,8 @@ const tcpOutcomeLabels = {
 } as const;
 
 /**
- * Returns the failure cause that `event` implies for the headline, or undefined if it implies none.
+ * Returns the cause of a member's failure that `event` indicates, for use in the overview's
+ * headline. Returns undefined if the event does not indicate one.
  */
 export function getFailureCause(event: AgentEvent): string | undefined {
   if (event.kind === "probe") return failureCauses[event.tcp];
@@ -292,6 +293,6 @@ export function toPlainText(parts: readonly SentencePart[]): string {
   return parts.map((part) => (typeof part === "string" ? part : part.member)).join("");
 }
 
-/** Like {@link formatMemberList}, but returns plain text. */
+/** Like {@link formatMemberLinks}, but returns plain text. */
 export const formatMemberNames = (names: readonly string[]): string =>
   toPlainText(formatMemberList(names));

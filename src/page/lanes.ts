@@ -68,9 +68,9 @@ export interface CellLayout {
 
 /**
  * Cell metrics in pixels, including gaps, for each detail level: `charWidth` is the width of a
- * character, `padding` the padding around the name and `minWidth` the minimum width. `maxHeight` is the
- * board height above which the next level is used. It is larger for the compact levels, because
- * keeping names visible is worth some scrolling.
+ * character, `padding` the padding around the name and `minWidth` the minimum width. `maxHeight` is
+ * the board height above which the next, less detailed level is used. It is larger for the compact
+ * levels, because scrolling is preferable to hiding the names.
  */
 const cellSizes = [
   { detail: "full", charWidth: 8.9, padding: 46, minWidth: 200, height: 72, maxHeight: 560 },
@@ -85,8 +85,8 @@ const captionCharWidth = 7.2;
 export const maxDisplayedNameLength = 30;
 
 /**
- * Returns the most detailed cell layout that fits, so that the board works for three members as
- * well as for a thousand.
+ * Returns the most detailed cell layout in which all members fit on the board. Larger clusters get
+ * smaller cells.
  */
 export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number): CellLayout {
   const nameLengths = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
@@ -121,7 +121,10 @@ export const labelledStatuses: readonly DisplayStatus[] = [
   "maintenance",
 ];
 
-/** Moves the labelled members to the front, so that their labels do not break up the rows of dots. */
+/**
+ * Moves the members whose status is in `labelledStatuses` to the front, so that their names do not
+ * interrupt the rows of dots that represent the other members.
+ */
 export function sortLabelledFirst(members: readonly MemberInfo[]): readonly MemberInfo[] {
   const getRank = (member: MemberInfo) => {
     const index = labelledStatuses.indexOf(getDisplayStatus(member));

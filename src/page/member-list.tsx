@@ -21,7 +21,7 @@ interface ListProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
   readonly selected: string | undefined;
-  /** On phones, each member takes two lines. */
+  /** Whether to use the phone layout, in which each member takes two lines. */
   readonly isPhone: boolean;
 }
 
@@ -69,8 +69,8 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
   const from = Math.max(0, Math.floor(top / rowHeight) - overscanRows);
   const to = Math.min(rows.length, Math.ceil((top + (height || 600)) / rowHeight) + overscanRows);
 
-  // Keys repeat with this period so that rows are recycled while scrolling, which is cheaper than
-  // recreating them.
+  // Row keys repeat every `poolSize` rows, so that DOM nodes are reused while scrolling instead of
+  // being recreated.
   const poolSize = Math.ceil((height || 600) / rowHeight) + 2 * overscanRows + 1;
 
   const onKeyDown = (event: KeyboardEvent) => {

@@ -54,8 +54,8 @@ export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<Disp
 }
 
 /**
- * A member filter. Every word in `text` must match, and the status must be in `statuses` unless
- * that is empty.
+ * The criteria of a member search. Every word in `text` must match, and the member's status must be
+ * in `statuses` unless that list is empty.
  */
 export interface MemberSearch {
   readonly text: string;
@@ -110,7 +110,7 @@ export function compareMemberNames(a: MemberInfo, b: MemberInfo): number {
   return compareNaturally(a.name, b.name);
 }
 
-/** Statuses that need the operator's attention sort first. */
+/** The statuses in sort order, with those that need the operator's attention first. */
 const byUrgency: readonly DisplayStatus[] = [
   ...displayStatuses.filter((status) => status !== "alive"),
   "alive",

@@ -30,7 +30,7 @@ interface OverviewProps {
 
 const maxHeadlines = 4;
 
-/** Shows the current problems, or that there are none, and which agent is reporting them. */
+/** Shows the cluster's current problems, if any, and the agent that reports them. */
 export function ClusterOverview({ state, self, members }: OverviewProps): JSX.Element {
   const now = useAgentNow();
   const headlines = buildHeadlines(state, members, now);

@@ -33,8 +33,8 @@ const largeClusterPollInterval = 15_000;
 const refreshDelay = 1_000;
 
 /**
- * A hidden tab closes its stream after this long, because browsers limit connections per origin
- * across all tabs.
+ * Time after which a hidden tab closes its event stream, because browsers limit the connections per
+ * origin across all tabs.
  */
 const hiddenTabTimeout = 60_000;
 
@@ -189,7 +189,8 @@ export class PageFeed {
    */
   async #refresh(stream: AbortController, knownSelf?: LocalAgentInfo): Promise<void> {
     const self = knownSelf ?? (await this.#get<LocalAgentInfo>("v1/self", stream));
-    // The agent was restarted with a different version, so load that version's page.
+    // A different version means that the agent was upgraded or downgraded, so reload to get the
+    // matching page.
     if ((this.#state.self ?? self).version !== self.version) location.reload();
     const [members, lb] = await Promise.all([
       this.#get<readonly MemberInfo[]>("v1/members", stream),
@@ -205,7 +206,8 @@ export class PageFeed {
     const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
     const response = await fetch(path, { signal: timeoutSignal, cache: "no-store" });
     if (!response.ok) throw await toResponseError(response);
-    // The Date header is truncated to whole seconds, so add half a second.
+    // The Date header is truncated to whole seconds, so add half a second to cancel the average
+    // error.
     const skew = Date.parse(response.headers.get("date") ?? "") + 500 - Date.now();
     if (!Number.isNaN(skew)) this.#update({ clockSkew: Math.abs(skew) < 3_000 ? 0 : skew });
     return (await response.json()) as Body;

@@ -94,7 +94,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
   const { node, ip, port, weight, desired, served } = server;
   const match = getSyncStatus(server, isProxyReachable);
   const { sign, title } = matchSigns[match];
-  // Weights are shown only if they differ.
+  // Show the live weight only if it differs from the desired weight.
   const weightDiffers = served !== null && served.weight !== weight;
   return (
     <tr class={`${match}${selected ? " selected" : ""}`} data-server={node} data-match={match}>

@@ -16,9 +16,11 @@ export function getSyncStatus(server: ServerStatus, isProxyReachable: boolean): 
 
 function isInSync({ desired, served, weight }: ServerStatus): boolean {
   if (desired?.admission === "ready") return served?.state === "ready" && served.weight === weight;
-  // A completed drain leaves the server in `maint` (HAProxy) or removes it (nginx).
+  // A completed drain leaves the server in the `maint` state in HAProxy, and removes it from the
+  // pool in nginx.
   if (served === null || served.state === "maint") return true;
-  // A server that was taken out may still be finishing requests, as in old nginx workers.
+  // A server that was taken out of rotation may still be finishing requests, for example in old
+  // nginx workers.
   return served.state === "drain" && (desired?.admission === "drain" || served.inUse > 0);
 }
 
@@ -32,11 +34,11 @@ export function findDriftedServers(
     .filter((server) => getSyncStatus(server, isProxyReachable) === "drifted");
 }
 
-/** A server's displayed live state. */
+/** The state that the page displays for a server, derived from its live and desired state. */
 export type LiveState = "ready" | "draining" | "drained" | "maintenance" | "out" | "absent";
 
 /**
- * Returns a server's live state for display. The proxy does not record why a server is disabled, so
+ * Returns the state to display for a server. The proxy does not record why a server is disabled, so
  * the reason is taken from the desired state.
  */
 export function getLiveState({ desired, served }: ServerStatus): LiveState {

@@ -26,7 +26,10 @@ export interface PageState {
   readonly members: ReadonlyMap<string, TrackedMember>;
   /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
   readonly history: readonly EventHistoryEntry[];
-  /** Undefined if it is not loaded yet or the agent runs no balancer. */
+  /**
+   * The status of the agent's balancers. Undefined if it has not been loaded yet or the agent runs
+   * no balancer.
+   */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
   readonly clockSkew: number;
@@ -94,7 +97,8 @@ export function applyHistoryEntries(
 }
 
 /**
- * Applies a server-sent event. For a failure, the history entry arrives before the member event.
+ * Applies a server-sent event to the page state. When a member fails, its history entry arrives
+ * before its member event.
  */
 export function applyStreamEvent(
   state: PageState,

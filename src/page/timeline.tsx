@@ -133,8 +133,8 @@ function describeMemberUpdate(
 }
 
 /**
- * Returns the date to show above an entry if it differs from that of the newer entry, or an empty
- * string.
+ * Returns the date to show above an entry if it differs from the date of the `newer` entry.
+ * Otherwise returns an empty string.
  */
 function getDaySeparator(newer: EventHistoryEntry | undefined, { at }: EventHistoryEntry): string {
   const day = formatDay(at);
@@ -195,7 +195,8 @@ export function bucketByTime(
   count: number,
 ) {
   const width = range / count;
-  // Align the buckets to fixed times, or they would all shift every second.
+  // Align the buckets to multiples of their width, so that their boundaries do not shift as `now`
+  // advances.
   const end = (Math.floor(now / width) + 1) * width;
   const slots = Array.from({ length: count }, (_, index) => ({
     from: end - range + index * width,

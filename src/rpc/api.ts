@@ -20,9 +20,9 @@ export type RpcEvent =
   | ({ readonly kind: "query"; readonly id: number } & NamedPayload);
 
 /**
- * An event stream record as the agent passes it to the server. A query's `id` is the agent-wide one
- * for {@link RpcApi.respond}; the server maps it to a per-connection ID. Responses are accepted for
- * `expiresIn` from now.
+ * An event as the agent passes it to the RPC server. A query's `id` is the agent-wide ID for {@link
+ * RpcApi.respond}, which the server maps to a per-connection ID. `expiresIn` is the time that
+ * remains for responding to the query.
  */
 export type StreamRecord =
   | Exclude<RpcEvent, { kind: "query" }>
@@ -89,8 +89,8 @@ export interface RpcApi {
    */
   members(filter?: MemberFilter): readonly Member[];
   /**
-   * Resolves with the number of addresses contacted successfully. Rejects with the individual
-   * errors if all failed.
+   * Joins the cluster through the addresses in `existing`. Resolves with the number that were
+   * contacted successfully, and rejects with the individual errors if all of them failed.
    */
   join(existing: readonly string[], replay: boolean): Promise<number>;
   /** Resolves when the leave is complete. The agent exits after the response has been flushed. */

@@ -34,7 +34,10 @@ export interface RemoteQuery {
   readonly done: Promise<void>;
 }
 
-/** Thrown when the agent is a Serf agent or a gossipd version that predates the topic. */
+/**
+ * Thrown by `RpcClient.ask` when the agent does not support the topic, because it is a Serf agent
+ * or an older gossipd.
+ */
 export class UnknownTopicError extends OperatorError {
   constructor(topic: string) {
     super(`the agent does not support the "${topic}" request (it is Serf or an older gossipd)`, {
@@ -73,7 +76,10 @@ export class RpcClient {
     return await this.#connection.call("members-filtered", filter);
   }
 
-  /** Resolves with the number of addresses contacted successfully. */
+  /**
+   * Joins the cluster through the addresses in `existing`. Resolves with the number that were
+   * contacted successfully.
+   */
   async join(existing: readonly string[], replay: boolean): Promise<number> {
     const timeout = this.#connection.timeouts.cluster * (1 + existing.length);
     return await this.#connection.call("join", { existing, replay }, timeout);

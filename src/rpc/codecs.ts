@@ -22,8 +22,8 @@ export function throwTypeMismatch(type: string, field?: string): never {
 }
 
 /**
- * Creates a codec for a map with fixed keys. List the fields in wire order, which is the byte order
- * of Serf's field names. Unknown keys are ignored.
+ * Creates a codec for a map with fixed keys. The fields must be listed in wire order, which is
+ * Serf's field names sorted bytewise. Unknown keys are ignored when decoding.
  */
 export function structCodec<T>(
   codecs: { readonly [Key in keyof T]: RpcCodec<T[Key]> },
@@ -140,7 +140,7 @@ export const sequenceCodec: RpcCodec<RpcSequenceNumber> = {
   decode: (value, field) => asInteger(value ?? 0, field),
 };
 
-/** An integer codec that rounds values above 2^53. */
+/** An integer codec that decodes to `number`, so values above 2^53 lose precision. */
 export const integerCodec: RpcCodec<number> = {
   encode: sequenceCodec.encode,
   decode: (value, field) => Number(asInteger(value ?? 0, field)),

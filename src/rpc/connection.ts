@@ -34,7 +34,8 @@ const rpcTimeouts = {
    */
   answer: seconds(10),
   /**
-   * Timeout for commands that wait for the cluster. A join adds the same again for each address.
+   * Timeout for commands that wait for the cluster. For a join, it is extended by this amount for
+   * each address.
    */
   cluster: seconds(60),
 };
@@ -67,7 +68,7 @@ interface RpcResponse<C extends RpcCommand> {
   readonly body: RpcResponseBody<C> | undefined;
 }
 
-/** An in-flight request. Their number is bounded only by the caller's concurrency. */
+/** An in-flight request. The connection does not limit how many there are. */
 interface PendingRequest {
   readonly hasBody: boolean;
   /** Resolves the request. Throws `FramingError` if `body` does not match the command. */
@@ -84,7 +85,9 @@ export class RpcConnection {
   readonly #reader = new MsgpackStreamReader(maxResponseBytes);
   #lastSeq = 0;
   readonly #pending = new Map<number, PendingRequest>();
-  /** Active subscriptions by request sequence number. Bounded by the caller. */
+  /**
+   * Active subscriptions by request sequence number. The connection does not limit their number.
+   */
   readonly #subscribers = new Map<number, RecordSubscriber>();
   /** A response header whose body has not arrived yet. */
   #header: { readonly error: string; readonly seq: number } | undefined;
@@ -189,8 +192,8 @@ export class RpcConnection {
   }
 
   /**
-   * Closes the connection and fails all pending requests and subscribers. Returns the first reason
-   * given.
+   * Closes the connection and fails all pending requests and subscribers. Returns the close reason,
+   * which is that of the first call if it is called repeatedly.
    */
   end(reason: string, code: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED"): string {
     if (this.#closeReason === undefined) this.#closeCode = code;
@@ -261,7 +264,8 @@ export class RpcConnection {
 }
 
 /**
- * Opens a TCP connection. Throws an `OperatorError` with the Go-style message that Serf users know.
+ * Opens a TCP connection. On failure, throws an `OperatorError` with the same Go-style message as
+ * Serf's client.
  */
 async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
   const socket = connect({ host, port, ...rpcSocketOptions });

@@ -14,7 +14,10 @@ const exactCodes: ReadonlyMap<string, OperatorErrorCode> = new Map([
   [rpcErrorMessages.query, "GOSSIPD_ERR_QUERY_EXPIRED"],
 ]);
 
-/** Every pattern is anchored, because the rest of an error may quote user input. */
+/**
+ * Maps error strings to error codes. Every pattern is anchored, because the rest of an error may
+ * quote user input.
+ */
 const patternCodes: readonly (readonly [RegExp, OperatorErrorCode])[] = [
   [new RegExp(`^${unknownTopicPrefix}`), "GOSSIPD_ERR_UNSUPPORTED"],
   [/^Failed to compile regex/, "GOSSIPD_ERR_INVALID_FILTER"],
@@ -44,7 +47,10 @@ export function createUnsupportedTopicError(topic: string): OperatorError {
   return toRpcError(`${unknownTopicPrefix}${topic}`);
 }
 
-/** Returns the items of Serf's multi-line join error, or an empty list for any other string. */
+/**
+ * Returns the individual failures listed in Serf's multi-line join error, or an empty list for any
+ * other string.
+ */
 export function parseJoinFailures(text: string): readonly string[] {
   return Array.from(text.matchAll(/^\t\* (.*)$/gm), ([, failure = ""]) => failure);
 }

@@ -34,7 +34,10 @@ import {
 /** The only existing version of the RPC protocol. */
 export const rpcVersion = 1;
 
-/** Maximum query timeout, about 104 days. Longer durations are not safe integers in nanoseconds. */
+/**
+ * Maximum query timeout, about 104 days. The timeout is sent in nanoseconds, and a longer one would
+ * exceed `Number.MAX_SAFE_INTEGER`.
+ */
 export const maxQueryTimeout: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nanosPerMilli);
 
 /** Maximum relay factor of a query. The wire field is one byte. */
@@ -187,8 +190,8 @@ const coordinate: RpcCodec<RpcCoordinate | undefined> = {
 };
 
 /**
- * Serf ends a query with a negative timeout immediately, so such timeouts are clamped to this
- * minimum.
+ * Minimum query timeout. Negative timeouts are clamped to it, because Serf ends such a query
+ * immediately.
  */
 const minQueryTimeout: Millis = 1;
 

@@ -8,17 +8,21 @@ export interface QueryRequest extends Partial<Omit<RpcQueryParams, "name" | "pay
   readonly name: string;
   readonly payload?: Bytes | string;
   /**
-   * Stops waiting as soon as all of these members have replied. If omitted, waits for the query
-   * timeout.
+   * Names of the members to wait for. The query stops as soon as all of them have replied. If
+   * omitted, it runs until its timeout.
    */
   readonly awaited?: readonly string[] | undefined;
   /**
-   * Maximum time to wait for a member's response after its ack. Serf agents ack but never respond.
+   * Maximum time to wait for a member's response after its ack. It is needed because Serf agents
+   * ack gossipd's own queries without responding to them.
    */
   readonly afterAck?: Millis;
 }
 
-/** Name prefix of Serf's internal queries, for which members send only acks. */
+/**
+ * Name prefix of Serf's internal queries. For these, `queryMembers` treats a member's ack as its
+ * final reply.
+ */
 const internalPrefix = "_serf_";
 
 /**

@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import type { Millis } from "../base/units.js";
 
-/** Lazily encodes a record. Called only when the socket can accept it. */
+/** Encodes a record on demand. It is called only once the socket can accept more data. */
 export type RecordEncoder = () => Uint8Array;
 
 /**
@@ -73,8 +73,8 @@ export class ResponseWriter {
   }
 
   /**
-   * Batches writes, because gossip delivers records in bursts and a system call costs more than a
-   * record.
+   * Corks the socket until the next tick to batch writes. Gossip delivers records in bursts, and
+   * one system call per record would be expensive.
    */
   #corkUntilNextTick(): void {
     if (this.#isCorked) return;

@@ -30,8 +30,8 @@ export class RpcServer {
   /** Holds at most `limits.connections` sessions. */
   readonly #sessions = new Map<Socket, RpcSession>();
   /**
-   * Evicts clients that have not completed the handshake and authentication when the limit is
-   * reached.
+   * Enforces the connection limit by evicting clients that have not completed the handshake and
+   * authentication.
    */
   readonly #limiter: ConnectionLimiter<Socket>;
   /** Remaining tokens for info-level logging, at most {@link logBurst}. */

@@ -150,8 +150,8 @@ export class RpcSession {
   async #serve(command: RpcCommand, seq: RpcSequenceNumber, value: unknown): Promise<boolean> {
     if (this.isAdmitted) this.#clearDeadline();
     if (!this.#authenticated && command !== "handshake" && command !== "auth") {
-      // Serf leaves the body in the stream and misreads it as the next header. We consume it
-      // instead.
+      // Consume the body of the rejected request. Serf leaves it in the stream and misreads it as
+      // the next header.
       return await this.#rejectUnauthenticated(seq);
     }
     this.#host.counters.requests += 1;

@@ -28,13 +28,16 @@ export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "random">
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
   /**
    * Called when the result of {@link Serf.members} or {@link Serf.isSuspected} changes, without
-   * waiting for event coalescing. This happens while an input is being handled, so the driver must
-   * defer any queries.
+   * waiting for event coalescing. It is called while an input is being handled, so the driver must
+   * not call back into the node until that input has been handled.
    */
   readonly onMembersChanged?: () => void;
   /** Receives metrics. If omitted, they are discarded. */
   readonly meter?: Meter;
-  /** Derives the timers for callbacks that send packets, so that a simulation can delay them. */
+  /**
+   * Returns the timers to use for callbacks that send packets. A simulation provides it in order to
+   * delay those callbacks.
+   */
   readonly sendTimers?: (timers: Timers) => Timers;
 }
 
@@ -63,8 +66,8 @@ export class LocalNodeState {
 /**
  * The configuration, clocks and host services of one Serf node.
  *
- * `SerfContext` in context.ts adds the shared components. Those components depend on this
- * interface instead, plus the other components that they call, because context.ts imports them.
+ * `SerfContext` in context.ts extends it with the shared components. The components themselves
+ * depend on this interface instead, which avoids an import cycle with context.ts.
  */
 export interface SerfBaseContext {
   readonly config: SerfConfig;
@@ -76,7 +79,7 @@ export interface SerfBaseContext {
   readonly meter: Meter;
   readonly random: RandomSource;
   readonly log: StructuredLogger;
-  /** The timers of both Serf and SWIM. The driver waits for the earliest. */
+  /** The timer queue shared by Serf and SWIM. The driver waits for its earliest deadline. */
   readonly timers: TimerQueue;
   readonly counters: SerfCounters;
   /** The Vivaldi network coordinates of this node and its peers. */

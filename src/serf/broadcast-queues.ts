@@ -13,9 +13,9 @@ const broadcastKinds = ["intent", "query", "event"] as const;
 export type BroadcastKind = (typeof broadcastKinds)[number];
 
 /**
- * Added to the retransmit multiplier for user events, which gives them a quarter more transmissions
- * than in Serf. With Serf's limit, one event in a few thousand misses a member of a fifty-node
- * cluster. Only a later push/pull repairs that, and only for the latest 512 events.
+ * Added to the retransmit multiplier for user events, which gives them 25% more transmissions than
+ * in Serf. With Serf's limit, one event in a few thousand misses a member of a 50-node cluster.
+ * Only a later push/pull repairs that, and only for the latest 512 events.
  */
 const extraEventRetransmitMult = 1;
 
@@ -26,8 +26,8 @@ const queueNames = { intent: "Intent", query: "Query", event: "Event" } as const
 export class BroadcastQueues {
   readonly #ctx: BroadcastDeps;
   /**
-   * Each queue is capped at twice `maxQueueDepth`, which bounds a flood between two depth checks.
-   * Every queued message fits in a packet.
+   * Each queue is capped at twice `maxQueueDepth`, which limits its growth between two calls of
+   * `checkDepth`. Every queued message fits in a packet.
    */
   readonly #queues: Readonly<Record<BroadcastKind, BroadcastQueue>>;
 

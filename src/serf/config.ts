@@ -33,7 +33,7 @@ export interface SerfStores {
   readonly codec: SerfStateCodec;
   /** The last state emitted to event consumers for each member. */
   readonly lastEmitted: RecordMap<EmittedMemberState>;
-  /** A Lamport time that the member clock witnesses at startup. */
+  /** The Lamport time that the member clock is advanced past at startup. */
   readonly time: LamportTime;
 }
 
@@ -69,9 +69,12 @@ const tuning = {
   queueDepthWarning: 128,
   /** Queue depth above which the most transmitted broadcasts are dropped. */
   maxQueueDepth: 4_096,
-  /** Number of Lamport times for which user events are buffered and replayed to joining members. */
+  /**
+   * Size of the user event buffer, in Lamport times. Buffered events are replayed to joining
+   * members.
+   */
   eventBuffer: 512,
-  /** Number of Lamport times for which queries are buffered for deduplication. */
+  /** Size of the buffer that deduplicates queries, in Lamport times. */
   queryBuffer: 512,
   /** Maximum size of a user event in bytes. It cannot exceed 9216. */
   userEventSizeLimit: 512,

@@ -7,8 +7,8 @@ import type { LocalNameConflict } from "../swim/host.js";
 const maxAddresses = 16;
 
 /**
- * A node that saw its first peer less than this long ago counts as the newcomer in a conflict that
- * it discovered by joining.
+ * How long a node counts as newly joined after it sees its first peer. A node that discovers a name
+ * conflict by joining within this time is the newcomer, and shuts down unless it wins the vote.
  */
 const newcomerTime = seconds(10);
 
@@ -35,14 +35,14 @@ export class ConflictingAddresses {
   /** Ordered oldest first, and bounded by {@link maxAddresses}. */
   readonly #entries = new Map<string, ConflictingAddress>();
   /**
-   * The highest incarnation reported for the local name at another address, excluding the messages
-   * that we sent to release that address.
+   * The highest incarnation reported for the local name at another address. Our own messages that
+   * announce a leave from that address (`LocalMember.releaseAddress`) are excluded.
    */
   maxIncarnation = 0;
 
   /**
-   * Records a report and returns the entry for its address. `releasedIncarnation` is the
-   * incarnation of our own last address release.
+   * Records a reported conflict and returns the entry for its address. `releasedIncarnation` is the
+   * incarnation that the local node last used in `LocalMember.releaseAddress`.
    */
   record(
     now: Instant,

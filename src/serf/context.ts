@@ -12,7 +12,7 @@ import { QueryManager } from "./query-manager.js";
 import { UserEventManager } from "./user-events.js";
 
 /**
- * The state and components that the protocol code of one Serf node shares.
+ * The state and components shared by the protocol code of one Serf node.
  *
  * Every component receives this same object, typed as the subset that it may use. A constructor
  * must not read other components from it, because they may not have been created yet.
@@ -35,7 +35,7 @@ export interface SerfContext extends SerfBaseContext {
 /**
  * Creates the context of one node and restores its Lamport clocks from the snapshot.
  *
- * `createDelegate` is passed in because serf-delegate.ts depends on this file.
+ * `createDelegate` is passed in to avoid an import cycle with serf-delegate.ts.
  */
 export function createSerfContext(
   config: SerfConfig,

@@ -30,8 +30,8 @@ const vivaldi = {
 
 /**
  * Maximum magnitude of any coordinate component, in seconds, which equals the maximum accepted RTT.
- * Serf rejects only non-finite values, so one forged ack can push a node arbitrarily far away.
- * Legitimate coordinates stay well below this limit.
+ * Serf rejects only non-finite values, so one forged ack can move a node's coordinate arbitrarily
+ * far. Legitimate coordinates stay well below this limit.
  */
 const maxComponentSeconds = 10;
 
@@ -145,8 +145,8 @@ export class CoordinateClient {
   }
 
   /**
-   * Applies the Vivaldi update (figure 4 of the paper). The lower the remote error, the further we
-   * move.
+   * Applies the Vivaldi update (figure 4 of the paper). The lower the remote node's error estimate,
+   * the further the local coordinate moves.
    */
   #updateVivaldi(remote: Coordinate, measured: number): void {
     const { ce, cc, errorMax, zeroThreshold } = vivaldi;
@@ -177,8 +177,8 @@ export class CoordinateClient {
   }
 
   /**
-   * Pulls the coordinate towards the origin so that the cluster does not drift (Ledlie et al., NSDI
-   * 2007).
+   * Pulls the coordinate towards the origin, so that the coordinate system as a whole does not
+   * drift (Ledlie et al., NSDI 2007).
    */
   #updateGravity(): void {
     const distance = nanosToSeconds(estimateRttNanos(origin, this.#coordinate));

@@ -29,7 +29,10 @@ export class SerfCounters {
   tooOld = 0;
   overflows = 0;
 
-  /** Acks and responses to local queries. Each member counts at most once for each. */
+  /**
+   * Numbers of acks and responses received for local queries. At most one ack and one response are
+   * counted per member and query.
+   */
   queryAcks = 0;
   queryResponses = 0;
   /** Duplicate acks and responses, such as those that also arrive through a relay. */

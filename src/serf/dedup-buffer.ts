@@ -10,8 +10,8 @@ export interface LamportSlot<T> {
 
 /**
  * The result of adding an entry. Only `new` entries are delivered and rebroadcast. `ignored` means
- * that it predates the `ignoreBefore` time, and `full` that it does not fit even after evicting all
- * older times.
+ * that the entry predates the `ignoreBefore` time, and `full` that it does not fit even after all
+ * older entries have been evicted.
  */
 export type DedupResult = "new" | "duplicate" | "old" | "ignored" | "full";
 
@@ -24,13 +24,16 @@ interface WeightedSlot<T> extends LamportSlot<T> {
  * Deduplicates recent events or queries, using a ring buffer indexed by Lamport time modulo its
  * length.
  *
- * Serf limits the number of slots but not their contents. We also limit the total weight of the
- * entries. At that limit the oldest times are evicted, and messages with those times are then
- * rejected as too old.
+ * Serf limits the number of slots but not their contents. Here each entry also has a weight, such
+ * as its size in bytes, and the total weight is limited. At that limit the oldest slots are
+ * evicted, and messages with their Lamport times are then rejected as too old.
  */
 export class DedupBuffer<T> {
   readonly #clock: LamportClock;
-  /** Allocated on first use, because thousands of simulated nodes never need it. */
+  /**
+   * The ring buffer. It is allocated on first use to save memory in large simulations, where most
+   * nodes never need it.
+   */
   #slots: (WeightedSlot<T> | undefined)[] = [];
   readonly #length: number;
   readonly #capacity: number;
@@ -55,8 +58,8 @@ export class DedupBuffer<T> {
   }
 
   /**
-   * Returns the latest `count` times as a ring of that length, which is the format used in a
-   * push/pull.
+   * Returns the slots of the latest `count` Lamport times as a ring buffer of that length, which is
+   * the format used in a push/pull.
    */
   latest(count: number): (LamportSlot<T> | undefined)[] {
     const ring = new Array<LamportSlot<T> | undefined>(count).fill(undefined);
@@ -68,7 +71,7 @@ export class DedupBuffer<T> {
     return ring;
   }
 
-  /** Ignores all future entries with a time before `ltime`. */
+  /** Makes later calls to `add` ignore entries whose Lamport time is before `ltime`. */
   ignoreBefore(ltime: LamportTime): void {
     this.#ignoredBefore = Math.max(this.#ignoredBefore, ltime);
   }
@@ -96,8 +99,8 @@ export class DedupBuffer<T> {
   }
 
   /**
-   * Evicts times before `ltime`, oldest first, until `weight` fits. Returns false if it still does
-   * not fit.
+   * Evicts slots with a Lamport time before `ltime`, oldest first, until an entry of `weight` fits.
+   * Returns false if it still does not fit.
    */
   #evictUntilFits(ltime: LamportTime, weight: number): boolean {
     while (this.#weight + weight > this.#capacity) {

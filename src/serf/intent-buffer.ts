@@ -9,8 +9,8 @@ interface BufferedIntent extends MemberIntent {
 }
 
 /**
- * Maximum number of buffered intents. A very large cluster may have this many departed members that
- * we never saw.
+ * Maximum number of buffered intents. It allows for a very large cluster with many departed members
+ * that the local node never saw.
  */
 const maxIntents = 32_768;
 

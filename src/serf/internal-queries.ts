@@ -66,10 +66,10 @@ export class InternalQueryHandler {
   }
 
   /**
-   * Verifies a member's address before we respond to its conflict query. The sender may be a stock
-   * agent that was killed and restarted elsewhere, and it shuts down if the responses name its old
-   * address. If the old address is unresponsive and the new one responds, `done` receives the new
-   * address. Otherwise it receives undefined and the recorded address stands.
+   * Verifies a member's address before we respond to its name conflict query. The sender may be a
+   * Serf agent that was killed and restarted at another address, and it shuts down if the responses
+   * name its old one. If only the new address responds, `done` receives it. Otherwise `done`
+   * receives undefined and the recorded address is kept.
    */
   verifyClaimant(
     now: Instant,
@@ -102,7 +102,8 @@ export class InternalQueryHandler {
       (time, [oldResponded, newResponded]) => {
         this.#activeVerifications -= 1;
         const hasMoved = newResponded && !oldResponded;
-        // Fetch its state, because its alive message may not have reached us yet.
+        // Start a push/pull with the moved member, because its alive message may not have reached
+        // us yet.
         if (hasMoved) swim.pushPull(time, newAddress);
         done(hasMoved ? newAddress : undefined);
       },

@@ -31,8 +31,8 @@ export function joinCluster(
   if (!replay) localState.joinsIgnoringOld += 1;
   swim.join(now, targets, (result) => {
     if (!replay) localState.joinsIgnoringOld -= 1;
-    // Serf broadcasts the join intent even while leaving. A member that receives it last then
-    // mistakes the leave for a failure.
+    // Skip the join intent while leaving. Serf broadcasts it anyway, and a member that receives it
+    // after the leave intent then mistakes the leave for a failure.
     if (localState.state === "alive" && result.contacted > 0) broadcastJoin(ctx, localState.now);
     done(result);
   });
@@ -119,9 +119,10 @@ export function broadcastLeave(
 }
 
 /**
- * Handles a peer's status Lamport time for the local node. If it is later than any intent that we
- * sent, including those recorded in the snapshot, someone else broadcast a leave for us and we
- * missed it. Unlike Serf, we refute it, after a delay that lets a join in progress do so first.
+ * Handles the status Lamport time that a peer has recorded for the local node. If it is later than
+ * any intent that we sent, including those in the snapshot, another node broadcast a leave for us
+ * and we missed it. Unlike Serf, we refute that leave. The refutation is delayed because a join in
+ * progress may make it unnecessary.
  */
 export function handleLocalStatusLtime(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
   const { config, log, membership, isActive, timers } = ctx;

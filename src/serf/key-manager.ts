@@ -12,7 +12,7 @@ type KeyResult = Pick<KeyResponse, "keys" | "message" | "result">;
 
 interface KeyJob {
   readonly operation: KeyOperation;
-  /** Ignored for the `list` operation. */
+  /** The key to install, use or remove. It is ignored for the `list` operation. */
   readonly key: Bytes | undefined;
   readonly done: (report: KeyReport) => void;
 }
@@ -64,7 +64,10 @@ function runKeyQuery(
   { key = emptyBytes, operation }: KeyJob,
   done: (now: Instant, report: KeyReport) => void,
 ): void {
-  /** Holds at most one entry per response, and the number of responses is bounded. */
+  /**
+   * Messages by member name. There is at most one per response, and `QueryManager` limits the
+   * number of responses.
+   */
   const messages = new Map<string, string>();
   const keys = new Map<string, number>();
   const tally = {

@@ -14,8 +14,8 @@ export const keyChangeOperations = ["install", "use", "remove"] as const;
 export type KeyChangeOperation = (typeof keyChangeOperations)[number];
 
 /**
- * Minimum encoded size of a key, as in Serf. It bounds how many keys are tried when a list response
- * must be truncated.
+ * Minimum encoded size of a key, as in Serf. It gives an upper bound on the number of keys that fit
+ * in a list-keys response.
  */
 const minEncodedKeyBytes = 25;
 
@@ -80,7 +80,8 @@ export function handleListKeys(
   const primaryKey = encodeBase64(keyring.primary);
   const full = encodeSerfMessage({ ...baseResponse, result: true, keys, primaryKey });
   if (fits(full)) return full;
-  // Serf 0.9.4 panics here if there are fewer keys than its initial estimate.
+  // Estimate how many keys can fit. Serf 0.9.4 panics if the keyring has fewer keys than this
+  // estimate.
   const maxKeys = Math.floor(config.queryResponseSizeLimit / minEncodedKeyBytes);
   for (let count = Math.min(maxKeys, keys.length); count > 0; count -= 1) {
     const message = `truncated key list response, showing first ${count} of ${keys.length} keys`;

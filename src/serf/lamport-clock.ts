@@ -4,8 +4,8 @@ import type { LamportTime } from "../wire/serf-messages.js";
  * A Lamport clock. Each node has one for membership, one for user events and one for queries. Local
  * messages are stamped with {@link time} and then witnessed like any other.
  *
- * The clock saturates at 2^53 - 1 instead of wrapping. Only a forged message can get it there.
- * After that, our messages are never newer than earlier ones, but nothing else breaks.
+ * The clock saturates at 2^53 - 1 instead of wrapping, which only a forged message can cause. All
+ * later local messages then carry the same time.
  */
 export class LamportClock {
   #time: LamportTime = 1;

@@ -149,8 +149,8 @@ export class MemberEventCoalescer {
 }
 
 /**
- * Times a window during which changes are batched. It is used for both member events and user
- * events.
+ * The timer for a coalescing window, during which changes are batched. It is used for both member
+ * events and user events.
  */
 export class CoalesceWindow {
   readonly #timers: Timers;
@@ -264,8 +264,8 @@ function diffEvents(last: EmittedMemberState | undefined, pending: PendingChange
   if (last === undefined || (hasJoined && !isEquivalent(last.member, member)))
     return joinThenDepart;
   if (last.presence === presence) return [];
-  // A failed member can become left through a force-leave. A left member can only fail after
-  // rejoining.
+  // A force-leave can change a failed member to left directly. A member that left can only fail
+  // after it has rejoined.
   return presence === "left" ? [createDeparture("left", last.member)] : joinThenDepart;
 }
 
@@ -279,8 +279,8 @@ function asAlive(member: Member): Member {
 }
 
 /**
- * Returns true if a handler could not tell the two apart. The status is ignored, because the event
- * kind conveys it.
+ * Returns true if the two member states look the same to an event handler. The status is ignored,
+ * because the event kind conveys it.
  */
 function isEquivalent(a: Member, b: Member): boolean {
   return (

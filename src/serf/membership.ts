@@ -17,8 +17,8 @@ type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoal
 export type LeaveVerdict = "rebroadcast" | "ignore" | "refute";
 
 /**
- * Maximum number of members in any status. A push/pull lists them all, and peers accept at most
- * twice this many.
+ * Default maximum number of members in any status. A push/pull lists all of them, so this stays at
+ * half of `maxPushPullMembers`, the most that peers accept.
  */
 const defaultCapacity = 131_072;
 
@@ -145,8 +145,8 @@ export class Membership {
     if (existing === undefined) {
       return this.intents.add(now, intent.node, intent) ? "rebroadcast" : "ignore";
     }
-    // Push/pull carries the time of our last intent but not its kind, so refute a leave at an equal
-    // time too.
+    // A push/pull carries the Lamport time of our last intent but not its kind, so a leave with
+    // that same time must be refuted too.
     const isAboutLocalNode = intent.node === this.#ctx.config.name && isActive;
     if (isAboutLocalNode && intent.ltime === existing.statusLtime && intent.ltime > 0)
       return "refute";
@@ -164,9 +164,9 @@ export class Membership {
   }
 
   /**
-   * Records a peer's report that a member left, while the member is alive for Serf but suspect for
-   * SWIM. If it dies at this incarnation, it has left. If it refutes, it has rejoined and the
-   * peer's state is stale.
+   * Records a peer's report that a member left, while the member is alive in Serf but suspect in
+   * SWIM. If the member is declared dead at this incarnation, it is marked as left. If it refutes
+   * the suspicion, it has rejoined and the report is stale.
    */
   setPendingLeave(name: string, pendingLeave: PendingLeave): void {
     const record = this.#getMutable(name);

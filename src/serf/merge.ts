@@ -47,17 +47,18 @@ export function mergeRemoteState(
 }
 
 /**
- * Applies the peer's member statuses as intents. A left member is assumed to have left at the
- * peer's status time. Serf adds one to that time, which is needed only if we already have a
- * different intent at the same time.
+ * Applies the peer's member statuses as intents. A member that the peer lists as left is assumed to
+ * have left at the peer's status time. Serf adds one to that time, which is needed only if we
+ * already have a different intent at the same time.
  *
- * An unknown member may have rejoined by the time we see it, while peers still report the same
- * time. We record its leave one tick earlier, so that an active member is not marked as leaving, as
- * it would be in Serf.
+ * An unknown member may have rejoined by the time we learn of it, while peers still report the same
+ * status time. Its leave is recorded one Lamport time earlier, so that an active member is not
+ * marked as leaving, as it would be in Serf.
  *
- * A member that SWIM still considers alive after the merge has rejoined without the peer noticing.
- * Serf marks it as leaving, and it never refutes because it is not told. We skip it. If SWIM
- * suspects it, the outcome of the suspicion decides ({@link Membership.setPendingLeave}).
+ * A member that SWIM still considers alive after the merge has rejoined without the peer noticing,
+ * so its leave is skipped. Serf marks it as leaving, and the member cannot refute that because it
+ * never receives the intent. If SWIM suspects the member, the outcome of the suspicion decides
+ * ({@link Membership.setPendingLeave}).
  */
 function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): void {
   const { config, membership, swim } = ctx;

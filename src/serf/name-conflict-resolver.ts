@@ -32,8 +32,8 @@ interface VoteCounts {
 }
 
 /**
- * The outcome of a vote. `tie` means that both sides have the same number of votes and we are not
- * the newcomer.
+ * The outcome of a name conflict vote. `tie` means that both addresses received the same number of
+ * votes and the local node is not the newcomer (see `decideNameConflict`).
  */
 type VoteVerdict = "stay" | "stop" | "tie";
 
@@ -53,7 +53,7 @@ const revoteDelay: Millis = seconds(5);
 interface Resolution {
   readonly conflict: ConflictingAddress;
   readonly claimants: Claimants;
-  /** Called when the other address stops responding to the name. */
+  /** Called when the node at the other address no longer answers pings for the contested name. */
   readonly onWon: (now: Instant) => void;
   isSecondVote: boolean;
 }
@@ -119,8 +119,9 @@ export class NameConflictResolver {
       case "stay":
         log.info({}, `majority in name conflict resolution ${count}`);
         this.#resolution = undefined;
-        // The loser may not know about us, because members that have its address do not rebroadcast
-        // our messages. Its votes show that it belongs to our cluster, so sync with it directly.
+        // The loser may not know about us, because members that have its address on record do not
+        // rebroadcast our messages. The votes for it show that it belongs to our cluster, so start
+        // a push/pull with it.
         if (counts.theirs > 0 && isActive()) swim.pushPull(now, claimants.theirs);
         this.#watch(now, resolution, maxWatches);
         return;
@@ -131,8 +132,8 @@ export class NameConflictResolver {
         );
         return;
       case "stop":
-        // Check once more before stopping, because the other node may have been about to shut down
-        // anyway.
+        // Probe the other node once more before shutting down, because it may have exited since the
+        // vote.
         this.#ifStillResponding(now, 0, resolution, () => this.#lose(resolution, count));
     }
   }
@@ -259,9 +260,10 @@ export function countVotes(
 }
 
 /**
- * Decides whether the local node keeps a contested name, which requires a majority of the
- * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer, which discovered
- * the conflict by joining, so that a new node cannot evict the existing owner of a name.
+ * Decides whether the local node keeps a contested name, which normally requires a majority of the
+ * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer (the node that
+ * discovered the conflict by joining), so that a new node cannot evict the existing owner of a
+ * name.
  */
 export function decideNameConflict(
   { ours, responses, theirs }: VoteCounts,
@@ -278,8 +280,8 @@ function majority(responses: number): number {
 }
 
 /**
- * Returns true if the local node wins a persistent tie. The rule is arbitrary, but both nodes reach
- * the same result.
+ * Returns true if the local node keeps its name when repeated votes end in a tie. The rule is
+ * arbitrary, but both nodes agree on the winner.
  */
 export function winsTieBreak({ ours, theirs }: Claimants): boolean {
   return formatAddress(ours) <= formatAddress(theirs);

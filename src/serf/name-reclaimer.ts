@@ -27,16 +27,21 @@ const staleResponseIntervals = 3;
 /** Minimum time between two attempts to reclaim the name from the same address. */
 const attemptCooldown: Millis = seconds(5);
 
-/** Maximum number of stale addresses to probe before releasing them. */
+/**
+ * Maximum number of stale addresses to probe before announcing that the local node has left them.
+ */
 const maxProbedAddresses = 3;
 
-/** Maximum number of stale peers to push/pull with if direct messages did not correct them. */
+/**
+ * Maximum number of members with a stale address for us to run a push/pull with, if direct messages
+ * did not correct their records.
+ */
 const maxPushPulls = 3;
 
 /** Number of gossip intervals after which our alive message is no longer being retransmitted. */
 const retransmitIntervals = 4;
 
-/** Number of gossip intervals allowed for both transmissions of the leave to arrive. */
+/** Number of gossip intervals to allow for the leave message, which is sent twice, to arrive. */
 const deliveryIntervals = 2;
 
 /** Maximum time for which Serf's agent coalesces member events. */
@@ -80,11 +85,17 @@ export class NameReclaimer {
   readonly #conflicts = new ConflictingAddresses();
   readonly #resolver: NameConflictResolver;
   #attempt: ReclaimAttempt | undefined;
-  /** Time of the most recent or next scheduled announcement to members that consider us left. */
+  /**
+   * Time at which we last sent, or will next send, our alive message directly to members that have
+   * us marked as left.
+   */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Time at which we last broadcast an alive message, which keeps circulating for a while. */
+  /**
+   * Time of our last alive broadcast. Other members keep retransmitting it for about
+   * `retransmitIntervals` gossip intervals.
+   */
   #aliveSentAt: Instant = Number.NEGATIVE_INFINITY;
-  /** The incarnation used in the most recent address release. */
+  /** The incarnation with which we last announced a leave from an old address (see `#release`). */
   #releasedIncarnation: number | undefined;
 
   constructor(ctx: SerfContext) {
@@ -96,8 +107,8 @@ export class NameReclaimer {
   handleConflict(now: Instant, conflict: LocalNameConflict): void {
     const { isActive, swim, timers } = this.#ctx;
     if (!isActive()) return;
-    // A member that considers us left accepts any address, so an announcement is enough. Skip it
-    // while we are releasing an address ourselves.
+    // A member that has us marked as left accepts any address, so an alive message is enough. Do
+    // not send one during `#release`, which marks us as left deliberately.
     if (conflict.state === "left") {
       if (now >= swim.self.hiddenUntil) this.#scheduleAnnounce(now);
       return;
@@ -233,8 +244,8 @@ export class NameReclaimer {
   }
 
   /**
-   * Probes the stale addresses before releasing them. They may differ from the one probed earlier,
-   * or that one may have come back.
+   * Probes the stale addresses before announcing a leave from them. They may differ from the
+   * address probed earlier, or a node may have started responding there since.
    */
   #probeStaleAddresses(
     now: Instant,
@@ -310,7 +321,8 @@ export class NameReclaimer {
     // leave.
     const releaseAt = Math.max(now, this.#aliveSentAt + gossipIntervals(retransmitIntervals));
     const aliveAt = releaseAt + gossipIntervals(deliveryIntervals) + serfCoalescePeriod;
-    // Hide from push/pull so that no alive state reaches the peers in between.
+    // Omit the local node from push/pulls until then, so that no peer learns that we are alive
+    // between the leave and the alive message.
     self.hiddenUntil = aliveAt;
     const release = (): void => {
       for (const [name, previous] of previousByPeer) self.releaseAddress(name, previous);

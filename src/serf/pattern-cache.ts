@@ -1,7 +1,10 @@
 import { RE2JS } from "re2js";
 import { setLruEntry } from "../base/collections.js";
 
-/** Maximum expression length. A stock query, including its filters, is at most 1024 bytes. */
+/**
+ * Maximum expression length. It matches Serf's default size limit for a whole query, including its
+ * filters.
+ */
 const maxExpressionLength = 1_024;
 
 /** Maximum cost of one expression, as estimated by {@link estimateRegexCost}. */
@@ -46,9 +49,8 @@ export class PatternCache {
 const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
 
 /**
- * Compiles an RE2 expression, throwing if it is invalid. Simple expressions, such as the name or
- * role that each drain query filters by, use the native RegExp, because loading RE2 costs every
- * agent 2 MB.
+ * Compiles an RE2 expression, and throws if it is invalid. Simple expressions, such as a plain name
+ * or role, use the native RegExp, because loading RE2 adds about 2 MB of memory to the agent.
  */
 export function compilePattern(expression: string): CompiledPattern {
   if (!plainExpression.test(expression)) return RE2JS.compile(expression);

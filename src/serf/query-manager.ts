@@ -82,8 +82,8 @@ const firstProtocolWithQueries = 4;
 const maxRunning = 4_096;
 
 /**
- * Number of responders accepted beyond the cluster size at the start of a query, to allow for
- * members that join meanwhile. Any more cannot be real members.
+ * Number of responders accepted in addition to the cluster size at the start of a query, to allow
+ * for members that join while it runs. The limit keeps forged replies from using unbounded memory.
  */
 const extraResponders = 128;
 
@@ -151,7 +151,7 @@ export class QueryManager {
       end: (time) => {
         if (this.#running.get(id) !== collector) return;
         this.#running.delete(id);
-        // The timer keeps the collector alive until the deadline, so free the sets now.
+        // The timer holds a reference to the collector until the deadline, so free the sets now.
         collector.acks.clear();
         collector.responses.clear();
         listener.handleDone(time);

@@ -25,11 +25,11 @@ export function startReaper(ctx: SerfContext, now: Instant): void {
 }
 
 /**
- * Sends a fresh leave intent to a member that is stuck in the leaving state, so that it can refute.
- * Serf leaves it in that state for as long as it is alive.
+ * Sends a fresh leave intent to a member that is stuck in the leaving state, so that it can refute
+ * the intent. Serf keeps such a member in that state for as long as it is alive.
  *
- * A member that is really leaving is gone before the next check. An active member can be marked as
- * leaving without knowing it if we received the leave from before its restart, or a force-leave
+ * A member that is really leaving has exited before the next check. An active member can be marked
+ * as leaving without knowing it if we received a leave from before its restart, or a force-leave
  * with the same Lamport time as its join.
  */
 function resendLeaveIntent({ clocks, log, swim }: SerfContext, { address, name }: Member): void {

@@ -19,8 +19,8 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
     name,
     address,
   }));
-  // Skip our own address, which may be recorded under a previous name. Reaching ourselves is not a
-  // rejoin.
+  // Skip our own address, which the snapshot may list under a previous name. Connecting to it would
+  // succeed without reaching the cluster.
   const targets = previous.filter(
     ({ name, address }) => name !== config.name && !isSameAddress(address, config.advertise),
   );
@@ -55,8 +55,8 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   }
 
   /**
-   * Tries a random missing member. The attempt is throttled so that the cluster as a whole tries
-   * each one about once per interval.
+   * Tries to join a random member from the snapshot that has not reappeared. The attempt is
+   * throttled so that the cluster as a whole tries each one about once per interval.
    */
   function tryMissing(now: Instant): void {
     const isExpired = now - startedAt > config.reconnectTimeout;

@@ -51,7 +51,10 @@ const staggerDelay: Millis = 250;
 /** Maximum number of join attempts per round. One name may resolve to hundreds of addresses. */
 const maxAttemptsPerRound = 8;
 
-/** Cost of a push/pull that adds no member, relative to a failed connection attempt. */
+/**
+ * Cost that a push/pull adds to a round if it yields no new member. A failed connection attempt
+ * costs 1, and costlier rounds are retried less often.
+ */
 const pushPullCost = 10;
 
 /** The inputs to {@link computeSeedRetryDelay}. */
@@ -78,12 +81,15 @@ export interface SeedRetryState {
 const minBackoff: Millis = 500;
 
 /**
- * The backoff is the time a seed has been missing divided by this, so a seed that was down for a
- * minute is found within six seconds.
+ * Divides the time for which a seed has been missing to give the backoff. For example, a seed that
+ * has been missing for a minute is retried after about six seconds.
  */
 const backoffDivisor = 10;
 
-/** Cluster-wide budget for retries, in cost units per second. */
+/**
+ * Cluster-wide budget for seed retries, in failed connection attempts (or their equivalent cost)
+ * per second.
+ */
 const costPerSecond = 25;
 
 /**
@@ -221,8 +227,9 @@ export class SeedJoiner {
         if (failure !== undefined) {
           this.#recordFailure(key, `Failed to join ${key}: ${failure.reason}`);
         } else {
-          // The address may not become a member's, for example if it is shared or the seed is
-          // shutting down. Charge for the wasted push/pull.
+          // A successful join may add no member at this address, for example if the address is
+          // shared or the seed is shutting down. Such a push/pull counts towards the round's cost,
+          // which slows down retries.
           if (this.#isActiveAddress(key)) log.info({ seed: key }, "joined a seed");
           else this.#cost += pushPullCost;
           recordContact();
@@ -345,10 +352,10 @@ export class SeedJoiner {
 /**
  * Returns the delay before the next attempt to join missing seeds.
  *
- * The backoff grows with the time a seed has been missing, so a restarting seed is found quickly
- * and a decommissioned one costs almost nothing. A node cannot know which others share its seeds,
- * so it assumes that all do and scales the delay by the cluster size. Together they still find the
- * seed promptly.
+ * The backoff grows with the time for which a seed has been missing, so a restarting seed is found
+ * quickly and a decommissioned one is rarely retried. A node cannot know which other nodes share
+ * its seeds, so it assumes that all do and scales the delay by the cluster size. This keeps the
+ * cluster-wide retry rate constant.
  */
 export function computeSeedRetryDelay(state: SeedRetryState): Millis {
   const { jitter, cost, interval, isAlone, missingFor, clusterSize } = state;

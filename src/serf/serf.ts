@@ -56,8 +56,8 @@ export class Serf {
   readonly #ctx: SerfContext;
   readonly #keyManager: KeyManager;
   /**
-   * Direct references to the fields of `#ctx` that every packet uses. They save an indirection,
-   * which matters in a simulation with thousands of nodes.
+   * Direct references to the fields of `#ctx` that are used for every packet. Saving the
+   * indirection speeds up simulations with thousands of nodes.
    */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
@@ -267,8 +267,8 @@ export class Serf {
   }
 
   /**
-   * Returns the suspicions for which {@link isSuspected} is true. Consume the result before the
-   * next input.
+   * Returns the suspicions for which {@link isSuspected} is true. The iterable is valid only until
+   * the node handles its next input.
    */
   suspicions(): Iterable<ActiveSuspicion> {
     return this.#swim.suspicions();
@@ -305,7 +305,8 @@ export class Serf {
   }
 
   /**
-   * Returns SWIM's member records in no particular order. Consume the result before the next input.
+   * Returns SWIM's member records in no particular order. The iterable is valid only until the node
+   * handles its next input.
    */
   swimMembers(): Iterable<SwimMember> {
     return this.#swim.members.all();

@@ -9,8 +9,8 @@ import type { SnapshotClockKind, SnapshotRecord, SnapshotState } from "./snapsho
 const clockInterval: Millis = 500;
 
 /**
- * Emits the snapshot records needed for the next start. It sees every change immediately, before
- * event coalescing.
+ * Emits the snapshot records that let the node rejoin and restore its clocks after a restart. It
+ * receives every change immediately, before event coalescing.
  */
 export class SnapshotRecorder {
   readonly #clock: LamportClock;

@@ -81,7 +81,7 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Snapsho
   return { alive, clock, eventClock, queryClock, unknown };
 }
 
-/** Serializes `state` as a minimal snapshot: the alive members followed by the clocks. */
+/** Serializes `state` as a compacted snapshot file: the alive members followed by the clocks. */
 export function compactSnapshot(state: SnapshotState): string {
   const records: SnapshotRecord[] = [];
   for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
@@ -106,7 +106,10 @@ function parseAlive(rest: string): SnapshotRecord | undefined {
 
 /** Builds a {@link SnapshotState} by applying records one at a time. */
 export class SnapshotAccumulator implements SnapshotState {
-  /** Bounded by the number of names in the replayed records, or by the number of active members. */
+  /**
+   * Addresses of the members that were alive, keyed by name. Its size is bounded by the number of
+   * names in the applied records.
+   */
   readonly alive = new Map<string, Address>();
   readonly #rejoinAfterLeave: boolean;
   clock: LamportTime = 0;

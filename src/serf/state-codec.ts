@@ -5,7 +5,10 @@ import type { MembershipRecord } from "./membership-record.js";
 
 /** Converts between Serf's state and the user state of a push/pull. */
 export interface SerfStateCodec {
-  /** `records` is the whole membership table, which supplies the status times. */
+  /**
+   * Encodes the local state. `records` is the whole membership table, which supplies each member's
+   * status Lamport time.
+   */
   encode(
     state: Omit<SerfPushPull, "statusLtimes">,
     records: Iterable<Readonly<MembershipRecord>>,

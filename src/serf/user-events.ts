@@ -19,8 +19,8 @@ type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 const maxUserEventBytes = 9_216;
 
 /**
- * Maximum total size of the buffered events. It holds 512 events of the maximum size and keeps a
- * push/pull below the 20 MiB that peers accept.
+ * Maximum total size of the buffered events. It is large enough for 512 events of the maximum size,
+ * and small enough to keep a push/pull below the 20 MiB that peers accept.
  */
 const capacityBytes = 8 * 1_048_576;
 
@@ -32,8 +32,8 @@ const capacityBytes = 8 * 1_048_576;
 const dedupWindowMult = 8;
 
 /**
- * Fixed cost added to each event's size. It keeps the number of buffered events below what peers
- * accept.
+ * Fixed overhead counted for each buffered event in addition to its size. It keeps the number of
+ * small events below the limit that peers accept in a push/pull.
  */
 const entryOverheadBytes = 128;
 

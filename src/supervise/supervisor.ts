@@ -55,8 +55,8 @@ export const initialSupervisorState: Supervisor["state"] = {
 const startupCheckInterval: Millis = 200;
 
 /**
- * Minimum uptime before a restarted application without checks is ready. This keeps a crash loop
- * from flapping readiness.
+ * Minimum uptime before a restarted application without readiness checks counts as ready. This
+ * keeps readiness from flapping during a crash loop.
  */
 const minReadyUptime: Millis = seconds(1);
 

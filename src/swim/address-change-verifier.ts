@@ -7,8 +7,8 @@ import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
 import { type NameProbe, probeNameAtAddresses } from "./name-probe.js";
 
 /**
- * Maximum number of concurrent verifications. Further alive messages are dropped, and gossip
- * redelivers them.
+ * Maximum number of concurrent address verifications. Further alive messages that change an address
+ * are dropped, and have to be redelivered by gossip.
  */
 const maxVerifications = 64;
 
@@ -25,8 +25,8 @@ const noResponseTtlIntervals = 10;
 const conflictReportInterval = minutes(1);
 
 /**
- * Maximum number of conflicts reported per {@link conflictReportInterval}. An attacker could use a
- * new address in every packet.
+ * Maximum number of conflicts reported per {@link conflictReportInterval}. It bounds memory use if
+ * an attacker sends a new address in every packet.
  */
 const maxReportedConflicts = 256;
 
@@ -189,7 +189,8 @@ export class AddressChangeVerifier {
     answered: boolean,
   ): void {
     const { gossipInterval, probeInterval } = this.#ctx.config.timing;
-    // Cache the result so that forged alive messages cannot trigger a probe each.
+    // Cache the result, so that a stream of forged alive messages does not trigger one probe per
+    // message.
     const expiresAt = now + (answered ? probeInterval : noResponseTtlIntervals * gossipInterval);
     setLruEntry(this.#results, name, { address, answered, expiresAt }, maxCachedResults);
   }

@@ -32,8 +32,8 @@ type AliveVerdict = "ignore" | "add" | "accept" | "verify" | "conflict" | "refut
 
 interface AliveContext extends UpdateContext {
   /**
-   * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist has
-   * reaped it by then, so any alive message counts as new.
+   * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist
+   * would have reaped it by then, so any alive message for it counts as new.
    */
   readonly expired: boolean;
 }
@@ -58,9 +58,9 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: AliveMessa
 }
 
 /**
- * Returns false for an alive message that no real node would send. The latest memberlist checks
- * only the first three version bytes, but every node sends six and forwarding fewer would crash
- * memberlist 0.2.2. The address must also be IPv4 or IPv6 to be reachable.
+ * Returns false for an alive message that no real node would send. It must have an IPv4 or IPv6
+ * address and must not have a truncated version vector. The latest memberlist checks only the first
+ * three version bytes, but every node sends six, and forwarding fewer would crash memberlist 0.2.2.
  */
 export function isValidAliveMessage({ node, ip, meta, versions }: AliveMessage): boolean {
   const [min = 0, max = 0] = versions;
@@ -75,8 +75,8 @@ export function isValidAliveMessage({ node, ip, meta, versions }: AliveMessage):
 export function evaluateAliveMessage(alive: AliveMessage, context: AliveContext): AliveVerdict {
   const { member, local, leaving, expired } = context;
   if (local && leaving) return "ignore";
-  // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
-  // distinguish from no entry.
+  // Ignore an unknown member at incarnation 0. memberlist adds an entry that is already dead, which
+  // to its peers is the same as adding none.
   if (member === undefined) return alive.incarnation > 0 ? "add" : "ignore";
   if (expired) return alive.incarnation > 0 ? "accept" : "ignore";
   if (!isSameAddress(member.address, alive)) {

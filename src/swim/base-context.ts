@@ -24,16 +24,16 @@ import { RingNeighbours } from "./ring-neighbours.js";
 import { getRetransmitClusterSize } from "./scaling.js";
 
 /**
- * Capacity of the broadcast queue, which holds one update per member plus a refutation. Push/pull
- * recovers any that are dropped.
+ * Capacity of the broadcast queue, which holds at most one update per member plus a refutation. If
+ * it overflows, push/pull later delivers the dropped updates.
  */
 const maxBroadcasts = 65_536;
 
 /**
  * The configuration, host and tables of one SWIM node.
  *
- * `SwimContext` in context.ts adds the shared components. Those components depend on this
- * interface instead, because context.ts imports them.
+ * `SwimContext` in context.ts extends it with the shared components. The components themselves
+ * depend on this interface instead, which avoids an import cycle with context.ts.
  */
 export interface SwimBaseContext {
   readonly config: SwimConfig;
@@ -58,7 +58,7 @@ export interface SwimBaseContext {
   readonly queue: BroadcastQueue;
   /** Handlers for outstanding pings, keyed by sequence number. */
   readonly acks: PendingAcks;
-  /** Tracks whether this node has stopped receiving from all of its peers. */
+  /** Tracks whether this node is isolated, that is, no longer receives packets from any peer. */
   readonly isolation: IsolationTracker;
   /** Lifeguard's local health multiplier. */
   readonly awareness: Awareness;

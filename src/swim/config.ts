@@ -91,7 +91,10 @@ export const allGossipExtensions = {
   earlyPushPull: true,
 };
 
-/** Disables all extensions, which matches the behaviour of memberlist and Serf. */
+/**
+ * Disables the four gossip extensions, so that gossip and push/pull are scheduled as in memberlist.
+ * Other extensions, such as refusal detection, have their own options.
+ */
 export const noGossipExtensions: GossipExtensions = {
   neighbours: false,
   eagerGossip: false,
@@ -134,8 +137,8 @@ export interface SwimConfig {
    */
   readonly refusals?: boolean;
   /**
-   * Whether a node that receives no packets keeps its suspicions private. See {@link
-   * IsolationTracker}. Defaults to false.
+   * Whether a node that receives no packets withholds its suspicions from gossip and push/pull. See
+   * {@link IsolationTracker}. Defaults to false.
    */
   readonly isolation?: boolean;
   /**

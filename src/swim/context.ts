@@ -9,7 +9,7 @@ import { NameProbe } from "./name-probe.js";
 import { PacketSender } from "./packet-sender.js";
 import { StreamManager } from "./stream-manager.js";
 
-/** The state and components that the protocol code of one SWIM node shares. */
+/** The state and components shared by the protocol code of one SWIM node. */
 export interface SwimContext extends SwimBaseContext {
   /** Sends UDP packets and piggybacks queued broadcasts on them. */
   readonly sender: PacketSender;
@@ -28,7 +28,7 @@ export interface SwimContext extends SwimBaseContext {
 /**
  * Creates the context of one node.
  *
- * `pushPullWithRandomPeer` is passed in because push-pull.ts depends on this file.
+ * `pushPullWithRandomPeer` is passed in to avoid an import cycle with push-pull.ts.
  */
 export function createSwimContext(
   config: SwimConfig,

@@ -10,12 +10,15 @@ import { getPacketBudgetBytes } from "./packet-sender.js";
  */
 const maxFanoutMult = 4;
 
-/** Burst size of the token bucket, in ticks' worth of packets. */
+/**
+ * Capacity of the token bucket that limits eager gossip, as a multiple of the packets sent in one
+ * gossip tick.
+ */
 const burstTicks = 3;
 
 /**
- * Length of the target cycle. The first tick includes the nearest ring neighbours, the second the
- * next nearest, and the third only random members.
+ * Number of gossip ticks after which target selection repeats. The first tick includes the nearest
+ * ring neighbours, the second the next nearest, and the third only random members.
  */
 const ticksPerCycle = 3;
 

@@ -40,8 +40,8 @@ export interface SwimHost {
    */
   nonce(): Bytes;
   /**
-   * Called when a suspicion starts or is refuted. This happens while an input is being handled, so
-   * the driver must defer any queries to the core.
+   * Called when a suspicion starts or is refuted. It is called while an input is being handled, so
+   * the driver must not call back into the core until that input has been handled.
    */
   readonly onSuspicionChange?: () => void;
   readonly meter: Meter;

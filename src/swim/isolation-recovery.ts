@@ -5,12 +5,15 @@ import { pushPullWithRandomPeer } from "./push-pull.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
 /**
- * Maximum number of pings, after contact resumes, to a member that was declared dead during the
- * isolation. If it answers none, the verdict becomes public.
+ * Maximum number of pings sent, after contact resumes, to a member that was declared dead during
+ * the isolation. If none is acked, the member is reported to peers as dead in push/pulls.
  */
 const maxAttempts = 3;
 
-/** Limits the burst of pings and refutations after a long isolation from a large cluster. */
+/**
+ * Maximum number of members pinged in one recovery round. It limits the burst of pings and
+ * refutations after a long isolation from a large cluster.
+ */
 const maxPingsPerRound = 64;
 
 /**
@@ -38,7 +41,8 @@ export class IsolationRecovery {
     if (config.isolation !== true || !isolation.isSilentSince(now - silence)) return;
     // A newly started node's first contact is not the end of an isolation.
     if (!Number.isFinite(isolation.lastContact) && !isolation.hasPrivateState) return;
-    // A member that was suspected before the silence may have refuted during it.
+    // Postpone the existing suspicions, because their refutations may have been lost during the
+    // isolation.
     for (const { suspicion } of members.all()) suspicion?.postponeOnce(now + silence);
     for (const verdict of this.#getVerdicts()) verdict.attempts = 0;
     this.#generation += 1;
@@ -51,7 +55,8 @@ export class IsolationRecovery {
     const { config, host, isolation, self } = this.#ctx;
     const { probeInterval, probeTimeout } = config.timing;
     if (generation !== this.#generation || self.leaving) return;
-    // Stop if the node is isolated again. The verdicts stay private until the next recovery.
+    // Stop if the node is isolated again. The members that it declared dead are checked by the next
+    // recovery, and are not reported to peers until then.
     if (isolation.isSilentSince(now - isolationThresholdIntervals * probeInterval)) return;
     const pending: PrivateVerdict[] = [];
     for (const verdict of this.#getVerdicts()) {
@@ -81,7 +86,8 @@ export class IsolationRecovery {
       handleAck: () => {
         acks.unregister(seq);
         if (member.state !== "dead" || !isolation.isPrivate(member)) return;
-        // The member may not gossip to us, so the ack to this ping has to piggyback its refutation.
+        // The member may not pick us as a gossip target, so include a ping. Its ack can piggyback
+        // the refutation.
         sender.sendToEach(
           [member],
           createDeadMessage(this.#ctx, member),

@@ -39,7 +39,10 @@ import type { MemberRecord, ReadonlyMemberRecord } from "./member.js";
  */
 export const isolationThresholdIntervals = 2;
 
-/** A member that we declared dead while isolated. */
+/**
+ * A member that was declared dead while the local node was isolated. The verdict is not shared with
+ * peers until it has been confirmed.
+ */
 export interface PrivateVerdict {
   readonly member: MemberRecord;
   readonly declaredAt: Instant;
@@ -56,8 +59,8 @@ export class IsolationTracker {
   /** Names of the members that became suspect since the last contact, without duplicates. */
   #suspects: string[] = [];
   /**
-   * Private verdicts by member name. No members are added during an isolation, and each recovery
-   * prunes this map.
+   * Verdicts reached while isolated, by member name. The map is bounded by the member table, which
+   * does not grow during an isolation, and each recovery prunes it.
    */
   readonly #verdicts = new Map<string, PrivateVerdict>();
 
@@ -99,7 +102,10 @@ export class IsolationTracker {
     return [...this.#verdicts.values()];
   }
 
-  /** Turns a private verdict into an ordinary one, which push/pull reports. */
+  /**
+   * Marks a verdict reached in isolation as confirmed, so that push/pulls report the member as
+   * dead.
+   */
   confirmVerdict({ member }: PrivateVerdict): void {
     this.#verdicts.delete(member.name);
   }

@@ -1,10 +1,15 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { SwimBaseContext } from "./base-context.js";
 
-/** Up to this many joins between two push/pulls never count as a join storm. */
+/**
+ * Number of joins between two push/pulls that must be exceeded for them to count as a join storm.
+ */
 const joinThreshold = 2;
 
-/** Joins count as a storm only if they also exceed this fraction of the active members. */
+/**
+ * Fraction of the active members that the number of joins must also exceed to count as a join
+ * storm.
+ */
 const joinThresholdRatio = 1 / 8;
 
 /** Delay before the first extra push/pull. It doubles for each further one. */
@@ -68,8 +73,7 @@ export class JoinStormSync {
   /** Schedules the next push/pull. `attempts` is the number already run during this storm. */
   #scheduleSync(now: Instant, attempts: number): void {
     const { random, sendTimers } = this.#ctx.host;
-    // Add jitter. A node that is contacted before its own push/pull is due may then be able to skip
-    // it.
+    // Add jitter, so that a node can skip its own push/pull if a peer starts one with it first.
     const delay = initialDelay * 2 ** attempts * (0.5 + random.next());
     sendTimers.at(now + delay, (time) => {
       this.#isActive = this.#needsSync && attempts < maxSyncAttempts;

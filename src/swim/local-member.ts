@@ -33,8 +33,8 @@ export class LocalMember {
   /** Whether the node has started to leave. This is irreversible. */
   leaving = false;
   /**
-   * Whether any member has had our name at another address. Once set, each refutation skips an
-   * incarnation, which leaves one free for {@link releaseAddress}.
+   * Whether any member has had our name on record at another address. Once set, each refutation
+   * increments the incarnation by two, so that {@link releaseAddress} can use the skipped value.
    */
   #hadNameConflict = false;
   /**
@@ -132,8 +132,8 @@ export class LocalMember {
   }
 
   /**
-   * Broadcasts an alive message at least two incarnations above `remoteIncarnation`, leaving one
-   * free for {@link releaseAddress}.
+   * Broadcasts an alive message at least two incarnations above `remoteIncarnation`, so that {@link
+   * releaseAddress} can use the value in between.
    */
   reassert(remoteIncarnation: number): void {
     const { local, sender } = this.#ctx;

@@ -12,7 +12,8 @@ import { createMemberStore, type ProbeRing } from "./member-store.js";
 
 /**
  * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. It is
- * long enough for their records to survive while the cluster is being restarted.
+ * long enough that a member that restarts can still learn from a push/pull that it was declared
+ * dead, and refute that.
  */
 const retentionMult = 10;
 
@@ -20,9 +21,10 @@ const retentionMult = 10;
  * The member table, including the local node, and its probe order.
  *
  * The order is reshuffled every round, so each member is probed once per round at an unpredictable
- * time (SWIM section 4.3). The Fisher-Yates shuffle runs incrementally, one step per probe. A new
- * member is therefore probed at a random point in the rest of the round, and a prepopulated member
- * needs no slot of its own until it is probed.
+ * time (SWIM section 4.3). The Fisher-Yates shuffle runs incrementally, one step per probe, so a
+ * new member is probed at a random point in the rest of the round. This also saves memory in the
+ * simulator, where nodes share an initial member list and store only the positions that the shuffle
+ * has changed.
  */
 export class MemberTable {
   /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
@@ -68,8 +70,8 @@ export class MemberTable {
   }
 
   /**
-   * Returns a read-only record, which may be shared. Its identity may change when it is first
-   * modified.
+   * Returns a member's read-only record, which may be shared with other simulated nodes. The first
+   * call to `getMutable` may replace it with a copy.
    */
   get(name: string): ReadonlyMemberRecord | undefined {
     return this.#records.get(name);
@@ -118,10 +120,10 @@ export class MemberTable {
    *
    * memberlist 0.2.2 reaps dead nodes after `gossipToTheDeadTime` but keeps left nodes forever, so
    * short-lived members inflate the cluster size that scales timeouts and retransmits. Newer
-   * versions reap both. A node that rejoins through a peer that has reaped it then never learns
-   * that others still consider it dead, and they ignore its first incarnation. We accept any
-   * incarnation after `gossipToTheDeadTime` ({@link evaluateAliveMessage}) but keep reporting the
-   * record for much longer.
+   * versions reap both. If a node then rejoins through a peer that has reaped it, it never learns
+   * that other members still consider it dead, and those members ignore its alive message at
+   * incarnation 1. To avoid this, we accept any incarnation after `gossipToTheDeadTime` ({@link
+   * evaluateAliveMessage}) but keep the record in push/pulls for much longer.
    */
   nextToProbe(
     now: Instant,
@@ -143,9 +145,9 @@ export class MemberTable {
   /**
    * Returns a uniform random sample of up to `count` distinct members that pass `filter`.
    *
-   * The search is exhaustive, like that of the latest memberlist in small clusters. Older versions
-   * may miss eligible members and so lose transmissions. The list is not copied, and only as many
-   * members as needed are examined.
+   * It returns fewer than `count` only if no more members are eligible, as the latest memberlist
+   * does in small clusters. Older versions may miss eligible members and so lose transmissions. The
+   * list is not copied, and only as many members as needed are examined.
    */
   sample(count: number, filter: (member: ReadonlyMemberRecord) => boolean): ReadonlyMemberRecord[] {
     const picked: ReadonlyMemberRecord[] = [];

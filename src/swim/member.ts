@@ -47,7 +47,7 @@ export function toPushNodeState(member: SwimMember): PushNodeState {
  * mutated.
  */
 export interface MemberRecord extends Mutable<SwimMember> {
-  /** Set exactly when the state is suspect. */
+  /** The active suspicion. It is defined if and only if the member's state is suspect. */
   suspicion: Suspicion | undefined;
   /**
    * The last alive message applied to this member. Most incoming alive messages are duplicates of

@@ -27,8 +27,8 @@ type NameProbeDeps = SwimBaseContext & {
 export class NameProbe {
   readonly #ctx: NameProbeDeps;
   /**
-   * Completion callbacks of the probes in flight, keyed by sequence number. There are two per
-   * address verification, plus a few for the local name.
+   * Completion callbacks of the probes in flight, keyed by sequence number. There are at most two
+   * per address verification, plus a few for conflicts over the local name.
    */
   readonly #pending = new Map<number, NameProbeCallback>();
 
@@ -70,8 +70,9 @@ export class NameProbe {
   }
 
   /**
-   * Called before the local node acks a ping. If the ping is our own, the probed address routes
-   * back to us, for example because we advertise a different address, so the probe fails.
+   * Called before the local node acks a ping. If the ping was sent by one of our own name probes,
+   * that probe fails, because the probed address leads back to the local node. This can happen when
+   * the node advertises a different address.
    */
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: PingMessage): void {
     const { address, name } = this.#ctx.local;

@@ -65,13 +65,13 @@ export interface ProbeReport extends ObservationBase {
   /** Whether the local node received nothing from any member since the ping was sent. */
   readonly unheard: boolean;
   /**
-   * Set if other packets arrived from the target during the probe, which means that only the path
-   * to it is blocked.
+   * Set if other packets arrived from the target during the probe, which suggests that it is alive
+   * and only the path towards it is blocked.
    */
   readonly heard?: true | undefined;
   /**
-   * How late the local timers fired, if significantly. The ack may have been waiting to be
-   * processed.
+   * How late the local timers fired, if the lag was significant. In that case the ack may have
+   * arrived in time but not been processed yet.
    */
   readonly delay?: Millis | undefined;
 }
@@ -118,8 +118,8 @@ export interface MemberDepartedObservation extends ObservationBase {
   readonly kind: "gone";
   readonly state: "failed" | "left";
   /**
-   * Name of the node that declared it: the local node for a local verdict, or the member itself if
-   * it left.
+   * Name of the node that declared the member dead: the local node if it reached the verdict
+   * itself, or the member if it left.
    */
   readonly by: string;
   /**

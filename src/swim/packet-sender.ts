@@ -22,7 +22,7 @@ const checksumProtocolVersion = 5;
 /** memberlist's UDP buffer size, which does not include the checksum. */
 const udpBufferBytes = 1_400;
 
-/** Overhead of a user message in a compound: the length prefix and the type byte. */
+/** Overhead of a user message in a compound message: the length prefix and the type byte. */
 export const userMessageOverheadBytes = compoundPartBytes + 1;
 
 /**
@@ -66,8 +66,8 @@ export class PacketSender {
   sendWithPiggyback(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
     const budget = getPacketBudgetBytes(this.#ctx.config) - frame.length;
-    // Only a forged ping-req with a huge name produces such a large message. Drop it to avoid
-    // amplification.
+    // Drop a message that does not fit in a packet. Only a forged ping-req with a huge name
+    // produces one, and sending it would amplify the attacker's traffic.
     if (budget < 0) return;
     const piggybacked = this.#takeBroadcasts(budget);
     const packet = piggybacked.length === 0 ? frame : packCompound([frame, ...piggybacked]);
@@ -122,8 +122,8 @@ export class PacketSender {
   broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
     const message = encodePacketMessage(update);
     if (message.length + compoundPartBytes > getPacketBudgetBytes(this.#ctx.config)) {
-      // Only an update with a forged accuser name is this large. It would never fit in a packet and
-      // would stay queued forever.
+      // Drop an update that can never fit in a packet, because it would stay queued forever. Only a
+      // forged accuser name makes an update this large.
       onFinished?.();
       return;
     }

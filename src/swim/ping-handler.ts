@@ -23,8 +23,8 @@ export class PingHandler {
   readonly #mismatchLimiter = new ConflictRateLimiter();
   #activeRelays = 0;
   /**
-   * Whether a sync with an unknown sender is pending. One at a time is enough, because its state
-   * includes the other unknown members.
+   * Whether a push/pull with an unknown sender of a ping is pending. One at a time is enough,
+   * because that sender's state includes the other unknown members.
    */
   #isSyncing = false;
 
@@ -111,12 +111,13 @@ export class PingHandler {
   }
 
   /**
-   * Repairs a disagreement that a ping reveals, where memberlist would wait for a random push/pull.
+   * Repairs stale membership state that an incoming ping reveals. memberlist would wait for a
+   * random push/pull instead.
    *
    * - If we consider the sender dead or left, it has restarted or a partition has healed. We send
    *   it the dead message so that it can refute.
    * - If we do not know the sender, it remembers us from before our restart. We run a push/pull
-   *   with it to learn the cluster.
+   *   with it to learn the member list.
    */
   #reconcileSender(now: Instant, node: string, address: Address): void {
     const { local, members, sender } = this.#ctx;

@@ -8,12 +8,15 @@ import type { Probe } from "./probe.js";
  * operator can find out later why a member was suspected.
  */
 
-/** Timer lag that indicates an overloaded process and is included in probe reports. */
+/**
+ * Minimum timer lag that is included in a probe report. A lag this long indicates an overloaded
+ * process.
+ */
 const timerLagThreshold: Millis = 20;
 
 /**
  * Reports the probe to the observer, at most once. Call it before acting on the result, so that the
- * evidence precedes its effects in the history.
+ * event history lists the probe before the suspicion that it causes.
  */
 export function reportProbe(
   { host, isolation }: SwimBaseContext,

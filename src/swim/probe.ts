@@ -44,7 +44,9 @@ export class Probe {
 class ProbeRefusalState {
   /** Number of connections that the target's host refused, at most two. */
   refusals = 0;
-  /** Whether the refused connections caused a suspicion before the probe ended. */
+  /**
+   * Whether the target was suspected before the probe ended, because its host refused connections.
+   */
   accused = false;
 }
 

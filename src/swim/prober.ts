@@ -62,7 +62,8 @@ export class Prober {
     const { config, host, isolation } = this.#ctx;
     const probe = this.#current;
     if (config.isolation !== true || probe === undefined) return;
-    // A refusal shows that our packets reach the target's host.
+    // Do not retry after a refused connection, because that shows that our packets reach the
+    // target's host.
     if (
       !probe.indirect ||
       probe.refusalState.refusals > 0 ||
@@ -102,14 +103,14 @@ export class Prober {
     const probe = new Probe(now, seq, target, interval);
     this.#current = probe;
     this.#ping(probe);
-    // Almost all probes are acked by half the timeout, so they need only this one timer.
+    // Almost all probes are acked within half the timeout, so the later timers are set only if this
+    // one finds no ack.
     host.timers.at(now + probeTimeout / 2, (time) => this.#onHalfTimeout(time, probe));
   }
 
   /**
    * Called after half the probe timeout. With refusal detection enabled, the TCP fallback starts
-   * now, so that two refusals can be seen by the time the ping times out. Probes that are acked
-   * promptly are not affected.
+   * now, so that two refused connections can be observed by the time the ping times out.
    */
   #onHalfTimeout(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
@@ -203,8 +204,9 @@ export class Prober {
   }
 
   /**
-   * Handles a refused connection. After the first refusal we retry once the ping has timed out,
-   * because the process may be restarting. The second refusal raises a suspicion.
+   * Handles a refused TCP connection. After the first refusal, the connection is retried when the
+   * UDP ping has timed out, because the process may be restarting. A second refusal raises a
+   * suspicion.
    */
   #handleRefusal(now: Instant, probe: Probe): void {
     const { config, counters, host } = this.#ctx;
@@ -264,7 +266,8 @@ export class Prober {
     // Missing nacks suggest that our own network or host is at fault (Lifeguard, LHA-Probe).
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const healthPenalty = probe.expectedNacks > 0 ? missingNacks : 1;
-    // A refused connection proves that our network and host work, so there is no penalty.
+    // A refused connection proves that our network and host work, so it does not worsen the local
+    // health score.
     this.#finishProbe(now, probe, accused ? 0 : healthPenalty);
   }
 

@@ -156,7 +156,8 @@ function mergeState(
   try {
     delegate.mergeRemoteState(now, remote.userState, remote.join, isLocalJoin);
   } catch (error) {
-    // The member lists are already merged, and Serf counts such a push/pull as a success.
+    // Count the decode error without failing the push/pull. The member lists are already merged,
+    // and Serf also treats this case as a success.
     recordDecodeError(ctx, peer, error);
   }
   return undefined;
@@ -172,7 +173,7 @@ function mergeMember(
   const { incarnation, node, state } = entry;
   self.adoptIpEncoding(entry, source);
   // Unlike gossiped suspect and dead messages, a push/pull entry includes the address, so we can
-  // tell that it is not about us.
+  // tell when it is about another node with our name.
   const isNameConflict = node === local.name && !isSameAddress(local.address, entry);
   if (isNameConflict && !self.leaving && isValidAliveMessage({ ...entry, kind: "alive" })) {
     self.reportNameConflict(now, entry, source);

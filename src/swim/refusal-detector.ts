@@ -13,12 +13,12 @@ import {
 import { isCrashConfirmed, type Suspicion } from "./suspicion.js";
 
 /**
- * Maximum number of suspects that are checked for refused connections at once. Any others are left
- * to the normal Lifeguard timeout.
+ * Maximum number of suspects for which refusal detection keeps state. Any further suspects are
+ * handled by the normal Lifeguard timeout.
  */
 const maxChecks = 64;
 
-/** Maximum number of suspects probed concurrently. Each probe opens a TCP connection. */
+/** Maximum number of suspects with a refusal probe in flight. Each probe opens a TCP connection. */
 const maxConcurrentProbes = 16;
 
 /** Maximum number of rounds for which a suspect is probed without a new accusation. */
@@ -77,7 +77,10 @@ export class RefusalDetector {
   readonly #ctx: SwimContext;
   /** Checks by member name. Bounded by {@link maxChecks}. */
   readonly #checks = new Map<string, SuspectCheck>();
-  /** Suspicions for which the random sampling decision has already been made. */
+  /**
+   * Suspicions for which the local node has already decided whether it is in the random sample of
+   * members that check the suspect.
+   */
   readonly #considered = new WeakSet<Suspicion>();
   /**
    * Members that ack pings but refuse TCP connections, and the address at which they did. Cleared
@@ -267,7 +270,8 @@ export class RefusalDetector {
       return;
     }
     if (result === "none") {
-      // Without an earlier refusal, a timeout tells us nothing new, so stop probing.
+      // If we have not accused the suspect after an earlier refusal, a timeout is no evidence of a
+      // crash, so stop probing.
       if (check.accused) this.#scheduleNextRound(now, check);
       return;
     }

@@ -3,8 +3,9 @@ import { allGossipExtensions, type SwimConfig } from "./config.js";
 import type { MemberTable } from "./member-table.js";
 
 /**
- * Minimum cluster size used for the retransmit limit. Smaller clusters would transmit only 4 times,
- * and 1 to 5% of broadcasts would miss a member until the next push/pull.
+ * Lower bound on the cluster size from which the retransmit limit is computed. Without it, smaller
+ * clusters would transmit each broadcast only 4 times, and 1 to 5% of broadcasts would miss a
+ * member until the next push/pull.
  */
 const minRetransmitClusterSize = 10;
 

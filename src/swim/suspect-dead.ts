@@ -22,8 +22,8 @@ import { Suspicion, type SuspicionBounds } from "./suspicion.js";
 type DeadVerdict = "ignore" | "accept" | "refute";
 
 /**
- * How to handle a suspect message. `confirm` means that it is a further vote for an active
- * suspicion.
+ * How to handle a suspect message. `confirm` means that the member is already suspect and the
+ * message may count as an independent confirmation.
  */
 type SuspectVerdict = DeadVerdict | "confirm";
 
@@ -269,13 +269,12 @@ function confirmSuspicion(
 }
 
 /**
- * Computes the timeout bounds for a new suspicion. We expect `suspicionMult - 2` confirmations, so
- * that the minimum timeout is reached two probe intervals early, or none if the cluster has too few
- * other members.
+ * Computes the timeout bounds for a new suspicion. As in memberlist, `suspicionMult - 2`
+ * confirmations are expected, or none if the cluster has too few other members.
  *
- * Dead and left members are not counted, because they neither confirm nor need the message.
- * memberlist counts them until it reaps them after `gossipToTheDeadTime`, but we retain them for
- * longer.
+ * Dead and left members are not counted, because they cannot confirm a suspicion. memberlist counts
+ * them until it reaps them after `gossipToTheDeadTime`, but we retain them for longer, so they
+ * would distort the result.
  */
 function suspicionBounds({ config, lifeguard, members }: SwimContext): SuspicionBounds {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;

@@ -1,6 +1,9 @@
 import type { Instant, Millis } from "../base/units.js";
 
-/** The minimum and maximum suspicion timeout. */
+/**
+ * The minimum and maximum suspicion timeout, and the number of confirmations that reduce it to the
+ * minimum.
+ */
 export interface SuspicionBounds {
   readonly min: Millis;
   readonly max: Millis;
@@ -113,8 +116,8 @@ export class Suspicion {
 /** The evidence that a suspect has crashed, from local probes and from other members. */
 export interface CrashEvidence {
   /**
-   * Number of rounds since our own accusation in which a connection was refused and no ping was
-   * acked.
+   * Number of probe rounds since the local node accused the suspect in which a connection was
+   * refused and no ping was acked.
    */
   readonly rounds: number;
   /** Number of other members that accuse the suspect, for any reason. */
@@ -135,13 +138,13 @@ export interface ConfirmationQuorum {
 }
 
 /**
- * Minimum number of rounds before a verdict, so that the suspect has time to receive the accusation
- * and refute it.
+ * Minimum number of probe rounds before a suspect is declared dead, so that it has time to receive
+ * the accusation and refute it.
  */
 const minRounds = 2;
 
 /**
- * Extra rounds for each confirmation that the cluster is too small to supply. They give a
+ * Extra probe rounds for each confirmation that the cluster is too small to supply. They give a
  * restarting process time to listen again.
  */
 const roundsPerMissingConfirmation = 2;
@@ -150,10 +153,10 @@ const roundsPerMissingConfirmation = 2;
  * Returns true if there is enough evidence to declare a suspect dead before its suspicion times
  * out.
  *
- * It requires as many independent accusers as Lifeguard expects. A cluster of two or three cannot
- * supply them, so it probes for longer instead. That rules out a restart but not a firewall between
- * the two nodes. In such a small cluster, memberlist also declares a member dead on a single
- * accusation.
+ * This requires as many independent accusers as Lifeguard expects. A cluster of two or three nodes
+ * cannot supply them, so more probe rounds are required instead. The extra rounds rule out a
+ * restart, but not a firewall between the two nodes. In such a small cluster, memberlist also
+ * declares a member dead on a single accusation.
  */
 export function isCrashConfirmed(
   { accusers, rounds }: CrashEvidence,

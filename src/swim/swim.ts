@@ -120,8 +120,8 @@ export class Swim {
   }
 
   /**
-   * Yields the suspicions for which {@link isSuspected} is true, in no particular order. Consume
-   * the result before the next input.
+   * Yields the suspicions for which {@link isSuspected} is true, in no particular order. The
+   * iterable is valid only until the node handles its next input.
    */
   *suspicions(): Iterable<ActiveSuspicion> {
     const { members } = this.#ctx;
@@ -258,8 +258,8 @@ export class Swim {
       done(inTime);
     };
     const isAlone = (): boolean => this.members.activeCount <= (isDeadOrLeft(local) ? 0 : 1);
-    // Poll for the remaining peers leaving too. If the last two nodes leave at once, neither can
-    // finish its broadcast.
+    // Check periodically whether any peers remain. If the last two nodes leave at the same time,
+    // neither has a peer to finish its broadcast to.
     const poll = (time: Instant): void => {
       if (!pending) return;
       if (time >= deadline) settle(false);

@@ -49,7 +49,10 @@ export function parseListeningSockets(text: string): readonly ListeningSocket[] 
   });
 }
 
-/** Returns whether `port` has a listener that other hosts can reach, and which other ports do. */
+/**
+ * Returns whether `port` has a listener that other hosts can reach, plus a list of the other ports
+ * that have one.
+ */
 export function getPortListenStatus(
   listeners: readonly ListeningSocket[] | undefined,
   port: number,
@@ -76,7 +79,8 @@ export function filterListenersByIp(
 }
 
 function isOnLoopback({ ip }: ListeningSocket): boolean {
-  // Only 127.0.0.1 counts, because tests and demos use the rest of 127.0.0.0/8 to simulate hosts.
+  // Of the IPv4 loopback range, only 127.0.0.1 counts as loopback, because tests and demos use the
+  // rest of 127.0.0.0/8 to simulate separate hosts.
   return ip === "127.0.0.1" || ip === "::1";
 }
 

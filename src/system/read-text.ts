@@ -5,8 +5,8 @@ import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { decodeFileText, decodeLossless } from "./text-encoding.js";
 
 /**
- * Default size limit. Hand-written files are about a hundred times smaller, and reading more would
- * block the agent.
+ * Default maximum size of an input file. Hand-written files are far smaller, and a synchronous read
+ * of a larger file would block the event loop.
  */
 const defaultMaxBytes = 1_048_576;
 

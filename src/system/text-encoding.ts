@@ -37,8 +37,8 @@ export function decodeLossless(bytes: Buffer): DecodedFile {
 }
 
 /**
- * Inverse of {@link decodeLossless}. `bytes` text that contains characters outside Latin-1 is
- * encoded as UTF-8.
+ * Inverse of {@link decodeFileLossless}. If the encoding is `bytes` but the text contains
+ * characters outside Latin-1, it is encoded as UTF-8.
  */
 export function encodeFileText({ text, encoding }: DecodedFile): Buffer {
   switch (encoding) {
@@ -70,8 +70,9 @@ export function decodeFileText(bytes: Buffer): string {
 }
 
 /**
- * Converts a file that gossipd wrote back to plain UTF-8, in case an editor has saved it with a
- * byte-order mark. Invalid UTF-8, for example from a truncated write, is returned unchanged.
+ * Converts a file with a byte-order mark to plain UTF-8. gossipd writes its own files without one,
+ * but an editor may have added it. Invalid UTF-8, for example from a truncated write, is returned
+ * unchanged.
  */
 export function stripBom(bytes: Buffer): Buffer {
   // Fast path for large snapshots: every BOM starts with a byte of at least 0xef.

@@ -20,7 +20,10 @@ const headerBytes = versionBytes + nonceBytes;
 /** Number of bytes that encryption version 1 adds to a payload. */
 export const encryptionOverheadBytes = headerBytes + tagBytes;
 
-/** Overhead by encryption version. Version 0 includes at least one padded block. */
+/**
+ * Minimum overhead in bytes, indexed by encryption version. Version 0 always has at least one
+ * padded block.
+ */
 const overheadByVersion = [encryptionOverheadBytes + blockBytes, encryptionOverheadBytes];
 
 /**

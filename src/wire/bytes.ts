@@ -35,7 +35,10 @@ export function writeUint32BE(bytes: Bytes, offset: number, value: number): void
   for (let index = 0; index < 4; index += 1) bytes[offset + index] = value >>> (24 - 8 * index);
 }
 
-/** Compares two byte arrays natively, which is much faster than a loop when they are long. */
+/**
+ * Compares two byte arrays with a native call, which is much faster than a JavaScript loop for long
+ * arrays.
+ */
 export function bytesEqualNative(a: Bytes, b: Bytes): boolean {
   return Buffer.compare(a, b) === 0;
 }

@@ -1,7 +1,8 @@
 import type { Bytes } from "../base/units.js";
 
 /**
- * Initial decode error counts. The reasons are a fixed set so that errors can be counted by reason.
+ * A count of zero for each decode error reason. The reasons are a fixed set so that errors can be
+ * counted by reason.
  */
 export const zeroDecodeErrorCounts = {
   truncated: 0,
@@ -26,8 +27,8 @@ export class DecodeError extends Error {
   readonly reason: DecodeReason;
 
   /**
-   * Whether a stream peer should be sent an error frame containing `message`, which then uses
-   * memberlist's wording.
+   * Whether to send the peer an error frame with this error's message. It applies only to streams,
+   * and such messages use memberlist's wording.
    */
   readonly notifyPeer: boolean;
 

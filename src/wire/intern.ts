@@ -6,7 +6,10 @@ import { emptyBytes } from "./bytes.js";
 /** Number of slots in each cache. Must be a power of two. */
 const cacheSlots = 4_096;
 
-/** Large enough for an address, a version vector or an intent. */
+/**
+ * Maximum length of an interned byte string. It is large enough for an address, a version vector or
+ * a Serf intent.
+ */
 const maxInternedBytes = 64;
 
 /** Direct-mapped cache of recently decoded short byte strings. */

@@ -7,9 +7,9 @@ const mebibyte = 1_048_576;
 export const maxPacketBytes = 65_536;
 
 /**
- * Maximum total decompressed size of all frames in one datagram, including nested ones. A corrupt
- * frame uses up the remaining budget. Peers pack before they compress, so a legitimate packet never
- * expands beyond the size of a datagram.
+ * Maximum total decompressed size of all frames in one datagram, including nested ones. A frame
+ * that fails to decompress uses up the remaining budget. Peers fill a packet before they compress
+ * it, so a legitimate packet never expands beyond the size of a datagram.
  */
 export const maxPacketDecompressedBytes = 65_536;
 
@@ -37,9 +37,9 @@ export const maxCompoundParts = 127;
 export const maxEncryptedStreamBytes = 20 * mebibyte;
 
 /**
- * Maximum size of a Serf message other than push/pull state. These messages travel in packets. A
- * user message on a stream could be larger, but no member sends one, and accepting it would mean
- * delivering and retaining that much data.
+ * Maximum size of a Serf message other than push/pull state. Such messages are sent in UDP packets,
+ * so they cannot be larger. The limit also applies on streams, where a peer could otherwise make us
+ * deliver and retain a much larger message.
  */
 export const maxSerfMessageBytes = 65_536;
 
@@ -60,8 +60,8 @@ export const maxUserMessageBytes = 20 * mebibyte;
 
 /**
  * Maximum number of members in a push/pull, and of names in its Serf state. The latest memberlist
- * allows 1,048,576, but even this many records from a stock agent (at least 81 bytes each) do not
- * fit in 20 MiB.
+ * allows 1,048,576, but a Serf agent cannot reach even our lower limit: at 81 bytes or more per
+ * record, the message would exceed the 20 MiB size limit.
  */
 export const maxPushPullMembers = 262_144;
 

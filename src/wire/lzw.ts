@@ -21,7 +21,7 @@ const minWidth = 9;
 const maxWidth = 12;
 const maxCode = 4_095;
 
-/** Four slots per possible code, to keep the probe sequences short. */
+/** Size of the hash table. Four slots per possible code keep the probe sequences short. */
 const hashSlots = 16_384;
 const hashMask = hashSlots - 1;
 
@@ -53,7 +53,10 @@ export function compressFrame(frame: Bytes): Bytes {
   );
 }
 
-/** Decompresses a compressed frame, including its type byte. The result has 1 to `limit` bytes. */
+/**
+ * Decompresses a compressed frame, which starts with its type byte. The result is never empty and
+ * at most `limit` bytes long.
+ */
 export function decompressFrame(frame: Bytes, limit: number): Bytes {
   const { algorithm, lzw } = compressed.read(new MsgpackReader(frame, 1));
   if (algorithm !== 0) {

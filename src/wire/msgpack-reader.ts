@@ -47,7 +47,7 @@ export class StructFields<Field extends NamedField> {
 
   /**
    * Finds the field whose name is the `length` bytes at `start`. The search begins at index `hint`,
-   * which usually matches.
+   * the expected position of the field, so it usually takes one comparison.
    */
   find(bytes: Bytes, start: number, length: number, hint: number): Field | undefined {
     const { sorted } = this;

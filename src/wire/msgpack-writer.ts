@@ -4,8 +4,8 @@ import { writeUint32BE } from "./bytes.js";
 import { encodeText } from "./text.js";
 
 /**
- * Size of the shared slab that small messages are sliced from. Allocating a buffer per message is
- * three times as expensive.
+ * Size of the shared slab that small messages are sliced from. Slicing avoids the cost of
+ * allocating a buffer for each message.
  */
 const slabBytes = 8_192;
 

@@ -43,7 +43,10 @@ const aliveCache = new Map<number, CachedAlive>();
 /** Cache capacity. When it is reached, the cache is cleared and refills from new traffic. */
 const maxCacheEntries = 4_096;
 
-/** Larger frames are not cached. A legitimate alive message fits in one packet. */
+/**
+ * Maximum size of a cached alive frame. A legitimate alive message fits in one packet, so larger
+ * frames are not cached.
+ */
 const maxCachedFrameBytes = 1_500;
 
 /**

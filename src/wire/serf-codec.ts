@@ -76,7 +76,10 @@ export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
   return tags.size === 0 ? noTags : tags;
 }
 
-/** The Vivaldi coordinate carried in an ack. All values are in seconds. */
+/**
+ * The Vivaldi coordinate carried in an ack. All values are in seconds, except for the unitless
+ * `error`.
+ */
 export interface CoordinateMessage {
   readonly vec: readonly number[];
   readonly error: number;

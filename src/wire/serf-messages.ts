@@ -73,7 +73,8 @@ const userEvent = new StructLayout({
 });
 
 /**
- * Serf panics on an empty filter, so we never send one and we reject any query that contains one.
+ * The layout of one encoded query filter. Serf panics on an empty filter, so we never send one and
+ * we reject any query that contains one.
  */
 const filter: MsgpackLayout<Bytes> = {
   write(writer, bytes) {
@@ -247,7 +248,7 @@ const slot = createNullableLayout(eventSlot);
 /** The event buffer. A stock agent sends 512 slots. */
 const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
   ...createArrayLayout(slot),
-  /** Also limits the total number of events across all slots. */
+  /** Reads the slots, and enforces the limit on the total number of events across all of them. */
   read(reader) {
     const count = enforceCountLimit(reader.array() ?? 0, maxEventSlots);
     const result: (EventSlot | undefined)[] = [];

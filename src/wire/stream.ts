@@ -47,8 +47,8 @@ export interface StreamSecurityConfig extends PacketSecurityConfig {
 }
 
 /**
- * Options for encoding a stream message. Unlike a packet, it is compressed even if that makes it
- * larger.
+ * Options for encoding a stream message. If compression is enabled, a stream message is always
+ * compressed, whereas a packet is compressed only if that makes it smaller.
  */
 export type StreamSealOptions = StreamSecurityConfig & Omit<PacketSealOptions, "checksum">;
 

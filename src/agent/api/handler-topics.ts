@@ -126,8 +126,8 @@ async function rerun(
     event === undefined
       ? hub.stateHandlers.rerun(handler.script)
       : hub.rerun(handler.script, { event, cause: "rerun", originalRunId: record.id });
-  // A rerun that cannot be queued rejects immediately. A slow one keeps running after the wait
-  // expires.
+  // If the rerun cannot be queued, the request fails immediately. If the script outlasts the wait,
+  // the request returns and the script keeps running.
   const id = await raceTimeout(Math.min(wait, maxRerunWait), run);
   const finished = id === undefined ? undefined : hub.journal.getRun(id);
   const delivered = new Set(

@@ -106,7 +106,10 @@ const keyOperationMessages: Readonly<Record<KeyOperation, string>> = {
   list: "Initiating key listing",
 };
 
-/** Collects the agent's stats under Serf's key names, which scripts depend on. */
+/**
+ * Collects the agent's stats for the `stats` RPC command. The keys match Serf's, because scripts
+ * depend on them.
+ */
 function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): RpcStats {
   const stats = serf.stats();
   const serfStats: [string, number | boolean][] = [

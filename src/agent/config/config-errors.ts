@@ -2,9 +2,9 @@ import { asOperatorError, type OperatorError } from "../../base/errors.js";
 import type { ConfigSource } from "./merge.js";
 
 /**
- * Callback for a configuration error. At startup it throws the error, whereas `config check`
- * collects it and continues. `from` lists the sources of the value if the message does not name
- * them.
+ * Callback for a configuration error. The handler used at startup throws the error, whereas the one
+ * used by `config check` collects it so that validation continues. `from` lists the sources of the
+ * invalid value if the message does not name them.
  */
 export type ConfigErrorHandler = (error: OperatorError, from?: readonly ConfigSource[]) => void;
 

@@ -104,14 +104,15 @@ export function decodeConfigObject(value: unknown): {
 }
 
 /**
- * Maximum number of invalid keys to list. A file with more is probably not a configuration file.
+ * Maximum number of invalid keys listed in an error message, which keeps the message readable when
+ * an unrelated JSON file is loaded by mistake.
  */
 const maxListedKeys = 32;
 
-/** Formats Serf's invalid keys error and appends spelling suggestions. */
+/** Formats the "invalid keys" error message as Serf does, and appends spelling suggestions. */
 function formatInvalidKeys(path: string, keys: readonly string[]): string {
-  // A known key remains unused if the object contains it twice with different case. It needs no
-  // suggestion.
+  // A valid key is also reported as invalid if the object contains it twice with different
+  // capitalization. Such a key needs no spelling suggestion.
   const known = getKnownKeys(path);
   const unknown = keys
     .slice(0, maxListedKeys)

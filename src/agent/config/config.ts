@@ -113,9 +113,9 @@ function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Ag
       onError(error, listConfigSources(origins[field]));
       continue;
     }
-    // Serf accepts negative values for these options, so use the default instead of failing. Users
-    // write -1 for "unlimited", which is the default for the retry count and so needs no warning
-    // there.
+    // Serf accepts negative values for these options, so fall back to the default instead of
+    // failing. A negative retry count causes no warning, because users write -1 to mean
+    // "unlimited", which is the default.
     const value = defaultSettings[field] as number;
     const text = kind === "duration" ? formatDuration(value) : `${value}`;
     if (field !== "retryMaxAttempts") warnings.push(formatTooLowWarning(`${option.key}`, text));
@@ -157,8 +157,8 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
   if (mdnsInterface !== "" && discover === "") {
     fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): requires -discover");
   } else if (mdnsInterface !== "" && mdnsDisableIpv4 && mdnsDisableIpv6) {
-    // Disabling both address families is only an error with -mdns-iface. Without that flag, Serf
-    // starts and can be discovered, but discovers no members itself.
+    // As in Serf, disabling both IPv4 and IPv6 is an error only if -mdns-iface is set. Without that
+    // flag, the agent answers mDNS queries but sends none.
     fail(
       origins.mdnsDisableIpv6,
       "-mdns-iface: mDNS is disabled for both IPv4 and IPv6; enable at least one",

@@ -12,7 +12,8 @@ export interface DnsPlan extends DnsNamingConfig {
   /** TTL of DNS records in whole seconds. */
   readonly ttl: number;
   /**
-   * Client networks that may query the server. If empty, only this host and private networks may.
+   * Client networks that may query the server. If the list is empty, only queries from this host
+   * and from private networks are allowed.
    */
   readonly allow: readonly IpRange[];
 }

@@ -19,8 +19,8 @@ import {
 const prefix = "GOSSIPD_";
 
 /**
- * Environment variable with the path of the health file, set by the Docker image. Health checks
- * without flags read this file instead of querying the agent.
+ * Name of the environment variable that holds the path of the health file. The Docker image sets
+ * it, so that a health check run without flags reads this file instead of querying the agent.
  */
 export const healthFileEnvVariable = "GOSSIPD_HEALTH_FILE";
 
@@ -70,9 +70,9 @@ export function getUnknownVariableWarnings(environment: Environment): string[] {
 }
 
 /**
- * Whether quotes around a variable's value must be preserved. Secrets keep them, because clients
- * may be configured with the same quoted value. Commands keep them unless the quoted text starts
- * with an event filter.
+ * Whether quotes around a variable's value must be preserved. They are preserved in secrets,
+ * because clients may be configured with the same quoted value, and in commands, unless the quoted
+ * text starts with an event filter.
  */
 function shouldKeepQuotes(option: SettingOption, text: string): boolean {
   if (option.secret === true) return true;
@@ -162,9 +162,9 @@ function nonBlank(items: readonly string[]): string[] {
 }
 
 /**
- * Whether a variable has the `GOSSIPD_` prefix but is not a known setting. Ignores the variable
- * that handlers/log.sh reads, the one that the image sets, and those that Kubernetes injects for
- * services named `gossipd` or `gossipd-*`.
+ * Whether a variable has the `GOSSIPD_` prefix but is not a known setting. Returns false for
+ * variables that are not meant as settings: those used by handlers/log.sh and the Docker image, and
+ * those that Kubernetes injects for services named `gossipd` or `gossipd-*`.
  */
 export function isUnknownEnvVariable(name: string, value: string): boolean {
   if (!name.startsWith(prefix) || knownVariables.includes(name)) return false;

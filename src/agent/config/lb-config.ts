@@ -30,7 +30,8 @@ export async function loadLbConfig(
   );
   if (lbFile !== "") return readLbConfig(lbFile, warn);
   const { loadBalancer: source } = origins;
-  // An embedding program passes the object directly, so it has no source to report.
+  // A program that embeds the agent passes the configuration as an object, so errors name the
+  // `loadBalancer` option instead of a file or flag.
   if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");
   if (source.kind !== "file") return decodeLbConfig(loadBalancer, formatConfigSource(source));
   const directory = dirname(resolve(source.name));

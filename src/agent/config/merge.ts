@@ -80,7 +80,8 @@ function mergeOption(
     return [new Map(layers.flatMap(getTags)), new Map(sources)];
   }
   const candidates = layers.filter(({ values }) => isSet(option, values[option.field]));
-  // A switch cannot be turned off again, so its source is the first layer that enabled it.
+  // An option of kind `switch` cannot be disabled by a later layer, so its source is the first
+  // layer that enabled it.
   const layer = candidates.at(option.kind === "switch" ? 0 : -1);
   if (layer === undefined) return [option.default, defaultConfigSource];
   return [layer.values[option.field], layer.getSource(option)];
@@ -90,7 +91,8 @@ function mergeOption(
 function isSet({ field, kind }: SettingOption, value: unknown): boolean {
   if (value === undefined) return false;
   if (kind === "limit" || kind === "toggle") return true;
-  // Serf also treats a negative protocol version as unset. Its other integers may be negative.
+  // Like Serf, treat a negative protocol version as unset. For all other integer options, a
+  // negative value counts as set.
   if (field === "protocol" && Number(value) < 0) return false;
   return value !== "" && value !== 0 && value !== false;
 }

@@ -60,15 +60,17 @@ interface SettingSpec<Kind extends keyof KindValues> {
    * the case for lists and tags.
    */
   readonly default?: KindValues[Kind];
-  /** The kind of value expected, if it is more specific than a string. */
+  /**
+   * The kind of value expected, such as an address or a path. Undefined if any string is accepted.
+   */
   readonly value?: ValueHint;
   /** Marks a secret, which is never displayed and is not inherited by handlers. */
   readonly secret?: true;
   /** The setting is applied on SIGHUP. Changing any other setting requires a restart. */
   readonly reloadable?: true;
   /**
-   * The setting applies only to `gossipd run`. Other agents accept it from files and the
-   * environment, but ignore it.
+   * The setting applies only to `gossipd run`. `gossipd agent` accepts it from files and the
+   * environment, but ignores it.
    */
   readonly runOnly?: true;
   /** Marks a flag that sets the inverse of the setting, such as `-disable-compression`. */

@@ -81,8 +81,8 @@ export const systemSnapshotDisk = {
 };
 
 /**
- * Whether a snapshot file exists at `path`. Throws {@link OperatorError} if the path is not a
- * regular file.
+ * Whether a snapshot file exists at `path`. Throws {@link OperatorError} if the path exists but is
+ * not a regular file.
  */
 export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
   const kind = disk.kindOf(path);

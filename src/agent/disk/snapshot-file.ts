@@ -63,7 +63,8 @@ interface Compaction {
   readonly startedAt: Instant;
   length: number;
   /**
-   * Lines appended while the compacted file is being synced. Bounded by the duration of one fsync.
+   * Lines appended to the snapshot while the compacted file is being synced. The list grows only
+   * for the duration of one fsync.
    */
   readonly backlog: Bytes[];
 }
@@ -95,8 +96,8 @@ export class SnapshotFile {
   #lastWrite: Instant = Number.NEGATIVE_INFINITY;
   #cancelFlush: (() => void) | undefined;
   /**
-   * Whether a leave has been recorded. Background compaction is disabled afterwards, so that it
-   * cannot drop the leave.
+   * Whether the local member's leave has been recorded. Background compaction is disabled
+   * afterwards, because it could drop the leave record.
    */
   #hasLeft = false;
   #isClosed = false;

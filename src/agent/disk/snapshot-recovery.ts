@@ -30,7 +30,8 @@ import { getCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapsh
 const defaultMode = 0o644;
 
 /**
- * Maximum size of a snapshot file. A snapshot of 100,000 members takes less than a tenth of this.
+ * Maximum size of a snapshot file that is read at startup. For comparison, a snapshot of 100,000
+ * members takes less than a tenth of this.
  */
 const maxSnapshotBytes = 256 * 1_048_576;
 
@@ -111,7 +112,7 @@ export function openSnapshot(
     const length = isDamaged ? replaceDamaged(ctx, state) : end;
     const file = disk.open(path, defaultMode);
     const realPath = disk.realPath(path);
-    // Remove the leftover of an interrupted compaction.
+    // Remove any temporary file left by an interrupted compaction.
     disk.remove(getCompactionPath(realPath));
     const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
@@ -230,8 +231,8 @@ function createSetupError(path: string, error: unknown): OperatorError {
 }
 
 /**
- * Strips a byte order mark and converts CRLF line endings that an editor may have added. Returns
- * the same object if nothing changed.
+ * Strips a byte order mark and converts CRLF line endings to LF, in case the file was saved by a
+ * text editor. Returns `bytes` itself if nothing changed.
  */
 function normalizeEditorChanges(bytes: Bytes): Bytes {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -78,7 +78,8 @@ export async function createJsonOutput(terminal: AgentTerminal): Promise<AgentOu
     terminal.out(format(level, message.replace(/^Warning: /, "").trimEnd()));
   terminal.enableLogMode?.((count, error) => {
     const reason = error === undefined ? "the reader was too slow" : formatSystemError(error);
-    // A full disk may have left a partial line, so start a new one.
+    // A write that failed on a full disk may have left a partial line, so start the notice on a new
+    // line.
     return (
       (error === undefined ? "" : "\n") + format("warn", "dropped log lines", { count, reason })
     );
@@ -91,7 +92,8 @@ export async function createJsonOutput(terminal: AgentTerminal): Promise<AgentOu
   return {
     createLogRouter(level) {
       const logs = new LogRouter(level, (text) => terminal.out(text), formatRecord);
-      // There is no multi-line banner to keep intact, so records need no buffering.
+      // Unlike the text format, JSON output has no multi-line banner that log records could
+      // interrupt, so they need not be buffered during startup.
       logs.open();
       return logs;
     },

@@ -13,7 +13,7 @@ export function createJsonFormatter(): LogRecordFormatter {
   let line = "";
   const logger = pino(
     {
-      // The caller has already filtered by level.
+      // Let pino emit every record, because the caller has already filtered by level.
       level: "trace",
       base: null,
       formatters: { level: (level) => ({ level }) },

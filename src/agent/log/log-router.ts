@@ -1,7 +1,7 @@
 import { formatLocalTime } from "../../system/timers.js";
 
 // Use pino's browser build, which passes records through as objects. The Node.js build serializes
-// them to JSON and loads worker threads, which costs a tenth of the startup time and 2 MB.
+// them to JSON and loads worker threads, which would increase startup time and memory use.
 
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
@@ -106,7 +106,10 @@ export class LogRouter {
     for (const line of buffered) this.#write(line);
   }
 
-  /** Also sends all future stdout records to `sink`, without waiting for {@link open}. */
+  /**
+   * Adds `sink` as a second destination for the records that pass the stdout log level. It receives
+   * them immediately, even while stdout is buffered.
+   */
   copyTo(sink: TextSink): void {
     this.#copySink = sink;
   }

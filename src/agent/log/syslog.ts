@@ -106,8 +106,8 @@ export class SyslogWriter {
 
 /**
  * Finds the syslog socket and picks a transport for it. Most daemons use a Unix datagram socket,
- * which Node.js does not support, so the `logger` program sends for us. A native addon would have
- * to be compiled on every install.
+ * which Node.js does not support, so in that case lines are piped through the `logger` program.
+ * This avoids a native addon, which would have to be compiled on every install.
  */
 async function findTransport(paths: readonly string[]): Promise<Transport> {
   const tag = `${syslogTag}[${process.pid}]`;
@@ -124,7 +124,9 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
   );
 }
 
-/** Creates a transport for a daemon on a stream socket, as syslog-ng can be configured to use. */
+/**
+ * Creates a transport for a syslog daemon that listens on a Unix stream socket, as syslog-ng can.
+ */
 function createStreamTransport(path: string, tag: string): Transport {
   return {
     isShared: true,

@@ -36,8 +36,8 @@ export class JoinState {
   }
 
   /**
-   * Called once the local node has started. Until then, the member list does not even contain the
-   * local member.
+   * Must be called once the local node has started. Until then the member list counts as
+   * incomplete, because it does not contain the local member.
    */
   start(): void {
     this.#isStarted = true;
@@ -49,7 +49,7 @@ export class JoinState {
 
   /**
    * Records that a seed responded, even if that seed is the local agent. Returns true if the agent
-   * was still waiting for one.
+   * was still waiting for its first contact with a seed.
    */
   recordContact(): boolean {
     const wasAwaiting = this.#isAwaitingPeers;

@@ -126,9 +126,9 @@ export function mergeTagLayers({ defaults, persistent, transient }: TagLayers): 
 }
 
 /**
- * Drops an operator's `ready` or `starting` state tag when the agent derives the state from its
- * application. Only states that take the member out of rotation, such as `maint`, override the
- * derived state.
+ * Removes a `state` tag of `ready` or `starting` from the persistent tags if the state is derived
+ * from a supervised application. The operator can override the derived state only to take the
+ * member out of rotation, for example with `maint`.
  */
 function omitManagedState(persistent: Tags, defaults: Tags): Tags {
   if (!defaults.has(stateTag) || isOutOfService(persistent)) return persistent;

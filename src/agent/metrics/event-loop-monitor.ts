@@ -12,8 +12,8 @@ const sampleInterval: Millis = 200;
 const maxSamples = 300;
 
 /**
- * Minimum event loop delay that counts as a stall. Together with the sample interval, it catches
- * every stall that lasts as long as the 500 ms probe timeout.
+ * Minimum event loop delay that counts as a stall. A sample can understate a stall by up to
+ * `sampleInterval`, so this threshold detects every stall of 500 ms (the probe timeout) or longer.
  */
 const stallThreshold: Millis = 300;
 
@@ -64,7 +64,7 @@ export class EventLoopMonitor {
     this.#clocks = clocks;
   }
 
-  /** Schedules the next sample, measured from the reading `previous`. */
+  /** Schedules the next sample. Its delay is measured from the clock reading `previous`. */
   start(previous = this.#clocks.read()): void {
     this.#cancelTimer = this.#clocks.schedule(sampleInterval, () => this.#sample(previous));
   }

@@ -79,7 +79,10 @@ class BatchingSink implements MetricSink {
   isClosed = false;
   readonly #maxBytes: number;
   #connection: ServerConnection | undefined;
-  /** The current batch. It only exceeds `maxBytes` if a single line does. */
+  /**
+   * The lines waiting to be sent. The batch exceeds `maxBytes` only if it consists of a single
+   * oversized line.
+   */
   #batch = "";
   #batchBytes = 0;
   #flushTimer: NodeJS.Timeout | undefined;

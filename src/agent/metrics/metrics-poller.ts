@@ -10,7 +10,7 @@ import type { MetricsAggregator } from "./metrics.js";
 const pollInterval = seconds(1);
 
 /**
- * Poll interval for member gauges, and for everything when there is no sink. It matches the
+ * Poll interval for member gauges, and for all metrics if no sink is configured. It matches the
  * aggregation interval.
  */
 const slowPollInterval = seconds(10);
@@ -64,8 +64,8 @@ export class MetricsPoller implements Component {
   #schedule(): void {
     const interval = this.#deps.metrics.hasSinks ? pollInterval : slowPollInterval;
     const elapsed = (performance.timeOrigin + performance.now() + leadTime) % interval;
-    // If the timer fired slightly early, the remaining time belongs to the poll that just ran, so
-    // wait for the next interval.
+    // If the timer fired slightly early, the current interval has already been polled, so schedule
+    // the next poll in the following interval.
     const remaining = interval - elapsed;
     this.#timer = setTimeout(
       () => this.#poll(interval),

@@ -11,8 +11,8 @@ const retainedIntervals = 6;
 const prefix = "serf-agent.";
 
 /**
- * Maximum number of distinct names per metric type and interval. Names include scripts and event
- * names, so they need a bound.
+ * Maximum number of distinct metric names per metric type and interval. A bound is needed because
+ * metric names can contain script commands and event names.
  */
 const maxNames = 4_096;
 
@@ -127,8 +127,8 @@ function getIntervalStart(time: number): number {
 }
 
 /**
- * Replaces spaces and control characters, because names can contain scripts and event names chosen
- * by peers.
+ * Replaces spaces and control characters in a metric name with underscores. Names can contain
+ * script commands, and event names chosen by peers.
  */
 function sanitizeName(name: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to remove control characters

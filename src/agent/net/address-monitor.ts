@@ -16,15 +16,18 @@ import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./source
 const pollInterval: Millis = seconds(1);
 
 /**
- * Number of polls after which the advertise address is selected again while no peer is alive, even
- * if the host still has that address.
+ * While no peer is alive, the advertise address is selected again after this many polls, even if
+ * the host still has the current address.
  */
 const pollsBetweenReselects = 10;
 
 /** Timeout for resolving seed names. */
 const lookupTimeout: Millis = seconds(1);
 
-/** Determines whether the agent follows a change of the host's address. */
+/**
+ * The settings that determine whether the agent rebinds or advertises a new address when the host's
+ * address changes.
+ */
 interface AddressPolicy {
   /** The interface whose address the agent binds to, or undefined if the bind address is fixed. */
   readonly boundInterface: string | undefined;
@@ -79,8 +82,8 @@ export class AddressMonitor {
   }
 
   /**
-   * The host's new address after it lost an explicitly configured one. Undefined while the host has
-   * the configured address.
+   * The address that the host has now, if it has lost the address that the operator configured.
+   * Undefined while the host still has the configured address.
    */
   get successor(): Address | undefined {
     return this.#successor;
@@ -109,7 +112,8 @@ export class AddressMonitor {
       else if (plan.autoSelectsAddress) await this.#followHost();
       else await this.#reportLostAddress();
     } catch (error) {
-      // This is expected between losing the old address and getting a new one.
+      // The failure is expected while the host has lost its old address and not yet received a new
+      // one, so log it only at debug level.
       log.debug(
         { reason: asOperatorError(error).message },
         "waiting for the host to get a new address",

@@ -49,8 +49,8 @@ function parsePort(text: string | undefined): number | undefined {
 }
 
 /**
- * Splits an address that must include a port, such as `-rpc-addr`. Throws {@link OperatorError}
- * with Go's wording.
+ * Splits `host:port`, where the port is mandatory, as in `-rpc-addr` and the metric server
+ * addresses. Throws {@link OperatorError} with the same messages as Go.
  */
 export function splitRpcAddress(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);

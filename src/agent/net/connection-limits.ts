@@ -17,8 +17,9 @@ const defaultLimits = {
 const reservedDescriptors = 256;
 
 /**
- * Returns the default connection limits, scaled down proportionally if the file descriptor limit
- * minus the reserve cannot cover them.
+ * Returns the default connection limits, scaled down proportionally if their total exceeds the
+ * available file descriptors. `descriptors` is the process's limit, of which `reservedDescriptors`
+ * (but at most half) are set aside.
  */
 export function computeConnectionLimits(
   descriptors: number,

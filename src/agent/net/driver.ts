@@ -28,8 +28,9 @@ export interface DriverDeps extends GossipSockets {
 const datagramsPerTurn = 32;
 
 /**
- * Maximum number of event loop iterations spent draining the socket before timers run. This covers
- * a full receive buffer, and anything longer is a flood.
+ * Maximum number of event loop iterations spent draining the socket before timers run. It is enough
+ * to drain a full receive buffer, and the limit keeps a packet flood from postponing timers
+ * indefinitely.
  */
 const maxReadTurns = 64;
 

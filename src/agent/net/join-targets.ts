@@ -142,7 +142,8 @@ export function parseJoinTarget(text: string, defaultPort: number) {
   const slash = text.indexOf("/");
   if (slash === 0) throw new OperatorError("empty node name provided");
   const rest = text.slice(slash + 1);
-  // Count the colons first, because the first IPv6 check costs Node.js 5 ms to compile its regex.
+  // Count the colons before calling `isIP`, because Node.js compiles its IPv6 regex on first use,
+  // which would slow down startup.
   const isIpv6 = rest.split(":").length > 2 && isIP(rest) === 6;
   const { host, port = defaultPort } = splitHostPort(isIpv6 ? `[${rest}]` : rest);
   if (host === "") throw new OperatorError("empty host name provided");
@@ -150,8 +151,8 @@ export function parseJoinTarget(text: string, defaultPort: number) {
 }
 
 /**
- * Returns a warning for each seed that can only be this agent itself. This happens when several
- * agents share a host and the seed's port was omitted.
+ * Returns a warning for each seed that has no port and therefore points to this agent itself. This
+ * typically happens when several agents share a host.
  */
 export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Address): string[] {
   if (port === defaultGossipPort || port === 0) return [];

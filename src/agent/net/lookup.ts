@@ -10,8 +10,8 @@ import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
 
 /**
- * Timeout for checking whether a name server responds. A slower server may block the system
- * resolver for much longer.
+ * Timeout for the preliminary check of whether the name server responds. An unresponsive server can
+ * block the system resolver for much longer.
  */
 const nameServerTimeout: Millis = 300;
 
@@ -67,7 +67,7 @@ export async function keepAliveUntil<Result>(promise: Promise<Result>): Promise<
   return await promise.finally(() => clearInterval(timer));
 }
 
-/** Whether a name server responds in time. An NXDOMAIN response also counts. */
+/** Whether a name server responds within `nameServerTimeout`. NXDOMAIN counts as a response. */
 async function isNameServerResponsive(host: string): Promise<boolean> {
   const resolver = new Resolver({ timeout: nameServerTimeout, tries: 1 });
   const timer = setTimeout(() => resolver.cancel(), nameServerTimeout);

@@ -81,8 +81,8 @@ export class MdnsComponent implements Component {
   onLeave(): void {
     this.#hasLeft = true;
     this.#discovery?.close();
-    // Seed discovery continues until the application has exited, and another query would open new
-    // sockets.
+    // Seed discovery keeps polling until the supervised application has exited. Clear the field so
+    // that it cannot send another mDNS query, which would open new sockets.
     this.#discovery = undefined;
   }
 }

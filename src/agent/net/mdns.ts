@@ -112,8 +112,9 @@ export async function startDiscovery(options: DiscoveryOptions) {
 }
 
 /**
- * Creates the function that polls for members. Serf tries each discovered address only once,
- * whereas gossipd treats it like any other seed.
+ * Creates a function that sends an mDNS query and returns the addresses of the members that
+ * respond. Serf tries to join each discovered address only once, whereas gossipd retries it like
+ * any other seed.
  */
 export function createPeerFinder(
   { advertised, cluster }: MdnsAnnouncement,

@@ -38,7 +38,10 @@ export interface StreamHandler {
   closed(stream: StreamId, reason: string | undefined, refused?: boolean): void;
 }
 
-/** Connection limits, which include connections that are closing. */
+/**
+ * Limits on inbound and outbound gossip connections. Connections that are still closing count
+ * towards them.
+ */
 export type TcpLimits = Pick<ConnectionLimits, "gossip" | "dialled">;
 
 /**
@@ -53,8 +56,8 @@ export class TcpStreams {
   readonly #ipCache: IpStringCache;
   readonly #limits: TcpLimits;
   /**
-   * Limits inbound connections. Any connection without pending writes can be evicted, because it
-   * may be an unauthenticated client.
+   * Limits inbound connections. Any connection without pending writes can be evicted, so that
+   * unauthenticated clients cannot lock out peers by holding connections open.
    */
   readonly #limiter: ConnectionLimiter<Socket>;
   readonly bound: BoundAddress;

@@ -74,7 +74,8 @@ export async function createAgentPlan(
   createKeyringFromKey(settings.encryptKey);
   const timing = getProfileTiming(settings);
   const warnings: string[] = [];
-  // Serf silently ignores an invalid metrics address. We also start, but print a warning.
+  // Serf silently ignores an invalid metrics address. For compatibility this is not fatal here
+  // either, but we print a warning.
   const servers = parseMetricServers(settings, ({ message }) =>
     warnings.push(`Warning: ${message}`),
   );

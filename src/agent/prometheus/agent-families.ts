@@ -9,8 +9,8 @@ import {
 } from "./metric-family.js";
 
 /**
- * Process metrics under the standard Prometheus names. prom-client's default collectors would use
- * more memory than all other metrics together.
+ * Process metrics under the standard Prometheus names. They replace prom-client's default
+ * collectors, whose memory overhead is too high.
  */
 export const processMetricFamilies: MetricFamilies = {
   "gossipd_build_info{version,node_version}": {
@@ -49,7 +49,10 @@ export const processMetricFamilies: MetricFamilies = {
   },
 };
 
-/** Maximum number of distinct `script` label values. Scripts come from the configuration. */
+/**
+ * Maximum number of distinct `script` label values, which bounds the cardinality of the handler
+ * metrics.
+ */
 export const maxScriptLabels = 64;
 
 /** Maximum length of the `script` label. */

@@ -15,8 +15,7 @@ import {
 } from "./metric-family.js";
 
 /**
- * Maximum number of pools exported per balancer. Pools come from the gossipd and proxy
- * configurations.
+ * Maximum number of pools exported per balancer, which bounds the cardinality of the pool metrics.
  */
 const maxPools = 100;
 

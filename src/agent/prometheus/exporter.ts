@@ -44,8 +44,8 @@ export function createPrometheusExporter(source: MetricSource): HttpHost["metric
     const snapshot = { ...source, lbComponent: { status }, handlerStates: () => states };
     for (const { labels, metric, read } of metrics) {
       metric.reset();
-      // A metric without labels reports 0 after a reset. Remove it, so that unknown values are
-      // omitted.
+      // prom-client reports 0 for an unlabelled metric after a reset. Remove that sample, so that
+      // an unknown value is omitted instead of exported as 0.
       if (labels.length === 0) metric.remove();
       recordSamples(metric, [], read(snapshot));
     }

@@ -1,7 +1,8 @@
 // biome-ignore-all lint/style/noDefaultExport: these CommonJS modules only have a default export
 /**
- * Types for the prom-client modules that the agent imports directly. The package's entry point also
- * loads the default collectors, `node:cluster` and OpenTelemetry, which would add 5 MB.
+ * Types for the prom-client modules that the agent imports directly. The agent avoids the package's
+ * entry point, which also loads the default collectors, `node:cluster` and OpenTelemetry and so
+ * increases memory use.
  */
 declare module "prom-client/lib/registry.js" {
   export { Registry as default } from "prom-client";

@@ -23,8 +23,8 @@ export function diagnoseApplication(state: ApplicationState, portTag: string | u
 }
 
 /**
- * Encodes the response with as many failed findings, starting at index `skip`, as fit into
- * `maxBytes`. The requester pages through the rest. A finding that does not fit on its own is
+ * Encodes the response with as many of the application's problems, starting at index `skip`, as fit
+ * into `maxBytes`. The requester pages through the rest. A problem that does not fit on its own is
  * shortened by dropping its cause, then its remedies.
  */
 export function encodeApplicationReport(

@@ -20,8 +20,8 @@ export interface WhyQueryDeps extends QueryResponderInfo {
 const dictionary = encodeText(whyCompressionDictionary);
 
 /**
- * Maximum number of items considered for one page. A 1,024-byte response always holds fewer than
- * this.
+ * Maximum number of items considered for one page of a response. It only bounds the work, because
+ * fewer items than this fit into a 1,024-byte response.
  */
 const maxItems = 128;
 

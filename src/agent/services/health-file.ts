@@ -10,8 +10,8 @@ import { healthFileEnvVariable } from "../config/environment-layer.js";
 const refreshInterval: Millis = seconds(2);
 
 /**
- * Number of seconds for which the file is valid. Once it is stale, health checks query the agent
- * instead, which detects a hung agent.
+ * Number of seconds for which the health file is valid after a write. If the file is stale, for
+ * example because the agent hangs, health checks query the agent instead.
  */
 const validitySeconds = 5;
 
@@ -23,12 +23,13 @@ type ListenAddresses = { readonly rpc: string };
 
 /**
  * Creates a component that writes the results of `health` and `health -ready` to a file, so that a
- * shell script can serve health checks. Docker checks every few seconds, and starting Node.js costs
- * about a hundred times as much as starting a shell.
+ * shell script can serve health checks. Docker runs a check every few seconds, and starting Node.js
+ * for each one would be far more expensive than starting a shell.
  *
  * The first line is `UNTIL PID START STACK`, followed by one `CODE TEXT` line per check. UNTIL is
- * in seconds of /proc/uptime. START and STACK come from /proc/PID/stat and identify the process
- * even if several containers share the directory. Only the agent's user can read the file.
+ * the expiry time in seconds of /proc/uptime. START and STACK come from /proc/PID/stat and identify
+ * the process even if several containers share the directory. Only the agent's user can read the
+ * file.
  *
  * Returns undefined if `env` does not name a file.
  */

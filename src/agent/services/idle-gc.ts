@@ -108,8 +108,8 @@ export class IdleGc implements Component {
 const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
 
 /**
- * Node.js major versions on which the V8 flags in `collect` were measured to save 2.1 MB per agent.
- * Other versions may print an error for a flag that they do not know.
+ * Node.js major versions that are known to support the V8 tuning flags that `collect` sets. Other
+ * versions may print an error for an unknown flag.
  */
 const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
@@ -123,18 +123,20 @@ export const processMemory: Pick<IdleGcDeps, "collect" | "committedBytes"> = {
   collect: () => {
     const shouldTune = !isTuned && tunableVersions.has(nodeMajorVersion);
     isTuned = true;
-    // Start-up code never runs again, so flush its bytecode now instead of after six collections.
+    // Startup code never runs again, so make V8 flush unused bytecode in this collection instead of
+    // after the default of six collections.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=1");
     collectAll();
-    // Collect the young generation when it is 10 % full, before garbage has dirtied all of its pages.
-    // On the command line, this flag would make V8 reject the code cache.
+    // Restore the bytecode age, and collect the young generation when it is 10 % full, before
+    // garbage has dirtied all of its pages. The flag is set at runtime because V8 would reject the
+    // code cache if it were on the command line.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
 };
 
 /**
- * Runs a full collection. With the tuning flags, this saves 2.5 to 3 MB per agent. V8 exposes `gc` only
- * in contexts that are created while --expose-gc is set.
+ * Runs a full garbage collection. V8 exposes `gc` only in contexts that are created while
+ * --expose-gc is set, so this creates a temporary context.
  */
 function collectAll(): void {
   setFlagsFromString("--expose-gc");

@@ -12,7 +12,7 @@ import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
 import type { LocalTags } from "../member/local-tags.js";
 import { getLbMembers } from "../member/member-list.js";
 
-/** Interval for polling local health, which changes without notification. */
+/** Interval for polling the local node's health, because no event is emitted when it changes. */
 const healthInterval: Millis = seconds(1);
 
 /**
@@ -288,8 +288,9 @@ export class LbComponent {
     const { loadBalancer } = this.#instance;
     const { isJoined, now, serf } = this.#deps;
     const members = getLbMembers(serf);
-    // A member without peers may join a cluster later, so it does not count as joined and the
-    // existing servers are kept. The exception is a member that routes traffic to itself.
+    // Report a member without peers as not joined, because it may join a cluster later and the
+    // balancer must keep its existing servers until then. The exception is a member whose balancer
+    // routes traffic to the member itself.
     const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();
     loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
   }

@@ -15,8 +15,8 @@ import { monotonicNow } from "../net/driver.js";
 export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
 
 /**
- * Time budget for draining and stopping the application. Docker sends SIGKILL after 10 s. The drain
- * takes at most 6 s by default, and the final leave usually takes 2 s.
+ * Total time for draining and stopping the application. It leaves time for the leave broadcast,
+ * about 2 s, before Docker sends SIGKILL after 10 s.
  */
 const shutdownBudget: Millis = seconds(7);
 
@@ -95,8 +95,9 @@ function createSupervisedApp(
 }
 
 /**
- * Returns the application's grace period before SIGKILL, given the time elapsed since shutdown
- * began.
+ * Returns the application's grace period before SIGKILL. This is the configured stop timeout if
+ * there is one, and otherwise the part of `shutdownBudget` that remains after `elapsed`, but at
+ * least `minStopTimeout`.
  */
 export function computeStopTimeout(
   { stopTimeout }: Pick<Settings, "stopTimeout">,

@@ -227,8 +227,8 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   const withResult = (result: Finding["result"]): readonly Finding[] =>
     findings.filter((finding) => finding.result === result);
   const failures = withResult("fail");
-  // A pool without servers is a symptom, so list it separately unless it is the only kind of
-  // failure.
+  // A pool without servers is usually a consequence of another failure, so list it as a symptom
+  // unless no other check failed.
   const roots = failures.filter(({ check }) => check !== "pool");
   const causes = roots.length === 0 ? failures : roots;
   const symptoms = failures.filter((finding) => !causes.includes(finding));

@@ -7,7 +7,10 @@ import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
 
-/** Kept short because Docker and Kubernetes kill a slow health check, which loses its output. */
+/**
+ * Default timeout of the health check. It is short because Docker and Kubernetes kill a slow check,
+ * and its output is then lost.
+ */
 const defaultTimeout: Millis = seconds(3);
 
 export const healthCommand: CliCommand = {

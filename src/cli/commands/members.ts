@@ -77,8 +77,8 @@ export const membersCommand: CliCommand = {
       const { showViewComparison } = await import("../members/agreement-report.js");
       return await showViewComparison(displayFormat, args, terminal);
     }
-    // Serf also prints this warning to stdout before JSON output, which breaks parsers, so use
-    // stderr for non-text formats.
+    // Serf always prints this warning to stdout, which corrupts JSON output. We keep that for the
+    // text format and use stderr for all others.
     if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = parseMemberFilter(args);
     if (args.string("domain") !== undefined && validateOutputFormat(formats, format) !== "hosts") {

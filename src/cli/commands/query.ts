@@ -62,7 +62,8 @@ export const queryCommand: CliCommand = {
 
 /** Returns the names of the alive members that match the query's filters. */
 async function fetchRecipientNames(agent: RpcClient, params: RpcQueryParams): Promise<string[]> {
-  // Member filters are anchored but query filters are not, so pad each pattern.
+  // Member filters are anchored but query filters are not, so allow any text before and after each
+  // pattern.
   const tags = new Map(
     [...params.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
   );

@@ -11,7 +11,10 @@ import { parseSimulationJob, simulateFlags } from "../simulate-options.js";
 import { createProgressBar, StatusLine } from "../status-line.js";
 import { readPackageVersion } from "./version.js";
 
-/** The package root is three levels up from both this file and the bundle. */
+/**
+ * The directory of the bundled build. The relative path works from both this file and the bundle,
+ * because each is three levels below the package root.
+ */
 const bundleDirectory = new URL("../../../dist/bundle/", import.meta.url);
 const workerFile = new URL("simulate/worker.js", bundleDirectory);
 const pageAssets = new URL("simulate-page/", bundleDirectory);

@@ -18,7 +18,7 @@ export const maxComparedFileBytes = 1_048_576;
 export const unwatchedDirectoryNames: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
 interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
-  /** Undefined if the file is too large or unreadable. */
+  /** The file's content, or undefined if the file is too large or unreadable. */
   readonly content: Buffer | undefined;
 }
 

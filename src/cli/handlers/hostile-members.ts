@@ -9,8 +9,9 @@ import { createSampleMember } from "./members-file.js";
 export type TagHandlingFlaws = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
 
 /**
- * Generates the input for the hostile run of `handlers test`: members with a tag value that a shell
- * script will word-split, glob-expand or execute unless it quotes the value correctly.
+ * Generates members with a malicious tag value, which `handlers test` uses to check a script's
+ * quoting. A shell script word-splits, glob-expands or executes the value unless it quotes it
+ * correctly.
  *
  * The value contains a random marker, so that text from another program or an earlier run is never
  * mistaken for output of this run.
@@ -33,7 +34,10 @@ export class HostileMemberFixture {
     this.#value = `${this.#firstWord}  x7b ${directory}/* ;${touch}; $(${touch}) \`${touch}\``;
   }
 
-  /** Returns `members`, plus one hostile member for each tag that they use and one for an unknown tag. */
+  /**
+   * Returns `members` plus members with the malicious value: one for each tag key that `members`
+   * use, and one with a tag key that none of them has.
+   */
   addTo(members: readonly Member[]): readonly Member[] {
     const [model = createSampleMember("x7", [192, 0, 2, 7], {})] = members;
     const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));

@@ -9,8 +9,9 @@ import { signalProcess } from "../../system/process-group.js";
 import { listProcesses } from "../../system/processes.js";
 
 /**
- * Amount of input that fits into a Linux pipe buffer. Larger input is streamed as the agent does
- * it, and the number of unread bytes is then unknown.
+ * Maximum amount of input that is written to a pipe in advance, which must fit into a Linux pipe
+ * buffer. Larger input is streamed, so the number of bytes that the script did not read is then
+ * unknown.
  */
 const pipeCapacityBytes = 60_000;
 
@@ -65,8 +66,8 @@ export async function runScriptTrial(input: TrialInput): Promise<ScriptTrialResu
 }
 
 /**
- * Creates a FIFO that holds `stdin` and has no writer left. Returns undefined if named pipes are
- * unavailable.
+ * Creates a FIFO, fills it with `stdin` and closes the write end, so that the script sees EOF.
+ * Returns undefined if named pipes are unavailable.
  */
 function openPipe(stdin: Bytes): { scriptFd: number; inspectFd: number } | undefined {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-stdin-"));

@@ -17,8 +17,8 @@ export interface HandlerTestWarning {
 }
 
 /**
- * Minimum time for which output must stay open after the script exits to report that a background
- * process holds it.
+ * If a script's output stays open for at least this long after it exits, the report warns that a
+ * background process is holding the output open.
  */
 const heldOutputThreshold: Millis = 250;
 
@@ -106,8 +106,8 @@ export async function formatHandlerTestReport(
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
   for (const { text } of warnings) lines.push(`  - ${escapeControls(text)}\n`);
-  // Leftover test data is not the script's fault, so it is not a warning and does not affect the
-  // exit code.
+  // Changes that the hostile run left in real files are listed for cleanup. They are not flaws in
+  // the script, so they do not count as warnings or affect the exit code.
   for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
     if (!hasTestData) continue;
     const fix =

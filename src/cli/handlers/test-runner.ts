@@ -59,7 +59,10 @@ export interface HandlerTestReport {
    * program may have written.
    */
   readonly outsideUnattributed: readonly string[];
-  /** Undefined if the hostile run was skipped. */
+  /**
+   * The result of the second run, which uses malicious tag values. Undefined if that run was
+   * skipped.
+   */
   readonly hostile: HostileRun | undefined;
 }
 

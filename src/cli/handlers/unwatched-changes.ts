@@ -22,7 +22,7 @@ export interface UnwatchedFileSearchOptions {
   /** The arguments of the commands that the script called. */
   readonly commandArguments: readonly string[];
   readonly watched: readonly string[];
-  /** When the test started, in milliseconds since 1970. */
+  /** Unix time in milliseconds at which the test started. */
   readonly startedAt: number;
   /**
    * The random string in the test data of the hostile run, or undefined if that run was skipped.

@@ -49,8 +49,8 @@ export const lbApplyCommand: CliCommand = {
     const log = createLineLogger("warn", (line) => terminal.err(line));
     const balancer = await openLoadBalancer(config, log, "manage", timeout);
     try {
-      // Read the members only after acquiring the lock, because a concurrent run may have applied a
-      // newer list in the meantime.
+      // Read the members only after acquiring the lock. A list read earlier could be older than one
+      // that a concurrent run applied while we were waiting.
       const view = await withAgentConnection(args, terminal, fetchClusterView);
       const { ok, balancers } = await balancer.reconcileOnce(
         view,

@@ -161,7 +161,7 @@ function formatCounters({ counters }: BalancerStatus): string {
 
 interface ServerColumn extends TableColumn {
   readonly render: (server: ServerStatus, now: string) => string;
-  /** The column is hidden if every cell has this value. */
+  /** The column is hidden if all of its cells contain this text. */
   readonly defaultText?: string;
 }
 

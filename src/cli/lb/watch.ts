@@ -119,15 +119,18 @@ export interface LbSidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log
  * that implements Serf's RPC protocol.
  *
  * While the agent is unreachable, the last view is kept and marked as isolated, so that no server
- * is removed. A restarted agent may not have rejoined yet, so its member list is accepted only once
- * it is stable and contains other members. On first start, the load balancer performs that wait
- * itself.
+ * is removed. A restarted agent may not have rejoined yet, so after a reconnect its member list is
+ * accepted only once it is stable and contains other members. The first connection needs no such
+ * delay, because the load balancer has its own warm-up period.
  */
 export class LbSidecar {
   readonly #deps: LbSidecarDeps;
   #agent: RpcClient | undefined;
   #self = "";
-  /** The balancer's current claim on the virtual IP, or an empty string if it has none. */
+  /**
+   * The tag value with which this balancer claims the virtual IP, or an empty string if it makes no
+   * claim.
+   */
   #claim = "";
   /** The last accepted member list, or undefined if there has been none. */
   #accepted: readonly LbMember[] | undefined;

@@ -12,7 +12,7 @@ export type AgentFeedState<T> =
   | { readonly kind: "connected"; readonly value: T };
 
 /**
- * Options of {@link followAgent}: how to connect to an agent, what to read from it, and where to
+ * Options of {@link watchAgent}: how to connect to an agent, what to read from it, and where to
  * report the result.
  */
 export interface AgentFeedOptions<T> {

@@ -56,8 +56,8 @@ export interface DivergentView {
 }
 
 /**
- * Maximum number of divergent views to compare in detail. With more, individual differences are no
- * longer useful.
+ * Maximum number of divergent views that are compared member by member. Each comparison costs
+ * additional queries.
  */
 const maxViews = 8;
 
@@ -158,8 +158,8 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
 }
 
 /**
- * Fetches the members that `node` has in the given buckets, sorted by name. `partial` is true if
- * the page limit was reached.
+ * Fetches the members in the given digest buckets of `node`'s view, sorted by name. `partial` is
+ * true if the page limit was reached.
  */
 async function listBuckets(agent: RpcClient, node: string, buckets: readonly number[]) {
   const entries: ViewListEntry[] = [];

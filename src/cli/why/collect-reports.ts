@@ -28,8 +28,8 @@ export interface CollectedWhyReports {
 const responseGracePeriod: Millis = 700;
 
 /**
- * Largest cluster in which responses are also relayed through two other members, because the direct
- * path may be the one under investigation.
+ * Largest cluster in which responses are also relayed through two other members. Relaying helps
+ * because the network problem being diagnosed may block direct responses.
  */
 const maxRelayedClusterSize = 50;
 

@@ -32,9 +32,8 @@ export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule
 type EventSink = (event: SerfEvent) => void;
 
 /**
- * Maximum number of scripts that run concurrently. Each worker runs one script at a time and few
- * agents have more than three workers. The limit keeps an agent with a hundred handlers from
- * spawning a hundred processes for one event.
+ * Maximum number of scripts that run concurrently across all workers. The limit keeps an agent with
+ * many handlers from spawning a process for each of them at once.
  */
 const maxConcurrentRuns = 16;
 

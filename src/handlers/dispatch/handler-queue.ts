@@ -6,7 +6,8 @@ import { isDepartureEvent } from "../journal/run-record.js";
 
 export const handlerQueueLimits = {
   /**
-   * Maximum number of queued user events and queries. Serf's own queues hold about 3,100 in total.
+   * Maximum number of queued user events and queries. It exceeds the combined capacity of Serf's
+   * event queues, which is about 3,100.
    */
   messages: 4_096,
   /** Maximum total payload size of the queued user events and queries. */
@@ -63,8 +64,8 @@ export class HandlerQueue {
   #payloadBytes = 0;
   #nextSeq = 0;
   /**
-   * Whether a message was just dequeued ahead of the pending member changes, so that the changes go
-   * next.
+   * Whether the pending member changes must be dequeued next, because a user event or query was
+   * just dequeued ahead of them.
    */
   #changesGoNext = false;
 

@@ -152,8 +152,8 @@ export function groupScriptsByFilter(
 }
 
 /**
- * Returns the handler's key in the stats, for example `member-join:`, `user:deploy`,
- * `state:role=web` or `retry:member-join:`.
+ * Formats the handler's filter as the key under which the agent's stats list it, for example
+ * `member-join:`, `user:deploy`, `state:role=web` or `retry:member-join:`.
  */
 export function getHandlerKey(spec: AnyHandlerSpec): string {
   const isBare = isStateHandlerSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";

@@ -187,7 +187,8 @@ export class HandlerJournal {
   recordStart(script: string, input: HandlerEvent, { again, attempt, cause }: RunOrigin): number {
     const name = this.redactScript(script);
     const members = "members" in input ? input.members : [];
-    // A state handler always gets the current list, so only a prefix needs to be stored.
+    // A rerun of a state handler uses the current member list instead of the recorded one, so only
+    // the first few members are stored.
     const recorded = input.kind === "state" ? members.slice(0, maxRecordedStateNames) : members;
     const event = "name" in input ? `${input.kind}:${input.name}` : input.kind;
     const record: RunRecord = {

@@ -22,8 +22,8 @@ import { stripBom } from "../../system/text-encoding.js";
 import { isNewerJournalFormat, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /**
- * The file is compacted once the appended data exceeds both this size and the size after the last
- * compaction.
+ * Minimum amount of appended data that triggers a compaction. If the file was larger than this
+ * after the last compaction, that size is the threshold instead.
  */
 const minCompactionBytes = 1_048_576;
 
@@ -66,8 +66,8 @@ export class JournalFile {
   }
 
   /**
-   * Appends a line. Disk errors are not thrown. A later rewrite restores any lines that were
-   * missed.
+   * Appends a line. Never throws on disk errors. After a failed write, the whole file is rewritten
+   * from memory, which restores the missed lines.
    */
   append(line: string): void {
     const { now } = this.#deps;

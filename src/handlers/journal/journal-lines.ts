@@ -18,8 +18,8 @@ export type JournalLine =
   | { readonly kind: "begun"; readonly run: RunRecord }
   | { readonly kind: "ended"; readonly id: number; readonly end: HandlerRunOutcome }
   /**
-   * The members whose join a script had processed, and that had not departed, as of the last
-   * compaction.
+   * The members that a script considered present at the last compaction: it had processed their
+   * join and no later departure.
    */
   | { readonly kind: "seen"; readonly script: string; readonly present: readonly string[] };
 
@@ -146,7 +146,10 @@ function parseDepartedMember(value: unknown): Member | undefined {
   return { name, address: { ip: bytes, port }, tags: new Map(pairs), status, ...zeroVersions };
 }
 
-/** Placeholder protocol versions. They are not stored, because scripts never receive them. */
+/**
+ * Placeholder Serf and memberlist protocol versions for members read from the journal. The real
+ * ones are not stored, because scripts never receive them.
+ */
 const zeroVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },

@@ -41,7 +41,9 @@ export type HandlerId = Pick<HandlerState, "script" | "kind">;
 
 /** A configured handler, as tracked by the journal. */
 export interface TrackedHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
-  /** Whether the handler receives joins, leaves and failures. */
+  /**
+   * Whether the handler's filters match all of `member-join`, `member-leave` and `member-failed`.
+   */
   readonly coversAllMemberEvents: boolean;
 }
 
@@ -83,7 +85,7 @@ export const interruptedRunOutcome: HandlerRunOutcome = {
 /** Placeholder outcome for a run that is still in progress. */
 const runningOutcome = { ...interruptedRunOutcome, result: "running", failure: null } as const;
 
-/** Converts a journal record to the form that clients receive. */
+/** Converts a journal record to the {@link HandlerRun} that is returned to RPC and HTTP clients. */
 export function toHandlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end = runningOutcome, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
@@ -135,7 +137,7 @@ export function isDepartureEvent(
   return event === "member-leave" || event === "member-failed" || event === "member-reap";
 }
 
-/** Whether the event kind reports members that are alive. */
+/** Whether the event kind is `member-join` or `member-update`. */
 export function isJoinOrUpdateEvent(event: string): event is "member-join" | "member-update" {
   return event === "member-join" || event === "member-update";
 }

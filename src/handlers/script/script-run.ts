@@ -48,12 +48,12 @@ export interface ScriptResult {
   readonly exitStatus: number | null;
 }
 
-/** How long to wait after SIGKILL before closing the output pipes from our side. */
+/** How long to wait after SIGKILL for the output pipes to close before closing them forcibly. */
 const pipeGrace: Millis = seconds(1);
 
 /**
- * Wrapper that execs the script's shell with stderr redirected to stdout. A single pipe preserves
- * the order of writes, as in Serf. Two pipes would not.
+ * Shell wrapper that runs the script with stderr redirected to stdout. Using a single pipe keeps
+ * the two streams in the order in which they were written, as in Serf.
  */
 const mergeStderrWrapper = 'exec /bin/sh -c "$0" 2>&1';
 
@@ -62,7 +62,7 @@ const mergeStderrWrapper = 'exec /bin/sh -c "$0" 2>&1';
  * closed. Background processes that redirect their output are left running.
  */
 export class ScriptRun {
-  /** Never rejects. */
+  /** Resolves when the run ends. Never rejects: errors are reported in `failure`. */
   readonly result: Promise<ScriptResult>;
   /** The script's process. Its descendants may keep the output pipe open after it exits. */
   readonly child: Subprocess;

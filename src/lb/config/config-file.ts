@@ -140,7 +140,8 @@ const balancerDecoder: Decoder<BalancerConfig> = {
 };
 
 /**
- * Returns the explicit `kind`, or infers it from the presence of `reload` or from the config file.
+ * Returns the configured proxy `kind`. If it is omitted, infers it from the presence of a `reload`
+ * key or from the proxy's config file.
  */
 function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeResult<ProxyKind> {
   const raw = getJsonField(value, "kind");

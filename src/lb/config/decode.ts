@@ -136,8 +136,8 @@ export function decodeFields<T>(
 }
 
 /**
- * Reports every key that is not in `known`, with a spelling suggestion. Returns true if there was
- * any.
+ * Records a validation error for every key that is not in `known`, with a spelling suggestion.
+ * Returns true if any key was unknown.
  */
 export function rejectUnknownKeys(
   object: JsonObject,

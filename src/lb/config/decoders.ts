@@ -207,7 +207,7 @@ export const serverOptionsDecoder = withValidation(
   'must not contain "#", which starts a comment',
 );
 
-/** Decodes an `http://` URL that the proxy itself serves. */
+/** Decodes an `http://` URL, such as that of an endpoint on the proxy. */
 export const httpUrlDecoder = withValidation(
   { ...singleLineDecoder("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
   (value) => URL.canParse(value) && new URL(value).protocol === "http:",

@@ -15,7 +15,7 @@ export class BackupRing {
   readonly #disk: FileSystemOps;
   /** File names of the backups, oldest first. */
   #names: readonly string[];
-  /** The last confirmed contents. They are cached, because every reconciliation reads them. */
+  /** The last known good contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
   private constructor(

@@ -33,8 +33,8 @@ interface StagedFile {
   readonly path: string;
   readonly bytes: Buffer;
   /**
-   * Whether the staged file cannot be renamed over the target, which must then be overwritten in
-   * place.
+   * Whether the target must be overwritten in place, because the staged file cannot be renamed over
+   * it.
    */
   readonly inPlace: boolean;
 }
@@ -49,7 +49,7 @@ interface StagedFile {
  * throw OperatorError and leave the file unchanged.
  */
 export class ConfigStore {
-  /** One-line log message if an interrupted write was repaired, otherwise undefined. */
+  /** One-line message to log if an interrupted write was repaired, otherwise undefined. */
   recovered: string | undefined;
   readonly #file: string;
   readonly #directory: string;

@@ -76,8 +76,8 @@ export async function resolveSymlinks(disk: FileSystemOps, path: string): Promis
 }
 
 /**
- * Creates and fsyncs a file, removing any existing file first. Returns false if its ownership could
- * not be changed to `owner`.
+ * Creates and fsyncs a file, removing any existing file first. Returns false if the file was
+ * written but its ownership could not be changed to `owner`.
  */
 export async function writeNewFile(
   disk: FileSystemOps,

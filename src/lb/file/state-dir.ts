@@ -29,7 +29,7 @@ export class StateDir {
   /** Releases the lock. Undefined in read-only mode. */
   readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: StructuredLogger;
-  /** Pending writes, at most one per state store. */
+  /** The write in progress for each state store, if any. */
   readonly #writing = new Map<StateStore, Promise<void>>();
 
   private constructor(path: string, log: StructuredLogger, unlock?: () => Promise<void>) {
@@ -73,7 +73,8 @@ export class StateDir {
     });
     const first = await openState(name);
     const storedFile = first.stateStore.read("file");
-    // This key cannot collide with a balancer name, because names cannot contain spaces.
+    // The space in the new key prevents a collision with another balancer, because balancer names
+    // cannot contain spaces.
     if (storedFile !== undefined && storedFile !== file)
       return openState(`${name} ${computeShortHash(file)}`);
     first.stateStore.write("file", file);
@@ -183,7 +184,8 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
         await rm(join(directory, `lock-${older}`), { force: true });
       }
       return async () => {
-        // Keep the file, so that its number is never reused.
+        // Release the lock by emptying the file instead of deleting it, so that its number is never
+        // reused.
         await writeFile(tempPath, "{}", { mode: 0o600 });
         await rename(tempPath, path);
       };

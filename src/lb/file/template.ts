@@ -239,8 +239,8 @@ function toTemplateServer({
 }
 
 /**
- * Returns an error hint that names a member that lacks the tag that the template references. A
- * single such member makes the whole template fail.
+ * Returns an error hint naming a member that lacks a tag used by the template. One such member is
+ * enough to make rendering fail.
  */
 function formatMissingTagHint({ pools }: DesiredState, problem: string): string {
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];
@@ -310,8 +310,8 @@ function extractServerAddress(code: string): string | undefined {
 }
 
 /**
- * Validates a server address. Members always have literal IPs, but operators may also use host
- * names, socket paths or variables.
+ * Returns why a server address is invalid, or undefined if it is valid. Members always have literal
+ * IPs, but operators may also use host names, socket paths or variables.
  */
 function findAddressProblem(address: string): string | undefined {
   const bare = address.replace(/^(ipv[46]|tcp[46]?|udp[46]?|stream\+\w+)@/, "");

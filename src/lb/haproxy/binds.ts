@@ -51,12 +51,18 @@ export function formatBind({ words }: ConfigDirective): string {
   return words.join(" ");
 }
 
-/** Inverse of {@link formatBind}. The line number is lost. */
+/**
+ * Converts a key from {@link formatBindKey} back to a directive. The original line number is not
+ * preserved.
+ */
 export function parseBind(key: string): ConfigDirective {
   return { line: 0, words: key.split(" ") };
 }
 
-/** Returns the multiset difference of `lines` and `excluded`. */
+/**
+ * Returns `lines` without the directives in `excluded`. Each excluded directive removes at most one
+ * duplicate.
+ */
 export function subtractBinds(lines: BindDirectives, excluded: BindDirectives): BindDirectives {
   const remaining = excluded.map(formatBind);
   return lines.filter((line) => {
@@ -67,9 +73,9 @@ export function subtractBinds(lines: BindDirectives, excluded: BindDirectives): 
 }
 
 /**
- * Returns the `bind` directives that are in effect: those in `live` (the last configuration known
- * to be loaded), plus those in `next` that the operator has loaded since. The process's
- * `listeningPorts`, if available, show which ones those are.
+ * Returns the `bind` directives that the running process uses. Starts from `live`, the last
+ * configuration known to be loaded. If the process's `listeningPorts` are available, they are used
+ * to detect directives of `next` that an external reload has loaded since.
  */
 export function computeEffectiveBinds(
   live: BindDirectives,
@@ -83,7 +89,8 @@ export function computeEffectiveBinds(
     listPorts(bind).length > 0 && listPorts(bind).every(predicate);
   return [
     ...live.filter((bind) => !allPortsMatch(bind, (port) => listeningPorts?.has(port) === false)),
-    // Listening ports cannot reveal a change that affects only the options of a directive.
+    // Include only directives whose ports are newly open. A change that affects only a directive's
+    // options cannot be detected from the ports.
     ...next.filter((bind) =>
       allPortsMatch(bind, (port) => listeningPorts?.has(port) === true && !before.has(port)),
     ),

@@ -20,7 +20,9 @@ export interface DeclaredServer {
   /** The port, or 0 if omitted, in which case HAProxy uses the client's destination port. */
   readonly port: number;
   readonly weight: number | undefined;
-  /** Whether HAProxy's health check and agent check are enabled. Each needs a file descriptor. */
+  /**
+   * Whether HAProxy's health check is enabled for the server. Each check needs a file descriptor.
+   */
   readonly checked: boolean;
   readonly agentChecked: boolean;
   readonly disabled: boolean;

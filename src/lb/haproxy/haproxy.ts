@@ -57,9 +57,9 @@ import {
 import { findNodesWithoutSlot } from "./slots.js";
 
 /**
- * State store key for the configuration that the serving process has loaded, which HAProxy cannot
- * report. It determines whether a reload is needed, including after a gossipd restart or an
- * external reload.
+ * State store key that records which configuration the serving process has loaded, because HAProxy
+ * cannot report this. The record determines whether a reload is needed, including after a gossipd
+ * restart or an external reload.
  */
 const loadedKey = "haproxy loaded";
 
@@ -183,7 +183,7 @@ export class HaproxyDriver implements ProxyDriver {
       );
     }
     const text = replaceManagedBlocks(config.text, blocks, { file });
-    // `locatePools` throws unless the markers are inside backends.
+    // This call also validates the file: it throws if the markers are outside a backend.
     const locations = config.locatePools(this.#pools, file);
     if (this.#lineMode(config) === "slots") rejectSharedBackends(locations, file);
     return text;
@@ -358,7 +358,8 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   /**
-   * Returns the shape hash and `bind` directives that `process` has loaded, if they were recorded.
+   * Returns the structure hash and `bind` directives of the config that `process` has loaded, or
+   * undefined if they were not recorded.
    */
   #getLoaded(process: string): { shape: string; binds: readonly string[] } | undefined {
     const record = this.#deps.stateStore.read(loadedKey);
@@ -372,7 +373,10 @@ export class HaproxyDriver implements ProxyDriver {
     this.#deps.stateStore.write(loadedKey, { process, shape, binds: config.binds.map(formatBind) });
   }
 
-  /** Validates the `staged` file with `haproxy -c` and caches the result by shape. */
+  /**
+   * Validates the `staged` file with `haproxy -c`. Configs with the same structure are validated
+   * only once.
+   */
   async #validateSyntax(staged: string, next: ParsedHaproxyConfig): Promise<void> {
     const binary = this.#settings.binary ?? this.#launchWatcher.launch.program ?? "haproxy";
     await validateHaproxyConfig(this.#launchWatcher, binary, staged, this.#config.checkTimeout);

@@ -163,7 +163,7 @@ export function parseHaproxyArgs(args: readonly string[]) {
   const rest = args.values();
   for (const word of rest) {
     if (word === "--") configurations.push(...rest);
-    // The PIDs after -sf and -st are not options and are skipped.
+    // The PIDs that follow -sf and -st do not look like options, so they are ignored.
     const value = optionsWithValue.has(word) ? rest.next().value : undefined;
     if (value === undefined) continue;
     if (word === "-f") configurations.push(value);
@@ -254,7 +254,10 @@ export class HaproxyLaunchWatcher {
     if (!isDeepStrictEqual(context, this.context)) this.context = context;
   }
 
-  /** Call this when the serving process changes, because it may have been launched differently. */
+  /**
+   * Resets the backoff of the process search. Call this when the serving process changes, because
+   * it may have been launched differently.
+   */
   resetBackoff(): void {
     this.#locator.resetBackoff();
   }

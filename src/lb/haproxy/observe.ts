@@ -30,7 +30,8 @@ export interface HaproxyPoolLayout {
 }
 
 /**
- * Reads the live state of `pools` from the runtime API in one batch. Never throws OperatorError.
+ * Reads the live state of `pools` from the runtime API in one batch. Socket and parse errors are
+ * returned in the observation instead of being thrown.
  */
 export async function observeHaproxy(
   socket: RuntimeSocket,
@@ -135,9 +136,9 @@ function parseBackendServers(backend: string, state: string, stat: string): read
       weight: Number(row.srv_uweight),
       state: (admin & maintenanceStateMask) === 0 ? inService : "maint",
       up: row.srv_op_state !== "0",
-      // Sessions are counted in every mode, whereas used connections stay at 0 in TCP mode and with
-      // `http-reuse never` (measured). Take the maximum, because one counter drops slightly before
-      // the other.
+      // `scur` counts sessions in every mode, whereas `used_conn_cur` stays at 0 in TCP mode and
+      // with `http-reuse never`. Take the maximum, because one counter drops slightly before the
+      // other.
       inUse: Math.max(stat("scur"), stat("used_conn_cur")) + stat("qcur"),
       idle: stat("srv_icur"),
       unchangedFor: 1_000 * Number(row.srv_time_since_last_change),
@@ -156,11 +157,11 @@ function listBackends(pools: readonly HaproxyPoolLayout[]): readonly string[] {
 const maxQueriedWorkers = 8;
 
 /**
- * Adds the in-flight sessions of old workers to the servers that are not ready, querying the
- * workers through the master. The current worker does not see those sessions, so a server could
- * otherwise stop during a download that started before a reload.
+ * Adds the sessions that old workers still have to the in-flight counts of servers that are not
+ * ready. The old workers are queried through the master, because the current worker cannot see
+ * their sessions. Without this, a member could stop during a download that started before a reload.
  *
- * Old workers cannot be drained: they only reply `Proxy is disabled.` (measured on 2.6).
+ * Old workers cannot be told to drain a server: HAProxy 2.6 replies `Proxy is disabled.`
  */
 export async function addOldWorkerSessions(
   observation: ProxyObservation,

@@ -260,7 +260,7 @@ function setVariable(words: readonly string[], env: Record<string, string | unde
   }
 }
 
-/** Longer lines are truncated, which bounds the parsing cost. */
+/** Maximum length of a config line. Longer lines are truncated to bound the parsing cost. */
 const maxLineLength = 64 * 1024;
 
 /** Matches `$NAME`, `${NAME}` and, as in HAProxy 2.4 and later, `${NAME-default}`. */

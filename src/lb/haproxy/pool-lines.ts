@@ -33,12 +33,15 @@ export interface PoolLinesRequest {
   readonly served: readonly LiveServer[] | undefined;
   readonly kind: ServerLineMode;
   readonly slots: number;
-  /** Whether a reload is pending anyway, so that surplus slots can be removed. */
+  /** Whether surplus slots may be removed. True only if a reload is already pending. */
   readonly canShrink: boolean;
   readonly stateStore: StateStore;
 }
 
-/** Approximate time for which client sessions may keep connections to a slot's previous address. */
+/**
+ * Minimum time before a free slot is reassigned with `http-reuse never`, where client sessions can
+ * keep connections to its previous address for about this long.
+ */
 const slotCooldown = 60_000;
 
 /** Returns the server lines for a pool's managed block. */
@@ -52,8 +55,8 @@ export function buildPoolLines(
     location && findEffectiveDirective(location.section, keyword)?.words;
   const lines = location?.lines ?? [];
   const options = resolveServerOptions(config, pool.name, location, stateStore);
-  // Servers added at run time cannot have a cookie, so cookies would force a reload for every
-  // member.
+  // Dynamic mode omits persistence cookies. `add server` does not support them, so each new member
+  // would force a reload.
   if (kind === "dynamic") return buildNamedServerLines(pool.servers, options, true, lines, options);
   // With cookie persistence, each server line needs its own cookie value.
   const sticky =
@@ -150,9 +153,9 @@ export function computeConfigShape(
 }
 
 /**
- * Returns a pool's server lines with their owners. Generated lines name their owner. Template lines
- * that do not are matched to a member by address, and lines without a match are unmanaged and
- * omitted.
+ * Returns a pool's server lines with the member that owns each. A generated line names its owner. A
+ * template line without an owner is matched to a member by address, and is omitted as unmanaged if
+ * none matches.
  */
 export function resolveLineOwners(
   location: PoolLocation,

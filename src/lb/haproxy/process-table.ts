@@ -73,7 +73,7 @@ async function listWorkers(master: number): Promise<readonly number[]> {
   return workers.map(({ pid }) => pid).reverse();
 }
 
-/** Also matches versioned names such as `haproxy-2.8`. */
+/** Returns true if the process is named `haproxy` or has a versioned name such as `haproxy-2.8`. */
 export function isHaproxyProcess({ name }: Pick<ProcessEntry, "name">): boolean {
   return name.startsWith("haproxy");
 }

@@ -56,8 +56,8 @@ export async function reloadHaproxy(options: ReloadOptions): Promise<void> {
       ? await reloadViaSignal(options, master, deadline)
       : await reloadViaMasterSocket(options, master, deadline);
   if (stats === undefined) return;
-  // Wait until the new worker responds on the runtime socket, which may briefly still reach the old
-  // worker.
+  // Wait until the new worker responds on the runtime socket. Connections may briefly still reach
+  // the old worker.
   for (;;) {
     const { process, error } = await observeHaproxy(stats, []);
     if (process.startsWith(`${worker}@`)) return;
@@ -118,8 +118,8 @@ async function reloadViaMasterSocket(
 }
 
 /**
- * Retries until `deadline`, because the master is briefly unreachable after every reload, including
- * external ones.
+ * Returns the master's state, retrying until `deadline`, because the master is briefly unreachable
+ * after every reload, including external ones.
  */
 async function awaitMasterState(options: ReloadOptions, master: MasterSocket, deadline: Instant) {
   for (;;) {
@@ -186,16 +186,16 @@ async function haveStoppedListening(old: readonly number[], newWorker: number): 
   const listening = await Promise.all(old.map(isListening));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
-  // Their sockets are not visible to us. A new worker that cannot load the file exits within a
-  // second, so use its age instead.
+  // The old workers' sockets cannot be inspected, so fall back to the new worker's age. A worker
+  // that cannot load the file exits within a second.
   const started = await readProcessStartTime(newWorker);
   return started !== undefined && Date.now() - started > seconds(1);
 }
 
 /**
- * From 2.5 to 3.0, the master re-executes once to parse the config and again to enter wait mode,
- * whether or not parsing succeeded. Returns the process list that it passed to itself, which
- * differs after each reload, or undefined if it is not in wait mode.
+ * Returns the master's `HAPROXY_PROCESSES` variable, which changes with each reload, or undefined
+ * if the master is not in wait mode. In HAProxy 2.5 to 3.0, the master re-executes once to parse
+ * the config and again to enter wait mode, whether or not parsing succeeded.
  */
 async function readWaitState(master: number): Promise<string | undefined> {
   const { HAPROXY_MWORKER_WAIT_ONLY: waits, HAPROXY_PROCESSES: processes = "" } =

@@ -22,9 +22,10 @@ export function parseProcessId(info: string): string {
 }
 
 /**
- * The `srv_admin_state` bits that mean maintenance: forced by a command (1), inherited from a
- * tracked server (2), or caused by a missing address (32). Bit 4 only records `disabled` in the
- * config and stays set after the server is enabled. Bit 64 (no host name) always comes with 32.
+ * The `srv_admin_state` bits that mean maintenance: forced by a command (0x01), inherited from a
+ * tracked server (0x02), or caused by a missing address (0x20). 0x04 is excluded, because it only
+ * records `disabled` in the config and stays set after the server is enabled. 0x40 (no host name)
+ * is always accompanied by 0x20.
  */
 export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
 
@@ -73,7 +74,10 @@ export function parseStatRows<Column extends string>(
   return pickColumns(lines.map(unquoteCells), header.slice(2), ",", wanted);
 }
 
-/** Removes CSV quoting. Quoted commas become NUL until the line has been split. */
+/**
+ * Removes CSV quoting. Commas inside quotes are replaced with NUL, so that the caller can split the
+ * line on commas.
+ */
 function unquoteCells(line: string): string {
   if (!line.includes('"')) return line;
   return line.replace(/"((?:[^"]|"")*)"/g, (_, cell: string) =>
@@ -85,8 +89,8 @@ function unquoteCells(line: string): string {
 type ResponseRow<Column extends string> = Readonly<Record<Column, string>>;
 
 /**
- * Extracts the wanted columns. Rows have up to a hundred cells and each poll needs only a few, so
- * each cell is located from the nearer end of the line.
+ * Extracts the requested columns. Rows have up to a hundred cells and each poll needs only a few,
+ * so each cell is found by scanning from the nearer end of the line instead of splitting it.
  */
 function pickColumns<Column extends string>(
   lines: readonly string[],

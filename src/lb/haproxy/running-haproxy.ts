@@ -107,7 +107,8 @@ export class RunningHaproxy {
   }
 
   /**
-   * Observes through the runtime socket. Without one, only the serving process can be identified.
+   * Reads the live state through the runtime socket. If there is no such socket, only identifies
+   * the serving process.
    */
   async #observeWorker(
     config: ParsedHaproxyConfig | undefined,

@@ -30,11 +30,10 @@ export interface RuntimePlan extends ProxyPlan {
 /**
  * Plans the runtime API commands that bring the live servers to the desired state.
  *
- * Each call derives the next steps from the observed state alone, so no step depends on having seen
- * an earlier one. A server is removed by draining it and setting it to maintenance once it is idle.
- * Only then can its slot get a new address, because HAProxy would otherwise keep reusing its
- * connections to the old one. Dynamic servers are deleted the same way, once they have no
- * connections.
+ * The next steps are derived from the observed state, so a missed or failed step is planned again.
+ * A server is removed by draining it and setting it to maintenance once it is idle. Only then can
+ * its slot get a new address, because HAProxy would otherwise keep reusing its connections to the
+ * old one. Dynamic servers are deleted the same way, once they have no connections.
  */
 export function planRuntimeUpdates(
   now: Instant,
@@ -201,7 +200,7 @@ function isRemoval({ kind }: SlotAction): boolean {
   return kind === "stop-traffic" || kind === "remove";
 }
 
-/** Returns true if a server still receives traffic after `removals`. */
+/** Returns true if at least one server in the pool still receives traffic after `removals`. */
 function hasServerAfter(removals: readonly SlotAction[], slots: readonly ServerSlot[]): boolean {
   const removed = new Set(removals.map(({ slot }) => slot));
   return slots.some((slot) => isServing(slot.live) && !removed.has(slot));

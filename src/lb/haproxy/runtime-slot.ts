@@ -7,7 +7,10 @@ import { formatSetAddressCommand } from "./runtime-steps.js";
 import { freeSlotAddress, generatedServerNamePattern, type ServerLine } from "./server-lines.js";
 import { parseSlotNumber } from "./slots.js";
 
-/** A pool and its desired state. `lines` come from the desired file contents. */
+/**
+ * The input for planning one pool: its layout and desired state. `lines` come from the desired file
+ * contents.
+ */
 export interface PlannedPool extends HaproxyPoolLayout {
   readonly desired: DesiredPool;
   /** Whether at most one server may be ready at a time. */
@@ -118,8 +121,8 @@ function resolveSlotTarget(
 }
 
 /**
- * Options that `add server` rejects in HAProxy 2.6 (measured); later versions accept some of them.
- * A server with any of these options needs a reload.
+ * Options that `add server` rejects in HAProxy 2.6. Later versions accept some of them. A server
+ * with any of these options needs a reload.
  */
 const unsupportedKeywords: ReadonlySet<string> = new Set([
   ...["cookie", "init-addr", "init-state", "log-proto", "max-reuse", "namespace", "no-check"],
@@ -150,8 +153,8 @@ export function findUnsupportedOption(line: ServerLine, defaults: string): strin
  * `default-server` options, which `add server` does not inherit.
  *
  * The ID is set explicitly, because HAProxy up to 2.8 places a server on the consistent hash ring
- * before assigning an ID. Checks are enabled before the server becomes ready, because its health
- * counter otherwise starts at -1 of 3 (measured).
+ * before assigning an ID. Checks are enabled before the server becomes ready, because HAProxy
+ * otherwise initialises its health counter to a negative value.
  */
 function buildAddCommands(backend: string, line: ServerLine, defaults: string): readonly string[] {
   const name = `${backend}/${line.name}`;
@@ -228,13 +231,14 @@ export function planNextSlotAction(
     urgent = false,
   ): SlotAction => ({ kind, slot, description, commands, urgent });
   const hasTargetAddress = live.ip === slot.ip && live.port === slot.port;
-  // Changing the address in maintenance also closes idle connections (measured), so an idle slot
-  // keeps no connection to its old address.
+  // HAProxy closes a server's idle connections when its address changes in maintenance, so no
+  // connection to the old address remains.
   const setAddress = formatSetAddressCommand(name, slot.ip, slot.port);
   const isFree = live.state === "maint" && live.inUse === 0 && !slot.deleteAfterDrain;
   if (target.kind === "ready" && (hasTargetAddress || isFree)) {
     const { weight, cause } = target.server;
-    // Always set an absolute weight. A percentage of a slot's initial weight of 0 stays 0.
+    // Always set an absolute weight. HAProxy applies a percentage to the initial weight, which may
+    // be 0 for a slot.
     const setWeight = live.weight === weight ? [] : [`set server ${name} weight ${weight}`];
     const detail = `${slot.label}, ${cause}`;
     if (live.state !== "ready") {
@@ -243,7 +247,8 @@ export function planNextSlotAction(
       return action("admit", `ready (${detail})`, [...setup, ...setWeight, ready]);
     }
     if (setWeight.length === 0) return { kind: "done" };
-    // A server with weight 0 receives only persistent (sticky) traffic.
+    // Setting the weight to 0 stops all traffic except sticky sessions, so it counts as taking the
+    // server out of rotation.
     const kind = weight === 0 ? "stop-traffic" : live.weight === 0 ? "admit" : "weight";
     return action(kind, `weight ${weight} (${detail})`, setWeight, cause === "suspected");
   }

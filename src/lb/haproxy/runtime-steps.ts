@@ -16,20 +16,20 @@ export function formatSetAddressCommand(name: string, ip: string, port: number):
 const isSetAddress = (command: string): boolean => /^set server \S+ addr /.test(command);
 
 /**
- * Maximum time to wait for an address change to take effect. After that, the server waits for the
- * next reconciliation.
+ * Maximum time to wait for an address change to take effect. After that, the server's remaining
+ * commands are left to the next reconciliation.
  */
 const addressChangeTimeout: Millis = 500;
 
 /**
- * Runs `steps` in one batch. `process` is the worker that they were planned for, because slot names
- * may mean something else in another worker. Throws OperatorError if HAProxy rejects a command.
- * Later commands still run, and the next reconciliation observes the result.
+ * Runs `steps` in one batch. `process` is the worker that they were planned for, because another
+ * worker may have assigned the slots differently. Throws OperatorError if HAProxy rejects a
+ * command. Later commands still run, and the next reconciliation observes the result.
  *
  * Since 2.9, HAProxy applies an address change asynchronously, once all of its threads have paused.
- * A server that is enabled immediately would receive requests at its old address (measured in 1 of
- * 300 changes under load). On those versions, addresses are set first and a server's other commands
- * wait until its new address is visible.
+ * A server that is enabled immediately can therefore receive requests at its old address. On those
+ * versions, addresses are set first and a server's other commands wait until its new address is
+ * visible.
  */
 export async function applyRuntimeSteps(
   socket: Socket,
@@ -106,8 +106,8 @@ export function isSuccessReply(command: string, response: string): boolean {
   if (isSetAddress(command))
     return response.split(", ").every((clause) => addressReplyPattern.test(clause));
   if (command.startsWith("add server ")) return classifyHaproxyReply(response) === "server-added";
-  // A server that still has connections is not an error. The deletion is retried for as long as the
-  // server exists.
+  // A `del server` that fails because the server still has connections is not treated as an error.
+  // It is retried for as long as the server exists.
   if (command.startsWith("del server ")) {
     const code = classifyHaproxyReply(response);
     return code === "server-deleted" || code === "server-busy";

@@ -27,12 +27,15 @@ export interface ServerLine {
 }
 
 /**
- * Address of a free slot. Only a privileged process can listen on port 1, and free slots are in
- * maintenance, so it receives no traffic.
+ * Placeholder address for a free slot. Free slots are in maintenance, so they receive no traffic.
+ * As a further safeguard, only a privileged process can listen on port 1.
  */
 export const freeSlotAddress = { ip: "127.0.0.1", port: 1 } as const;
 
-/** Longer lines are treated as unmanaged, which bounds the parsing cost. */
+/**
+ * Maximum length of a `server` line. Longer lines are treated as unmanaged to bound the parsing
+ * cost.
+ */
 const maxLineLength = 4_096;
 
 /**
@@ -156,7 +159,8 @@ export function buildNamedServerLines(
       ids.add(id);
       assigned.add(id);
     }
-    // The hash is the same on every balancer and hides the node name from clients.
+    // The cookie value is a hash, so that it is the same on every balancer and does not reveal the
+    // node name to clients.
     const lineOptions = sticky
       ? appendCookieOption(options, computeShortHash(server.node))
       : options;

@@ -14,7 +14,10 @@ import type { PlannedPool } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
 export interface ServerStateTarget extends DeclaredServer {
-  /** Undefined for an unmanaged server, whose runtime state is preserved. */
+  /**
+   * The desired admin state, or undefined for an unmanaged server, whose runtime state is
+   * preserved.
+   */
   readonly admission: AdminState | undefined;
 }
 
@@ -22,14 +25,14 @@ export interface ServerStateTarget extends DeclaredServer {
 const disabledInConfigBit = 0x04;
 
 /**
- * Filters a `show servers state` dump down to what the new process may safely load. Returns
- * undefined if nothing remains.
+ * Filters a `show servers state` dump down to the rows that the new process can safely load.
+ * Returns undefined if none remain.
  *
- * HAProxy matches servers by backend and name only, and the state file overrides the new config
- * (all measured on 2.6). A server whose address changed keeps the old one, a newly `disabled`
- * server comes back if it was enabled at run time, and an unchecked server that was in maintenance
- * stays DOWN forever. A row is therefore kept only if its address and port match the new file, and
- * managed servers get their desired admin state.
+ * HAProxy 2.6 matches servers by backend and name only, and the state file overrides the new
+ * config. Without filtering, a server whose address changed would keep the old one, a newly
+ * `disabled` server would come back if it was enabled at run time, and an unchecked server that was
+ * in maintenance would stay DOWN forever. A row is therefore kept only if its address and port
+ * match the new file, and managed servers get their desired admin state.
  */
 export function filterServerStates(
   dump: string,
@@ -84,8 +87,8 @@ function computeOverrides(
       return { srv_admin_state: "0", ...weight };
     case "drain":
       if (isInMaintenance) return undefined;
-      // Bit 4 tells HAProxy that the config says `disabled` and that a runtime command has
-      // overridden it.
+      // Setting `disabledInConfigBit` tells HAProxy that a runtime command has overridden the
+      // `disabled` keyword in the config.
       return {
         srv_admin_state: String(
           (admin & drainStateMask) | 0x08 | (target.disabled ? disabledInConfigBit : 0),

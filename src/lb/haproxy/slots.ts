@@ -22,12 +22,12 @@ export interface SlotAssignmentRequest {
   readonly slots: number;
   /** Options that follow the address and weight on each line. */
   readonly options: string;
-  /** Whether a reload is pending anyway. Slots are removed only in that case. */
+  /** Whether surplus slots may be removed. True only if a reload is already pending. */
   readonly canShrink: boolean;
   /**
    * Minimum time that a slot must be unused before it is reassigned. This is needed with
-   * `http-reuse never`, where client sessions keep private connections to the old address that no
-   * counter shows (measured). Otherwise it is 0, and the longest unused slot is still preferred.
+   * `http-reuse never`, where client sessions keep private connections to the old address that
+   * HAProxy's counters do not include. In other modes it is 0.
    */
   readonly cooldown: Millis;
   /**
@@ -201,7 +201,9 @@ function compareByIdleTime(a: KnownSlot, b: KnownSlot): number {
   return ascending(a.number, b.number);
 }
 
-/** Returns true if the slot had an owner, which may return. */
+/**
+ * Returns true if the slot was previously assigned to a member, which may rejoin and reclaim it.
+ */
 function hasLastOwner({ lastOwner }: KnownSlot): boolean {
   return lastOwner !== undefined;
 }

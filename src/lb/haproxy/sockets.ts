@@ -33,8 +33,8 @@ function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: Soc
 }
 
 /**
- * Opens a connection that is destroyed once `outcome` settles. `describeMissing` supplies the
- * timeout message.
+ * Opens a connection that is destroyed once the returned `outcome` promise settles.
+ * `describeMissing` describes the missing response for the timeout error.
  */
 function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
   const socket = createConnection({ path }).setEncoding("utf8");
@@ -69,11 +69,10 @@ const maxBatchResponseBytes = 64 * 1024 * 1024;
  * Each batch uses a new connection. A connection that is kept across a reload stays with the old
  * worker, where its commands are silently lost.
  *
- * Batches run in interactive mode (`prompt`), because responses cannot otherwise be delimited
- * reliably: success is often empty, and some responses (`Server deleted.`) lack a trailing newline.
- * In that mode every response ends with a prompt. The connection also stays open, so commands can
- * be sent one per line. HAProxy runs them just like commands joined by `;`, and no line gets too
- * long.
+ * Batches run in interactive mode (`prompt`), in which every response ends with a prompt. Responses
+ * cannot otherwise be delimited reliably: success is often empty, and some responses (`Server
+ * deleted.`) lack a trailing newline. Interactive mode also allows one command per line, which
+ * avoids the long lines that joining commands with `;` would produce.
  */
 export class RuntimeSocket {
   readonly path: string;
@@ -144,7 +143,8 @@ export interface HaproxyMasterState {
   /** Total number of reloads, successful or not. */
   readonly reloads: number;
   /**
-   * Number of failed reloads since the last successful one. Above 0, the master is in wait mode.
+   * Number of failed reloads since the last successful one. A non-zero value means that the master
+   * is in wait mode.
    */
   readonly failed: number;
   /** PID of the current worker, or undefined in the brief moment when there is none. */
@@ -195,7 +195,7 @@ export class MasterSocket {
       timeout,
       describeMissing,
     );
-    // The master keeps the connection open until we half-close it (measured on 2.6).
+    // Half-close the connection after the command, because the master otherwise keeps it open.
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);
     socket.on("data", (chunk: string) => {

@@ -49,15 +49,15 @@ export class BalancerReporter {
   readonly #waitLog = new RejectionLogLimiter();
   #damped: PolicyDecision["damped"] = [];
   /**
-   * Each node's live servers at the last history event, used to detect changes. Bounded by the
-   * proxy's server count.
+   * A signature of each node's live servers as of the last agent event, used to detect changes.
+   * Bounded by the proxy's server count.
    */
   #serverSignatures: ReadonlyMap<string, string> = new Map();
   /** Time at which the balancer's condition last changed. */
   #since: string;
   #last: ReconcileSummary | undefined;
   #appliedAt: string | undefined;
-  /** The holds that have already been logged, by pool and kind. */
+  /** The {@link PoolHold}s that have already been logged, keyed by pool and kind. */
   #loggedHolds: ReadonlySet<string> = new Set();
 
   constructor(ctx: ReconcilerContext, reconciler: Reconciler, audit: Pick<AuditLog, "add">) {
@@ -191,7 +191,8 @@ export class BalancerReporter {
   #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciled {
     const { applied, updater } = this.#reconciler;
     const nodes = this.#collectChangedNodes(updater.observed);
-    // A failed server may have been evicted before the reconciliation started.
+    // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
+    // updated before this one started.
     const updateMethod =
       run.updateMethod === "none" && nodes.length > 0 ? "runtime" : run.updateMethod;
     return {

@@ -24,7 +24,10 @@ const minDecisionInterval: Millis = 5;
  */
 const decisionCooldownFactor = 4;
 
-/** Minimum interval between saves of the policy state, and also the maximum delay of a save. */
+/**
+ * Minimum interval between saves of the policy state. A change is saved at most this long after it
+ * occurs.
+ */
 const saveInterval: Millis = 250;
 
 /** Maximum time that a preview waits for health check results. */
@@ -175,7 +178,10 @@ export class Balancer {
     return this.#loop.status();
   }
 
-  /** Whether all health checks have a result and the last decision included them. */
+  /**
+   * Whether every health check has a result and the last policy decision took those results into
+   * account.
+   */
   get #isDecided(): boolean {
     return !this.#healthChecker.hasPendingChecks && this.#deferredCause === undefined;
   }
@@ -230,8 +236,9 @@ export class Balancer {
   }
 
   /**
-   * Saves the policy state, throttled with a trailing save. The last change must be saved, or a
-   * restart with no reachable members would remove a server that was just added.
+   * Saves the policy state, at most once per {@link saveInterval}. A throttled save is deferred,
+   * never dropped, because a restart with no reachable members would otherwise remove a server that
+   * was just added.
    */
   #savePolicyState(): void {
     const { host } = this.#shared;

@@ -52,7 +52,10 @@ export type TaskOutcome = { readonly value: unknown } | { readonly error: unknow
 /** Runs a task and calls `done` exactly once, asynchronously. */
 export type TaskExecutor = (task: BalancerTask, done: (outcome: TaskOutcome) => void) => void;
 
-/** Suspends a coroutine on an internal condition. Calls `resume` exactly once, later. */
+/**
+ * Suspends a coroutine until an internal condition is met. Must call `resume` exactly once, and not
+ * synchronously.
+ */
 type Suspension = (resume: () => void) => void;
 
 /**

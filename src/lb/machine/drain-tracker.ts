@@ -5,9 +5,9 @@ import type { Coroutine } from "./coroutine.js";
 /**
  * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
  *
- * The latest observation is not sufficient. A change takes effect before it is observed, and after
- * a reload the old workers keep serving their connections with the old pool, without reporting
- * which servers they use.
+ * The latest observation of the proxy is not sufficient for this. A change takes effect before it
+ * is observed, and after a reload the old workers keep using the previous servers without reporting
+ * which ones.
  */
 export class DrainTracker {
   /** The latest successful observation. `#isKnown` is false if a later observation failed. */
@@ -64,7 +64,8 @@ export class DrainTracker {
     if (seq < this.#newestRecordedSeq) return;
     this.#newestRecordedSeq = seq;
     this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
-    // A command driver reports no process during a reload, so keep the previous observation.
+    // The driver for `command` proxies reports no process during a reload, so keep the previous
+    // observation.
     if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
       return;
     this.#isKnown = observed.error === undefined && observed.process !== "";
@@ -74,7 +75,8 @@ export class DrainTracker {
         if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldWorkerNodes.add(node);
       }
     }
-    // During a reload, the new worker may be observed before the previous one is counted as old.
+    // Do not clear the set while a change is unobserved. During a reload, the proxy may report the
+    // new worker before it counts the previous one as old.
     if (observed.oldWorkers === 0 && !this.hasUnobservedChanges) this.#oldWorkerNodes.clear();
     this.#last = observed;
   }

@@ -135,7 +135,8 @@ export class HealthChecker implements HealthCheckResults {
     const { now, onChange, timers } = this.#deps;
     this.#running.delete(service);
     service.checkedAt = now();
-    // Start queued checks. Services that are no longer watched do not take a slot.
+    // Start queued checks up to the concurrency limit, skipping services that are no longer
+    // watched.
     for (const next of this.#queued) {
       if (this.#running.size >= maxConcurrentChecks) break;
       this.#queued.delete(next);
@@ -148,8 +149,8 @@ export class HealthChecker implements HealthCheckResults {
       service.checkedAt +
       (isHealthy ? healthyInterval : computeRetryBackoff(unhealthyBackoff, service.failures));
     service.failures = isHealthy ? 0 : service.failures + 1;
-    // Call `onChange` before setting the timer, because setting it wakes the scheduler's waiters,
-    // which must see the new decision.
+    // Call `onChange` before setting the timer. Setting it resolves the scheduler's waiters, which
+    // must see the policy decision that `onChange` triggers.
     if (service.result !== before) onChange();
     timers.at(service.nextCheckAt, (firedAt) => {
       if (firedAt >= service.nextCheckAt) this.#startCheck(service);

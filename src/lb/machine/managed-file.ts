@@ -8,7 +8,7 @@ import { type Coroutine, runTask } from "./coroutine.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 import { computeRetryBackoff } from "./reload-throttle.js";
 
-/** Maximum time for which a config that the proxy rejected is not tried again. */
+/** Maximum time to wait before retrying a config that the proxy rejected. */
 const rejectionTtl: Millis = seconds(60);
 
 /**
@@ -252,9 +252,9 @@ function asString(value: unknown): string | undefined {
 }
 
 /**
- * Removes from `desired` the pools that have had no ready member yet and whose block still contains
- * static servers, and adds a "takeover" hold for each. An operator who puts markers around existing
- * servers expects them to serve until a member is ready.
+ * Removes from `desired` the pools that have had no ready member yet and whose managed block still
+ * contains hand-written servers, and adds a "takeover" hold for each. This lets an operator put
+ * markers around existing servers, which keep serving until the first member is ready.
  */
 export function applyTakeoverHolds(
   desired: DesiredState,
@@ -283,7 +283,10 @@ export function applyTakeoverHolds(
   };
 }
 
-/** Records that gossipd manages the blocks of these pools from now on. */
+/**
+ * Persists that gossipd has taken over the managed blocks of these pools, so that their contents
+ * are no longer treated as hand-written servers.
+ */
 function markPoolsAdopted({ pools }: DesiredState, stateStore: StateStore): void {
   const adopted = readAdoptedPools(stateStore);
   const added = pools.map(({ name }) => name).filter((name) => !adopted.includes(name));

@@ -122,7 +122,7 @@ export class ReconcileLoop {
     const run = new ReconcileRun(cause);
     const startedAt = host.now();
     this.#ctx.throttle.onRunStart();
-    // Keep drains progressing even if config validation is slow.
+    // Schedule a recheck now, so that drains keep progressing even if config validation is slow.
     this.#recheckAt = startedAt + defaultRecheckDelay;
     const execute: TaskExecutor = (task, done) => {
       const start = host.now();
@@ -170,7 +170,8 @@ export class ReconcileLoop {
       if (this.reconciler.isBusy) this.#evictDeadServers();
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
     else if (isDue(this.#recheckAt) && last === "failed") {
-      // Retries back off, but drains must not wait for them.
+      // Advance pending drains directly, so that they do not wait for the backoff of a failed
+      // reconciliation.
       this.#recheckAt = noDeadline;
       this.#evictDeadServers();
     } else if (isDue(this.#recheckAt)) {
@@ -181,8 +182,8 @@ export class ReconcileLoop {
   }
 
   /**
-   * Starts an eviction. Requests that arrive while one is running are coalesced into a single
-   * rerun.
+   * Starts taking dead servers out of rotation. Calls that arrive while this is running are
+   * coalesced into a single rerun.
    */
   #evictDeadServers(): void {
     if (this.isPaused || this.#scheduler.isStopped) return;
@@ -252,7 +253,7 @@ function getReconcileKey({ frozen, pools, version }: DesiredState): string {
 
 /**
  * Counts the servers that differ between two desired states, and reports whether any was removed or
- * restricted.
+ * moved to a more restrictive admin state.
  */
 function diffServers(before: DesiredState, after: DesiredState) {
   let servers = 0;

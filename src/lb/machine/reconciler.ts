@@ -42,7 +42,7 @@ export class Reconciler {
 
   /**
    * Whether the reconciliation is validating the config or reloading the proxy. These phases are
-   * slow and update no servers.
+   * slow, and the reconciliation makes no runtime updates during them.
    */
   get isBusy(): boolean {
     return this.#reloader.isReloading || this.file.isValidating;
@@ -80,8 +80,9 @@ export class Reconciler {
   }
 
   /**
-   * Returns a one-line description of any drift. Returns undefined if a reconciliation has started
-   * in the meantime, because that detects drift itself. Never throws.
+   * Returns a one-line description of any drift, or undefined if there is none. Also returns
+   * undefined if a reconciliation starts during the check, since it will correct the drift. Never
+   * throws: an error is returned as the description.
    */
   *detectDrift(): Coroutine<string | undefined> {
     try {
@@ -206,7 +207,8 @@ export class Reconciler {
       drift ??= "the proxy was restarted or reloaded externally";
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
-      // Unmanaged edits that are not loaded yet need a reconciliation, but do not count as drift.
+      // Edits outside the managed blocks that the proxy has not loaded yet need a reconciliation,
+      // but are not counted as drift.
       if (!this.file.isConfirmed) return drift;
     }
     if (drift === undefined || this.#hasDrifted) return drift;

@@ -3,14 +3,14 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 
 /**
- * Number of server changes within the storm window above which reloads are rate-limited more
- * strictly.
+ * Number of server changes within the storm window (see {@link stormWindowFactor}) above which
+ * reloads are rate-limited more strictly.
  */
 const stormThreshold = 20;
 
 /**
- * Length of the storm window, as a multiple of `reloadGap`. During a storm, at most two reloads
- * start per window.
+ * Length of the sliding window that detects a storm (a burst of server changes), as a multiple of
+ * `reloadGap`. During a storm, at most two reloads start per window.
  */
 const stormWindowFactor = 5;
 
@@ -73,7 +73,7 @@ export class ReloadThrottle {
     return due.length === 0 ? undefined : Math.max(now, Math.min(...due));
   }
 
-  /** Records a change that affects `servers` servers. */
+  /** Records a membership change. `servers` is the number of servers that it affects. */
   recordChange(now: Instant, servers = 1): void {
     const { quiet } = this.#config;
     const isLeadingEdge = !this.#isRunning && now >= this.#lastRunEndedAt + quiet;

@@ -56,8 +56,8 @@ export class Reloader {
       if (error instanceof ProxyBusyError)
         return { at: host.now() + busyRetryDelay, reason: error.message };
       counters.reloadFailures += 1;
-      // Roll back only on an explicit rejection. After an unreachable proxy or an unverified
-      // reload, the file may still be valid.
+      // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
+      // the reload could not be verified, the file may still be valid.
       if (error instanceof ConfigRejectedError)
         yield* this.#rollBack(run, goal, text, getErrorMessage(error));
       throw error;

@@ -15,8 +15,8 @@ import type { ManagedFile } from "./managed-file.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 
 /**
- * Rate limit for listing servers during drift checks. A pool of 1,000 servers is listed every ten
- * seconds.
+ * Average number of servers per second that drift checks may fetch from the proxy. For example, a
+ * pool of 1,000 servers is fetched every ten seconds.
  */
 const serversPerSecond = 100;
 
@@ -60,7 +60,7 @@ export class RuntimeUpdater {
   readonly #file: ManagedFile;
   readonly #mutex = new Mutex();
   #observedAt: Instant = 0;
-  /** The desired state version of the last eviction. */
+  /** Version of the desired state for which {@link evictDeadServers} last ran. */
   #evictedVersion: string | undefined;
 
   constructor(ctx: ReconcilerContext, file: ManagedFile) {
@@ -170,7 +170,8 @@ export class RuntimeUpdater {
   #needsFullObservation(): boolean {
     const servers = this.observed?.servers ?? [];
     if (servers.length <= serversPerSecond || this.drainTracker.hasUnobservedChanges) return true;
-    // A draining member may query its drain state and must not get a stale response.
+    // Fetch the server list while any server is not ready, because a draining member may query its
+    // drain state and must not get a stale response.
     if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
     return this.#ctx.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
@@ -191,8 +192,8 @@ export class RuntimeUpdater {
 
 /**
  * Restricts `planned` to what `newest` still allows, so that a reconciliation in progress never
- * re-enables a server that has been removed since it started. Adds no servers and keeps the version
- * of `planned`, which is that of the file.
+ * re-enables a server that has been removed since it started. Adds no servers, and keeps the
+ * version of `planned` because the file was written for that version.
  */
 function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredState {
   if (planned.version === newest.version) return planned;

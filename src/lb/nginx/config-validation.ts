@@ -25,9 +25,10 @@ export interface NginxValidationOptions {
  * Runs `nginx -t` on the whole configuration with the staged file substituted for the live one,
  * which is not modified.
  *
- * A staged main file in the same directory is tested directly. Otherwise a temporary directory gets
- * a copy of the main file whose includes lead to the staged file, plus symlinks to its siblings so
- * that relative paths resolve. Throws OperatorError with nginx's output.
+ * If the staged file is the main config file and is in the same directory as the live one, it is
+ * tested directly. Otherwise the main file is copied to a temporary directory with its includes
+ * rewritten to lead to the staged file, and its siblings are symlinked there so that relative paths
+ * resolve. Throws OperatorError with nginx's output.
  */
 export async function validateNginxConfig(options: NginxValidationOptions): Promise<void> {
   await testStaged(options).catch((error: NodeJS.ErrnoException) => {

@@ -186,7 +186,8 @@ export async function findNginxProcesses(master: number): Promise<NginxProcesses
   const workers: NginxWorker[] = [];
   for (const { pid, id } of await listChildProcesses(master)) {
     const childTitle = await readProcessTitle(pid);
-    // Skip cache processes, a new master, and children that have not set their title yet.
+    // Only workers count. Skip the cache manager and loader, a new master, and children that have
+    // not set their process title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
     workers.push({ pid, id, isShuttingDown: childTitle.includes("shutting down") });
   }

@@ -61,8 +61,8 @@ export class NginxDriver implements ProxyDriver {
   readonly #pools: readonly string[];
   readonly #workerConfigs: WorkerConfigTracker;
   /**
-   * The config that nginx had loaded at each observation. Kept here because `ProxyObservation` has
-   * no field for it.
+   * The config that nginx had loaded at the time of each observation. It is stored here because
+   * `ProxyObservation` is shared by all drivers and has no field for it.
    */
   readonly #loadedAtObservation = new WeakMap<ProxyObservation, NginxLoadedConfig>();
   readonly #locator: ProcessLocator<NginxLaunchInfo>;
@@ -256,8 +256,8 @@ export class NginxDriver implements ProxyDriver {
   }
 
   /**
-   * Infers what externally started workers have loaded. It is the current file if that has not
-   * changed since they started.
+   * Infers which config the workers loaded when gossipd did not start them. They are assumed to
+   * have the current file if it has not changed since they started.
    */
   async #inferLoaded(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
     const starts = await Promise.all(
@@ -266,8 +266,9 @@ export class NginxDriver implements ProxyDriver {
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Use ctime, because a file that was renamed into place keeps its older mtime.
     const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
-    // The master reads the file first, and DNS lookups, certificates or an occupied port can delay
-    // the workers by seconds. Allow for that if the servers differ from those loaded before.
+    // Workers can start seconds after the master read the file, because of DNS lookups,
+    // certificates or an occupied port. If the file differs from the last recorded config, require
+    // a larger margin before assuming that they loaded it.
     const isUnchanged = this.#workerConfigs.last?.generation === this.#hashConfig(text);
     const slack = clockSlack + (isUnchanged ? 0 : this.#config.reloadTimeout);
     if (starts.length > 0 && first > ctimeMs + slack) return this.#recordLoaded(processes, text);

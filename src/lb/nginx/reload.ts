@@ -25,7 +25,7 @@ const requiredMatches = 5;
 /** Maximum size of a response from the generation location. */
 const maxResponseBytes = 4_096;
 
-/** Timeout of one generation request, and the delay after a response that does not match. */
+/** Timeout of one request to the generation URL. */
 const requestTimeout: Millis = 1_000;
 const retryDelay: Millis = 20;
 
@@ -101,8 +101,9 @@ function formatEmergencies(emergencies: readonly string[]): string {
 }
 
 /**
- * Polls the generation URL over fresh connections until five consecutive responses match `text`.
- * Throws OperatorError with the last mismatch after `timeout`.
+ * Polls the generation URL over new connections until {@link requiredMatches} consecutive responses
+ * report the config generation in `text`. Throws OperatorError with the last mismatch after
+ * `timeout`.
  */
 export async function waitForConfigGeneration(
   url: string,

@@ -43,16 +43,16 @@ function formatServerLine({ ip, port, weight, node }: DesiredServer, options: st
 }
 
 /**
- * Returns a hash of all server lines as 12 hex digits. The generation location responds with this
- * value.
+ * Returns the config generation: a hash of all server lines as 12 hex digits. nginx serves this
+ * value at the generation URL, which shows what it has loaded.
  */
 export function computeConfigGeneration(lines: ReadonlyMap<string, readonly string[]>): string {
   return computeShortHash(JSON.stringify(sortEntriesByKey(lines)));
 }
 
 /**
- * Builds a live server, named by its address as in nginx. Returns undefined if any value is
- * invalid.
+ * Builds a {@link LiveServer} whose name is its address, because nginx servers have no names.
+ * Returns undefined if any value is invalid.
  */
 export function toLiveServer(
   pool: string,

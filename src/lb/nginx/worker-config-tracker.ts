@@ -67,7 +67,7 @@ export class WorkerConfigTracker {
 
   /**
    * Returns the servers that only old workers still use. nginx does not report their in-flight
-   * requests, so each old worker counts as one.
+   * requests, so each old worker is counted as one request.
    */
   drainingServers(
     workers: readonly NginxWorker[],

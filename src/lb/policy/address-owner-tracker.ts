@@ -2,7 +2,10 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ClusterView, LbMember } from "../model.js";
 
-/** Time within which the cluster is expected to declare an evicted member dead. */
+/**
+ * How long a member stays evicted after another takes over its gossip address, unless the cluster
+ * confirms that it is dead.
+ */
 const evictionTimeout: Millis = seconds(30);
 
 /** A member whose gossip address another member has taken over. */
@@ -11,8 +14,8 @@ interface EvictedMember {
   /** Time at which the eviction is lifted if the member is still alive. */
   until: Instant;
   /**
-   * Whether the cluster has reported the member as not alive. The eviction is then lifted as soon
-   * as it is alive again.
+   * Whether the cluster has since reported the member as not alive. If so, the eviction ends as
+   * soon as the member is reported alive again.
    */
   isConfirmed: boolean;
 }

@@ -80,7 +80,10 @@ export class AdminOverrides {
   }
 }
 
-/** Rounds up to whole seconds, so that the time a command took to arrive does not show. */
+/**
+ * Formats an override's remaining lifetime. Values of a second or more are rounded up to whole
+ * seconds, which hides the command's transit time.
+ */
 function formatLifetime(remaining: Millis): string {
   return formatDuration(
     remaining < 1_000 ? Math.round(remaining) : Math.ceil(remaining / 1_000) * 1_000,

@@ -22,8 +22,8 @@ import {
 import { getDrainDeadline } from "./server-failure.js";
 
 /**
- * A shared pool's servers, classified for one decision. Servers that are leaving gracefully are
- * excluded.
+ * The servers of a non-exclusive pool, classified for one policy decision. Servers that are leaving
+ * gracefully are excluded.
  */
 export interface PoolSnapshot {
   /** Servers whose members are alive, sorted by key. */
@@ -37,16 +37,17 @@ export interface PoolSnapshot {
 }
 
 /**
- * Lifeguard awareness score above which suspicion is ignored even if our health check fails. One
- * unresponsive member can raise the score to 3 on a healthy node, because each missing nack counts
+ * Lifeguard awareness score above which the local agent counts as degraded and suspends no more
+ * servers, even if their health checks fail. Pools without health checks use 0 instead. One
+ * unresponsive member can raise a healthy node's score to 3, because each missing nack counts
  * (memberlist state.go, probeNode).
  */
 const maxAwareness = 3;
 
 /**
- * Adds a shared pool's servers to the desired state with their admin states, after failures have
- * been evaluated. Returns true if a held server or an alive server that has passed its initial
- * health check is ready.
+ * Adds a shared pool's servers to the desired state with their admin states. Call this after
+ * failures have been evaluated. Returns true if a ready server is either held by a safeguard, or
+ * alive and past its initial health check.
  */
 export function assignAdminStates(
   ctx: PoolContext,
@@ -56,7 +57,8 @@ export function assignAdminStates(
   const held = entries.held();
   for (const { endpoint } of held) addDesiredServer(ctx, endpoint, "ready", "held");
   for (const { endpoint } of disputed) {
-    // Failing again must not put a flap-damped member back into rotation.
+    // A flap-damped member stays out of rotation when it fails again, even if the failure is
+    // disputed.
     const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
     if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
     else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
@@ -82,7 +84,10 @@ function addFailedServer(ctx: PoolContext, entry: DownPoolEntry): void {
   addDesiredServer(ctx, entry.endpoint, drainUntil === undefined ? "out" : "drain", "failed");
 }
 
-/** Adds the members that asked to be out of rotation or that the operator has overridden. */
+/**
+ * Adds the members that requested `drain` or maintenance, or that an operator override took out of
+ * rotation.
+ */
 function addDrainingServers(ctx: PoolContext): void {
   for (const [key, candidate] of ctx.candidates.byKey) {
     const requested = getEffectiveState(ctx, candidate);
@@ -94,8 +99,8 @@ function addDrainingServers(ctx: PoolContext): void {
 }
 
 /**
- * Marks alive members as ready unless they are unverified, flap-damped or suspect. `otherServers`
- * is the number of held and disputed servers.
+ * Marks alive members as ready unless they await their initial health check, are flap-damped or are
+ * suspended. `otherServers` is the number of held and disputed servers.
  */
 function addAliveServers(
   ctx: PoolContext,
@@ -200,11 +205,9 @@ function selectDampedServers(
 }
 
 /**
- * Selects the `ready` servers to take out of rotation because their members are suspect.
- *
- * The limit is the fraction `maxSuspects`, rounded down. It is at least one in a pool of two or
- * more, so that small pools benefit too, and one server always remains. Servers that are already
- * suspended take precedence, so that a new suspicion affects only its own member.
+ * Selects the `ready` servers to take out of rotation because their members are suspect, up to
+ * {@link computeMaxSuspendedServers}. Servers that are already suspended take precedence, so that a
+ * new suspicion never returns another suspect to rotation.
  */
 function selectSuspendedServers(
   ctx: PoolContext,
@@ -212,13 +215,13 @@ function selectSuspendedServers(
 ): ReadonlySet<PoolEntry> {
   const { awareness, candidates, isolated } = ctx;
   const { maxSuspects, onSuspect, probe } = ctx.pool;
-  // An isolated or degraded agent suspects everyone, so its suspicions are unreliable.
+  // An isolated agent suspects every member, so its suspicions are ignored.
   if (onSuspect === "none" || isolated) return new Set();
   const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
   const suspects = ready.filter((entry) => {
     if (entry.forced || candidates.byKey.get(entry.endpoint.key)?.suspected !== true) return false;
-    // The suspended member may itself be the cause of our raised awareness score, so keep it
-    // suspended.
+    // A degraded agent suspends no new servers. Those already suspended stay so, because their
+    // members may be the cause of the raised awareness score.
     if (isDegraded && !entry.suspended) return false;
     if (probe === undefined) return true;
     const result = requestHealthCheck(ctx, getHealthCheckTarget(ctx, entry.endpoint));
@@ -229,7 +232,11 @@ function selectSuspendedServers(
   return new Set(suspects.slice(0, computeMaxSuspendedServers(ready.length, maxSuspects)));
 }
 
-/** Returns how many of `ready` servers may be suspended on suspicion. */
+/**
+ * Returns how many of `ready` servers may be suspended on suspicion: `fraction` of them, rounded
+ * down. Unless `fraction` is 0, the limit is at least one in a pool of two or more. One server
+ * always remains.
+ */
 export function computeMaxSuspendedServers(ready: number, fraction: number): number {
   if (ready < 2 || fraction <= 0) return 0;
   return Math.min(ready - 1, Math.max(1, Math.floor(fraction * ready + 1e-9)));

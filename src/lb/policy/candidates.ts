@@ -131,8 +131,8 @@ export class PoolCandidates {
   readonly #pool: PoolConfig;
   readonly #membersByName: MembersByName;
   /**
-   * The reason that {@link absenceReason} reports for each member that matches the selector, if it
-   * is asked about an address that the member no longer has.
+   * The result of evaluating each member that matches the selector. {@link absenceReason} uses it
+   * to explain why a member's previous address is no longer a candidate.
    */
   readonly #outcomes = new Map<string, "moved" | "replaced" | "refused">();
   /** Service addresses of the alive candidates. */
@@ -171,7 +171,7 @@ export class PoolCandidates {
       if (!matchesSelector(select, tags)) continue;
       const result = validateCandidate(this.#pool, entry);
       if (result.error === undefined) matching.push(result.value);
-      // Validation errors of members that are not alive are not worth reporting.
+      // Report validation errors only for alive members.
       else if (status === "alive")
         this.#reject(name, result.error, !hasValidPort(this.#pool, tags));
     }
@@ -179,8 +179,8 @@ export class PoolCandidates {
   }
 
   /**
-   * Keeps one alive candidate per address and port. Dead candidates may share an address, because
-   * the last owner is unknown.
+   * Keeps one alive candidate per address and port. Dead candidates are not deduplicated, because
+   * it is unknown which of them used the address last.
    */
   #dedupe(candidates: readonly PoolCandidate[]): readonly PoolCandidate[] {
     const holders = new Map<string, PoolCandidate>();

@@ -16,7 +16,9 @@ import {
 } from "./pool-context.js";
 import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
 
-/** Maximum number of former primaries to track. Failovers are rare enough for this bound. */
+/**
+ * Maximum number of former primaries to track. A small limit is enough, because failovers are rare.
+ */
 const maxRetired = 8;
 
 /** The current or most recent primary. */
@@ -152,8 +154,9 @@ export class ExclusivePool implements PoolPolicy {
   }
 
   /**
-   * Returns the admin state cause for keeping the last primary while it has no successor, or
-   * undefined if it should be drained. Also updates `last.gone` and `last.lostAt`.
+   * Decides whether to keep the last primary in rotation while it has no successor. Returns the
+   * cause to report if it is kept, or undefined if it should be drained. Also updates `last.gone`
+   * and `last.lostAt`.
    */
   #evaluateLastPrimary(
     ctx: PoolContext,

@@ -8,7 +8,7 @@ import { parseObjectList } from "./saved-state.js";
 
 interface Penalty {
   readonly value: number;
-  /** Time at which the penalty had `value`. */
+  /** Time at which `value` was computed. The penalty decays from this time. */
   readonly at: Instant;
   /** Time until which the member is suppressed, or undefined if it is not. */
   readonly until: Instant | undefined;

@@ -10,8 +10,8 @@ export class PanicThreshold {
   readonly #guard: PoolSafeguardConfig;
   #current: number;
   /**
-   * Total number of graceful departures. Counts are stored with this offset added, so each
-   * departure lowers all of them.
+   * Total number of graceful departures. It is added to each pool size that is stored in `#history`
+   * and subtracted on reading, so one increment lowers all stored sizes.
    */
   #departed = 0;
   /**

@@ -52,7 +52,7 @@ export class BalancerPolicy {
   readonly #pools = new Map<PoolConfig, PoolPolicy>();
   /** Names of the pools that have had a ready member. */
   readonly #activatedPools = new Set<string>();
-  /** Time of the latest decision or command. `#start` is the time of the first. */
+  /** Time of the latest decision or command. */
   #now: Instant = 0;
   #start: Instant = 0;
   #wasIsolated = false;
@@ -185,8 +185,8 @@ export class BalancerPolicy {
   }
 
   /**
-   * Evaluates a pool during warm-up, for display only. It uses a throwaway copy of the pool, for
-   * which time does not advance.
+   * Evaluates a pool during warm-up, only for the status output. It runs on a temporary copy of the
+   * pool's policy, so the real state and its timers are unaffected.
    */
   #previewDecision(pool: PoolPolicy, ctx: PoolContext): void {
     const now = this.#start;
@@ -239,8 +239,8 @@ function compareServers(a: DesiredServer, b: DesiredServer): number {
 }
 
 /**
- * Hashes the pools, independent of tag order. No value contains a space or newline, so this
- * encoding is as unambiguous as JSON, which is three times slower.
+ * Hashes the pools, independent of tag order. It joins the values with spaces and newlines, which
+ * they cannot contain, because this is faster than JSON.
  */
 function computeVersion(pools: readonly DesiredPool[]): string {
   const tagCache = new Map<ReadonlyMap<string, string>, string>();

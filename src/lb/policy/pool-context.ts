@@ -78,7 +78,10 @@ export function addDesiredServer(
   ctx.servers.set(key, { node, ip, port, weight, tags, admission: adminState, cause });
 }
 
-/** Records a hold, which tells the operator why `servers` do not follow cluster membership. */
+/**
+ * Records a {@link PoolHold}, which explains in the status and the log why a safeguard is
+ * overriding cluster membership for `servers`.
+ */
 export function addPoolHold(
   ctx: PoolContext,
   kind: PoolHold["kind"],

@@ -35,7 +35,9 @@ interface DownState {
    * may come from a different service.
    */
   checkFailed: boolean;
-  /** Whether a different service has responded at the address. This is never reset. */
+  /**
+   * Whether a different service has responded at this server's address. Once true, it stays true.
+   */
   orphaned: boolean;
   /** Whether the removal is permanent, so that no safeguard can return the server to rotation. */
   final: boolean;
@@ -212,7 +214,8 @@ export class PoolEntries {
         this.#updateVanished(entry, ctx);
         return;
       case "moved":
-        // A new address is a new server. The old one drains unless it had already failed.
+        // The member moved to a new address, which counts as a new server. Drain the old server
+        // unless it had already failed.
         if (downState?.reason !== "failed") this.removeGracefully(now, entry);
         else if (downState.phase === "released") downState.final = true;
         else markServerReleased(downState, now, true);
@@ -222,8 +225,8 @@ export class PoolEntries {
         departing.push(entry);
         return;
       case "replaced":
-        // Remove the entry, because any action on the old server would affect the new one at the
-        // same address.
+        // Another member took over the address. Remove the entry, because any action on the old
+        // server would affect the new one.
         this.removeGracefully(now, entry);
         return;
       default:
@@ -269,7 +272,8 @@ export class PoolEntries {
     const retention = Math.max(failureIncidentWindow, getServerRemovalDelay(ctx.pool));
     for (const [key, { downState }] of this.#byKey) {
       if (downState?.phase !== "released" || ctx.now < downState.releasedAt + retention) continue;
-      // Keep the entry while the member is a candidate, or it would be listed as out again.
+      // Keep the entry while the member is still a candidate. Otherwise the next decision would
+      // recreate it and list the server as `out` again.
       if (!ctx.candidates.byKey.has(key)) this.#byKey.delete(key);
     }
   }

@@ -57,9 +57,9 @@ export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry)
 }
 
 /**
- * Returns true if the reported failure may be a partition on our side. The pool keeps such servers
- * while it is below its panic threshold, so that a gossip outage does not empty the backend.
- * `healthy` is the number of servers that are known to be up.
+ * Returns true if the reported failure may be a false positive caused by a local partition. The
+ * pool keeps such servers in rotation while it is below its panic threshold, so that a gossip
+ * outage does not empty the backend. `healthy` is the number of servers that are known to be up.
  */
 export function mayBeFalsePositive(
   { guard, isolated, now }: PoolContext,
@@ -69,7 +69,8 @@ export function mayBeFalsePositive(
   // A server that was confirmed down and removed comes back only when its member rejoins.
   if (downState.final || (downState.checkFailed && downState.phase === "released")) return false;
   if (isolated || healthy < Math.max(1, guard.minServers)) return true;
-  // A member that has been absent from the cluster for the whole guard window is gone.
+  // Stop holding a server once its member has been unknown to the cluster for the whole
+  // `guard.window`.
   if (downState.reason === "vanished" && now >= downState.at + guard.window) return false;
   return !downState.checkFailed;
 }
@@ -112,8 +113,8 @@ function updateDownState(
   if (verdict === "unreachable") downState.checkFailed = true;
   if (verdict === "other-service") downState.orphaned = true;
   if (!downState.checkFailed || verdict === "unreachable" || verdict === "unknown") return;
-  // If several servers are held, a partition may have healed and their agents will return too, so
-  // do not finalise the failure.
+  // If several servers are held, the cause was probably a partition and their agents may still
+  // return, so the removal is not made permanent.
   const isOnlyHeld = held.every((heldEntry) => heldEntry === entry);
   if (downState.phase !== "held" || verdict === "other-service" || isOnlyHeld)
     downState.final = true;

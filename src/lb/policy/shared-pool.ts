@@ -108,8 +108,8 @@ export class SharedPool implements PoolPolicy {
     const unreleased = [...unconfirmed].filter(
       ({ downState }) => downState.phase !== "released",
     ).length;
-    // Include members that just joined, or evaluating the same view again would give a different
-    // result.
+    // Pass the current pool size, including members that just joined, so that evaluating the same
+    // view twice gives the same result.
     const isPanicking =
       isolated || present < this.#entries.panicThreshold.valueAt(now, present + unreleased);
     const hasNewFailure = [...unconfirmed].some(({ downState }) => downState.phase === "fresh");
@@ -242,8 +242,8 @@ function isAwaitingRejoin({ seenSinceStart, downState }: DownPoolEntry): boolean
 }
 
 /**
- * Ranks the departing servers to choose the one that a pool keeps as its last. The server that is
- * already being kept ranks highest, followed by one that has not failed.
+ * Ranks departing servers to choose which one stays in rotation so that the pool is not empty. The
+ * server that is already being kept ranks highest, followed by one that has not failed.
  */
 function retentionPriority({ downState }: PoolEntry): number {
   if (downState?.reason === "left") return 2;

@@ -49,7 +49,8 @@ export function readLbStatus(path: string): LbStatus {
   }
   const value = tryParseJson(text);
   if (value === undefined) throw statusError("invalid JSON");
-  // Light validation is enough, because only the load balancer writes to its private directory.
+  // The file is not validated in full, because it is in a private directory that only the load
+  // balancer writes to.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
     throw statusError("written by a newer version of gossipd; use that version to read it");

@@ -28,7 +28,10 @@ export class StatusFile {
     this.#status = status;
   }
 
-  /** Returns the PID and heartbeat deadline of the writing process, or null after `stop`. */
+  /**
+   * Returns the PID of this process and the time by which it will rewrite the file, or null after
+   * `stop`.
+   */
   keeper(): LbStatus["keeper"] {
     if (!this.#isActive) return null;
     const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * heartbeatInterval);

@@ -55,7 +55,10 @@ export interface VirtualIpStatus {
   readonly reason: string;
   /** One-line error if the address could not be added to or removed from the interface. */
   readonly trouble: string | null;
-  /** Whether this node has lost quorum, because it sees fewer than half of the members. */
+  /**
+   * Whether this node has lost quorum, meaning that it sees fewer than half of the recently alive
+   * members.
+   */
   readonly cutOff: boolean;
   /** Number of times that this node has acquired or released the address. */
   readonly moves: number;

@@ -5,8 +5,8 @@ import type { BalancerStatus } from "./status.js";
 
 /**
  * Priority adjustments for a keepalived `track_file` of weight 1 (see handlers/lb/keepalived.conf).
- * `unfit` causes FAULT, `preferred` preempts a holder of equal priority, and `unwilling` yields to
- * any other eligible node.
+ * `unfit` puts keepalived in the FAULT state, `preferred` preempts a holder of equal priority, and
+ * `unwilling` lets any other eligible node take over.
  */
 export const keepalivedTrackValues = {
   unfit: -254,
@@ -16,8 +16,9 @@ export const keepalivedTrackValues = {
 } as const;
 
 /**
- * Returns this node's keepalived priority adjustment. Only an unreachable proxy makes the node
- * unfit, because a proxy that serves its last good state is better than none.
+ * Returns this node's keepalived priority adjustment. The node is `unfit` only if a proxy is
+ * unreachable. A failed reconciliation is not enough, because the proxy still serves its last good
+ * state.
  */
 export function computeKeepalivedTrackValue(
   balancers: readonly BalancerStatus[],

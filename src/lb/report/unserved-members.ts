@@ -3,7 +3,8 @@ import type { DesiredServer, DesiredState, MemberRejection } from "../model.js";
 import type { PoolStatus } from "./status.js";
 
 /**
- * A member that matches a pool and receives no traffic, although it was not deliberately removed.
+ * A member that matches a pool's selector but receives no traffic, although it was not deliberately
+ * taken out of rotation.
  */
 export interface UnservedMember extends MemberRejection {
   /** Suggested fix for the operator. */
@@ -65,8 +66,8 @@ export function formatUnservedMember({ node, reason, remedy }: UnservedMember): 
 }
 
 /**
- * Returns the matching members that the desired state does not serve yet. Returns none during
- * warm-up.
+ * Returns the members that are in a pool's desired state but receive no traffic yet, each with the
+ * reason. Returns an empty list during warm-up.
  */
 export function findWaitingMembers({ frozen, pools }: DesiredState): readonly MemberRejection[] {
   if (frozen) return [];

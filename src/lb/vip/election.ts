@@ -20,8 +20,8 @@ import { isSuspectOrDown, QuorumTracker } from "./quorum.js";
 const failureThreshold = 2;
 
 /**
- * Takeover delay per rank. Standbys wait for those ahead of them, because their views are not
- * synchronised.
+ * Takeover delay for each standby that is ranked ahead of this one. It keeps standbys, whose views
+ * are not synchronised, from taking the address at the same time.
  */
 const takeoverDelayPerRank: Millis = seconds(1);
 
@@ -94,7 +94,8 @@ export class VirtualIpElection {
   #losses: Instant[] = [];
   #preferredUntil: Instant = Number.NEGATIVE_INFINITY;
   /**
-   * Until this time, losing the address is an operator-requested handover and causes no hold-down.
+   * End of the period in which losing the address counts as an operator-requested handover and
+   * causes no hold-down.
    */
   #handoverUntil: Instant = Number.NEGATIVE_INFINITY;
   #failedUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -107,7 +108,10 @@ export class VirtualIpElection {
     this.#config = config;
   }
 
-  /** Records the operator's preference for this node or for another. It applies to one takeover. */
+  /**
+   * Records whether the operator prefers this node or another one as the holder. The preference
+   * applies only to the next takeover.
+   */
   prefer(now: Instant, isLocal: boolean): void {
     this.#preferredUntil = isLocal ? now + preferenceTtl : Number.NEGATIVE_INFINITY;
     this.#handoverUntil = isLocal ? Number.NEGATIVE_INFINITY : now + preferenceTtl;
@@ -241,8 +245,8 @@ export class VirtualIpElection {
   }
 
   /**
-   * Checks whether the virtual IP can be taken over. Returns the `reason` for a takeover, or an
-   * undefined `reason` with an explanation in `instead`.
+   * Checks whether the virtual IP can be taken over. If so, returns the `reason` for the takeover.
+   * If not, `reason` is undefined and `instead` explains why.
    */
   #checkVacancy(
     { failedChecks, holderFailedChecks }: ElectionInput,
@@ -277,8 +281,8 @@ export class VirtualIpElection {
     if (isSuspectOrDown(holder)) return { reason: `${name} is down` };
     if (holderFailedChecks < failureThreshold)
       return occupied(`${name} holds the address but is unreachable from this node`);
-    // If only this node cannot reach the holder, the address flaps. The growing hold-down slows
-    // that down.
+    // Do not take over during hold-down. If only this node cannot reach the holder, the address
+    // would otherwise flap between them.
     if (claimState === "held")
       return occupied(
         `${name} is not responding, but this node recently lost the address and must wait before taking over`,

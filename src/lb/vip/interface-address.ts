@@ -109,7 +109,8 @@ export class InterfaceAddress {
   }
 
   /**
-   * Sends a gratuitous ARP. Two incompatible programs are named `arping`, so a failure is ignored.
+   * Sends a gratuitous ARP with `arping`. Failures are ignored, because two programs with
+   * incompatible options are distributed under that name.
    */
   async #arping(name: string): Promise<void> {
     const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];

@@ -34,7 +34,8 @@ export class QuorumTracker {
   }
 
   /**
-   * Expires a member that is down. Nothing expires while quorum is lost, however long that lasts.
+   * Stops counting a member towards the quorum once it has been down for {@link memberExpiry}. No
+   * member expires while quorum is lost.
    */
   #expire(now: Instant, name: string): void {
     const at = this.#lastSeenAlive.get(name);

@@ -148,7 +148,8 @@ export class VirtualIpController {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTick();
-    // A move in progress still sets the tag, so wait for it before the caller removes the tag.
+    // Adding or removing the address updates the `vip` tag, so wait for that to finish before the
+    // caller removes the tag.
     await this.#moving;
     for (const cancel of this.#cancelAnnouncements) cancel();
   }
@@ -218,8 +219,8 @@ export class VirtualIpController {
   }
 
   /**
-   * Repeats the announcement unless a newer claim exists, which would direct clients back to an
-   * address that we are about to release.
+   * Repeats the ARP announcement, unless a peer also claims the address. Announcing then would
+   * direct clients to a node that is about to release it.
    */
   #announceAgain(): void {
     const { address } = this.#deps;

@@ -36,8 +36,8 @@ export class ViewDigest {
   /** Digest of all members, as 16 hex digits. */
   readonly digest: string;
   /**
-   * Digest of the alive and leaving members only, because each agent reaps the others at a
-   * different time.
+   * Digest of the alive and leaving members only. It excludes failed and left members, which each
+   * agent reaps at a different time.
    */
   readonly present: string;
   /** Digest of each bucket, as 8 hex digits. */

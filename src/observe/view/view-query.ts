@@ -10,15 +10,15 @@ import {
 
 /**
  * Name of the query that gossipd agents use to compare their member lists. Serf agents do not
- * respond to it. A response without `v` is version 1; digests of other versions are not comparable
- * (docs/reference/formats.md).
+ * respond to it. The response's `v` field is the digest format version (default 1), and digests of
+ * different versions are not comparable (docs/reference/formats.md).
  */
 export const viewQueryName = "gossipd-view";
 
 /**
- * A request of the view query. The client first requests the digest from all members. From a member
- * that differs it then requests the bucket digests, and finally pages through the members of the
- * differing buckets.
+ * The payload of a `gossipd-view` query. The client first requests the digest from all members.
+ * From a member that differs it then requests the bucket digests, and finally pages through the
+ * members of the differing buckets.
  */
 export type ViewRequest =
   | { readonly ask: "digest" }
@@ -146,8 +146,8 @@ export interface ViewDifference {
   readonly member: string;
   readonly what: "status" | "address" | "tags";
   /**
-   * The local and remote values. Null if that agent does not know the member, or if only the tag
-   * digests are available.
+   * The value in the local view. Null if the local agent does not know the member, or if only the
+   * tag digests are available.
    */
   readonly here: string | null;
   readonly there: string | null;

@@ -32,8 +32,8 @@ export interface Diagnosis {
   readonly cause: CauseName;
   readonly confidence: Confidence;
   /**
-   * Other members involved, such as the far end of a path, peers on the same side of a partition,
-   * or the faulty node.
+   * Other members involved in the cause, such as the far end of a faulty path, peers on the same
+   * side of a partition, or a faulty accuser.
    */
   readonly members: readonly string[];
   /** One-sentence summary. */

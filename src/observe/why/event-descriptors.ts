@@ -24,13 +24,13 @@ interface EventDescriptor<D> {
    */
   weight?(event: D): 0 | 1 | 2;
   /**
-   * Returns a key that is equal for all members that observed the same event. By default, reports
-   * are not merged across members.
+   * Returns a key under which several members' reports of the same event are merged into one. If
+   * omitted, reports are not merged across members.
    */
   groupKey?(event: D): string | undefined;
   /**
-   * Returns a key that is equal for consecutive events that a member reports as one. By default,
-   * each is reported separately.
+   * Returns a key under which one member's consecutive repetitions of an event are merged into one.
+   * If omitted, each is reported separately.
    */
   repeatKey?(event: D): string;
 }

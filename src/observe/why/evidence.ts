@@ -58,8 +58,8 @@ export class IncidentEvidence {
   }
 
   /**
-   * The members that suspected the subject first-hand, including those that did not respond to the
-   * query.
+   * The members that raised a suspicion of the subject themselves, rather than learning of it
+   * through gossip. Includes members that did not respond to the `why` query.
    */
   get accusers(): readonly string[] {
     const names = new Set<string>();
@@ -133,8 +133,8 @@ export class IncidentEvidence {
 
   /**
    * The interval from the first failed probe or suspicion until a member saw the subject recover,
-   * or else until the end of the incident. Undefined if no probe failed and no member suspected the
-   * subject, except through a push/pull.
+   * or else until the end of the incident. Undefined if there was no failed probe and no suspicion.
+   * Suspicions received through a push/pull do not count.
    */
   get outage(): { readonly from: WallTime; readonly until: WallTime } | undefined {
     const [first] = this.getProbes("lost");
@@ -148,9 +148,9 @@ export class IncidentEvidence {
   }
 
   /**
-   * The members that the subject suspected during the outage and that received this suspicion,
-   * which proves that the subject's outbound packets got through. Suspicions that arrive after the
-   * subject's last peer failure are excluded, because they may have been delivered after a
+   * The members that received a suspicion of themselves from the subject during the outage, which
+   * proves that the subject's outbound packets got through. Suspicions that arrived after the
+   * subject last saw a peer fail are excluded, because they may have been delivered after a
    * partition healed.
    */
   get peersSuspectedBySubject(): readonly string[] {

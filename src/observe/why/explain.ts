@@ -38,8 +38,8 @@ import type { MemberReport } from "./member-report.js";
 import { buildTimeline, type TimelineRow } from "./timeline.js";
 
 /**
- * Rules that explain why a member went away; the first match wins. Rules based on direct evidence
- * come before those based on inference.
+ * Rules that explain why a member left or failed. The first match wins, so rules based on direct
+ * evidence come before those based on inference.
  */
 const departureRules: readonly DiagnosisRule[] = [
   diagnoseLeave,
@@ -60,8 +60,8 @@ const departureRules: readonly DiagnosisRule[] = [
 ];
 
 /**
- * The timeline includes members' stalls and health changes from this long before an incident until
- * this long after it.
+ * Time before and after an incident in which members' stalls and health changes are included in the
+ * timeline.
  */
 const timelineMargin = 5_000;
 

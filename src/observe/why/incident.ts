@@ -23,12 +23,15 @@ export interface Incident {
 }
 
 /**
- * Symptoms further apart than this belong to separate incidents, unless the member was down in
- * between.
+ * Maximum time between two symptoms of the same incident. It does not apply while the member is
+ * down.
  */
 const incidentGap: Millis = 45_000;
 
-/** A join is a separate incident unless another symptom follows within this time. */
+/**
+ * Time after a join within which another symptom is grouped with it. Otherwise the join is an
+ * incident of its own.
+ */
 const joinGap: Millis = 2_000;
 
 /**

@@ -3,12 +3,15 @@ import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
 import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js";
 
 /**
- * Name of the query that collects every member's observations of one member. Serf agents pass it to
- * their handlers.
+ * Name of the query that `gossipd why` uses to collect every member's observations of one member.
+ * Serf agents treat it as an ordinary query and pass it to their handlers.
  */
 export const whyQueryName = "gossipd-why";
 
-/** Maximum valid age: longer than any agent's history, but small enough to yield a valid date. */
+/**
+ * Maximum event age accepted from a peer. It is longer than any agent's history, but small enough
+ * to yield a valid date.
+ */
 const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
 
 export function isValidAge(value: unknown): value is Millis {
@@ -16,7 +19,8 @@ export function isValidAge(value: unknown): value is Millis {
 }
 
 /**
- * Maximum number of response pages per member. The oldest and least relevant events are dropped.
+ * Maximum number of response pages per member. If the events do not fit, the least relevant and
+ * oldest are dropped.
  */
 export const maxWhyPages = 8;
 
@@ -46,7 +50,8 @@ export interface PeerFailure {
 }
 
 /**
- * One member's observations of another. All times are converted to the clock of the querying agent.
+ * One member's report of what it observed about another member. All times are converted to the
+ * clock of the querying agent.
  */
 export interface MemberReport {
   /** Name of the reporting member. */

@@ -118,9 +118,8 @@ function parseItem(
 }
 
 /**
- * Parses a why request, or returns undefined if it is invalid. Requests are stateless: every member
- * receives the same one. `within` is the maximum age in milliseconds, and `page` starts at 0 with
- * the most relevant items.
+ * Parses a `gossipd-why` request, or returns undefined if it is invalid. `within` is the maximum
+ * event age in milliseconds. `page` is 0-based, and page 0 holds the most relevant items.
  */
 export function parseWhyRequest(value: unknown) {
   if (!isObject(value)) return undefined;

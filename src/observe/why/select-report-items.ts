@@ -18,8 +18,8 @@ export type WhyReportItem =
   | { readonly kind: "rtt"; readonly roundTrip: RttSample };
 
 /**
- * Maximum number of other members' failures to report. This many are enough to show a correlated
- * failure.
+ * Maximum number of other members' failures to report. A sample of this size is enough to detect a
+ * correlated failure.
  */
 const maxPeerFailures = 24;
 
@@ -27,7 +27,8 @@ const maxPeerFailures = 24;
 const maxRoundTrips = 10;
 
 /**
- * Failures of other members are reported if they are within this time of an event of the subject.
+ * Maximum time between another member's failure and an event about the queried member for the
+ * failure to be reported.
  */
 const correlationWindow = 60_000;
 

@@ -27,7 +27,10 @@ export interface TimelineRow {
 /** The reports of one event, oldest first. */
 type EventGroup = [ReportedEvent, ...ReportedEvent[]];
 
-/** Gossip reaches every member within this time, so a later report starts a new row. */
+/**
+ * Maximum time between reports that are merged into one timeline row. Gossip is expected to reach
+ * every member within this time.
+ */
 const mergeWindow = 40_000;
 
 /**

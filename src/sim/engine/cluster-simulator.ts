@@ -182,8 +182,9 @@ export class ClusterSimulator {
    * Injects the anomaly from section V of the Lifeguard paper: the process neither sends nor
    * handles messages, but its timers run. Inbound and outbound messages are queued.
    *
-   * With `hangs`, a task that tries to send hangs until the process is unblocked, like the
-   * memberlist threads in the paper. Only one ping is then in flight, instead of one per second.
+   * With `hangs`, a task that tries to send is suspended until the process is unblocked, like the
+   * memberlist threads in the paper. The prober then queues a single ping instead of one per
+   * second.
    */
   block(node: SimNode, hangs = false): void {
     if (node.process?.up !== true) return;

@@ -53,8 +53,8 @@ export class HostTable {
 }
 
 /**
- * Returns 10.GENERATION.HIGH.LOW, continuing with 11 and up beyond 65,535 nodes, so that no two
- * nodes ever share an address.
+ * Returns an address of the form 10.GENERATION.HIGH.LOW, where HIGH.LOW is the node index. Beyond
+ * 65,535 nodes the first octet is incremented, so that no two nodes share an address.
  */
 function allocateAddress(index: number, generation: number): Address {
   const number = index + 1;

@@ -160,8 +160,8 @@ export class SimulatedNetwork {
     protocol: Protocol = "tcp",
   ): Millis | undefined {
     const { jitter, latency, loss, tail } = this.conditions;
-    // Always draw three numbers, so that removing a fault from a plan perturbs the run as little as
-    // possible.
+    // Always draw three random numbers, so that removing a fault from a plan does not shift the
+    // random sequence for later packets.
     const [lossDraw, jitterDraw, tailDraw] = [
       this.#random.next(),
       this.#random.next(),

@@ -60,7 +60,10 @@ export class SharedMemberList {
   }
 }
 
-/** Compares by identity, which is valid because these values are replaced rather than mutated. */
+/**
+ * Returns true if `record` has the same state as `shared`. Fields are compared by identity, which
+ * is valid because their values are replaced rather than mutated.
+ */
 function isSameState(record: MemberRecord, shared: Readonly<MemberRecord> | undefined): boolean {
   return (
     record.state === shared?.state &&
@@ -82,7 +85,10 @@ export class SharedSerfState {
   /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
   readonly #ltimes: EncodedList;
 
-  /** All members have the same configuration and have been alive since `since`. */
+  /**
+   * Creates the state of a cluster whose members all have the same configuration and have been
+   * alive since `since`.
+   */
   constructor(
     members: readonly { readonly name: string; readonly address: Address }[],
     config: Pick<SerfConfig, "tags" | "delegateVersion">,

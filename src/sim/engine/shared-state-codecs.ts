@@ -59,8 +59,9 @@ interface ListEncoding<T> {
 }
 
 /**
- * The number of leading entries that are never skipped. `handlePushPull` treats a list with a single
- * member as the sign of a restarted peer, so a longer list must not shrink to that.
+ * Number of leading entries that are always decoded. `handlePushPull` treats a list with a single
+ * member as the sign of a restarted peer, so skipping entries must never reduce a longer list to
+ * one.
  */
 const minEntriesRead = 2;
 
@@ -106,7 +107,10 @@ export function createSharedPushPullCodec(
   };
 }
 
-/** Returns the Serf codec of the node whose membership table is `membership`. */
+/**
+ * Creates the codec for Serf's push/pull state of one simulated node. `membership` is that node's
+ * membership table.
+ */
 export function createSharedStateCodec(
   ltimes: EncodedMemberStates,
   membership: CopyOnWriteMap<MembershipRecord>,
@@ -147,7 +151,10 @@ const preparedState = stateLayout<{ length: number; pieces: readonly Bytes[] }>(
   read: unsupported,
 });
 
-/** Returns the layout of Serf's push/pull with a different layout for the status times. */
+/**
+ * Returns the layout of Serf's push/pull state, using `times` as the layout of the status Lamport
+ * times.
+ */
 function stateLayout<Times>(times: FieldLayout<Times>) {
   const [name] = serfPushPullSchema.statusLtimes;
   return new StructLayout({ ...serfPushPullSchema, statusLtimes: [name, times] });
@@ -179,9 +186,9 @@ function readChangedLtimes(
 }
 
 /**
- * Encodes a node's push/pull state from the shared list, and identifies the entries of a peer's
- * state that need no decoding. While all views agree, encoding reuses one buffer and merging is one
- * comparison.
+ * Returns an object that encodes a node's push/pull state from the shared list and identifies the
+ * entries of a peer's state that need no decoding. While all nodes have the same state, encoding
+ * reuses one buffer and merging takes a single byte comparison.
  */
 export function createEncodedMemberStates<T>(
   records: CopyOnWriteMap<T>,

@@ -43,7 +43,10 @@ export interface SimProcessOptions {
   readonly clock?: DriftingClock;
   /** Persists the node's keyring. Throws {@link OperatorError} on failure. */
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
-  /** Creates a replacement for {@link Serf}, such as a deliberately broken mutant. */
+  /**
+   * Creates a replacement for {@link Serf}, such as a version with a deliberate bug for mutation
+   * testing.
+   */
   readonly createSerf?: ((...args: ConstructorParameters<typeof Serf>) => Serf) | undefined;
 }
 
@@ -178,7 +181,10 @@ export class SimProcess {
     }
   }
 
-  /** Called when a timer fires. Ignores timers that an earlier one has superseded. */
+  /**
+   * Called when a timer fires. Ignores a stale timer that was replaced by one with an earlier
+   * deadline.
+   */
   handleTimer(): void {
     if (this.#wakeAt === this.#world.now && this.isRunning) this.wake();
   }
@@ -219,8 +225,8 @@ export class SimProcess {
   }
 
   /**
-   * Mirrors the agent's timer: whole milliseconds, at least one, and replaced only by an earlier
-   * deadline.
+   * Arms the timer for the node's next deadline. Like the agent's timer, it waits for whole
+   * milliseconds, at least one, and is replaced only by an earlier deadline.
    */
   #armTimer(): void {
     const deadline = this.serf.deadline();

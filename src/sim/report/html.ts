@@ -112,7 +112,7 @@ function formatTitle(results: readonly ClusterSizeResult[]): string {
   return `Simulation of ${prefix} ${last} members`;
 }
 
-/** Renders the key figures for the largest cluster. */
+/** Renders the headline metrics for the largest cluster size. */
 function renderHeadlines(results: readonly ClusterSizeResult[]): string[] {
   const [largest] = results.toSorted((a, b) => b.nodes - a.nodes);
   if (largest === undefined) return [];

@@ -13,9 +13,9 @@ const bytesPerMiB = 2 ** 20;
 const heapFraction = 0.8;
 
 /**
- * Maximum young generation size. Most objects live for one packet or one virtual second, so a
- * larger nursery copies fewer of them. V8 uses a third of it for survivors; with 10,000 members the
- * default is too small, and every collection would copy all of them.
+ * Maximum size of V8's young generation. Most objects live for one packet or one virtual second, so
+ * with a larger young generation fewer of them survive a collection and have to be copied. V8
+ * reserves a third of it for survivors, and the default is too small for 10,000 members.
  */
 const maxNurseryMiB = 384;
 

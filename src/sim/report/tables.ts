@@ -65,7 +65,10 @@ function disseminationCells({ all, half, missed, most }: DisseminationSummary): 
   ];
 }
 
-/** Returns percentiles over all pairs of departed member and observer. */
+/**
+ * Returns the table cells for graceful leaves: the 50th, 99th and 100th percentile of the time
+ * until a member saw a leave, and the number of times that a member missed one.
+ */
 function leaveCells({ curve, missed }: DetectionSummary): string[] {
   return [...[50, 99, 100].map((percent) => formatSimTime(curve[percent])), formatCount(missed)];
 }
@@ -137,7 +140,10 @@ function falsePositiveTable(results: readonly ClusterSizeResult[]): ReportTable 
   };
 }
 
-/** Formats how many members were declared failed, and how many nodes were notified of it. */
+/**
+ * Formats a false positive count. `members` is the number of members wrongly declared failed, and
+ * `views` the number of times that a node marked one of them as failed.
+ */
 function formatFalsePositives(members: number, views: number): string {
   return members === 0
     ? formatCount(0)

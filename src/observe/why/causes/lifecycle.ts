@@ -4,7 +4,10 @@ import type { IncidentEvidence } from "../evidence.js";
 import { isJoinEvent } from "../incident.js";
 import { getReporterNames, type ReportedEvent } from "../member-report.js";
 
-/** A rule for a member that came back. `departure` is the diagnosis of why it went away. */
+/**
+ * A diagnosis rule for a member that rejoined. `departure` is the diagnosis of its earlier leave or
+ * failure.
+ */
 type RejoinRule = (
   ...args: [...Parameters<DiagnosisRule>, departure: DiagnosisRuleResult | undefined]
 ) => ReturnType<DiagnosisRule>;
@@ -42,8 +45,8 @@ export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /**
- * Matches a host whose address changed while the agent was running. This explains any other symptom
- * in the incident.
+ * Matches a host whose address changed while the agent was running. An address change accounts for
+ * all other symptoms of the incident.
  */
 export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
@@ -183,7 +186,10 @@ function getNewAddress({
   return event.kind === "moved" ? event.to : event.address;
 }
 
-/** Returns true if other members knew the subject before this start, which makes it a restart. */
+/**
+ * Returns true if other members already knew the diagnosed member before this agent start, which
+ * means that it was a restart.
+ */
 function wasKnownBeforeStart(
   evidence: IncidentEvidence,
   { at: start }: ReportedEvent<"started">,
@@ -199,8 +205,8 @@ function wasKnownBeforeStart(
   const isNearStart = (at: WallTime): boolean =>
     at >= start - clockTolerance && at <= start + joinPropagationTime;
   const arrivals = evidence.getEvents("appeared").filter(({ at }) => isNearStart(at));
-  // Shortly after the start, a peer may see the subject join for the first time, lose it and see it
-  // return. That is not evidence of a restart.
+  // Ignore peers that saw the member join for the first time. If they lose it and see it return
+  // shortly after the start, that is not evidence of a restart.
   const firstTimeObservers = new Set(
     arrivals.flatMap(({ deed: event, from }) => (event.before === undefined ? from : [])),
   );

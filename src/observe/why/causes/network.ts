@@ -6,8 +6,8 @@ import { countEventOccurrences, getReporterNames, type MemberReport } from "../m
 import { describeLastAck } from "./process.js";
 
 /**
- * Matches outbound packet loss: the subject learned that it was suspected, but no member received
- * its refutation.
+ * Matches outbound packet loss: the diagnosed member learned that it was suspected, but no peer
+ * received its refutation.
  */
 export const diagnoseOutboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   const refutation = evidence.lostRefutation;
@@ -26,15 +26,15 @@ export const diagnoseOutboundLoss: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /**
- * Matches inbound packet loss: peers received packets from the subject while their pings to it
- * failed.
+ * Matches inbound packet loss: peers received packets from the diagnosed member while their pings
+ * to it failed.
  */
 export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   const probesWithTraffic = evidence
     .getFailedProbes("unreachable", "untried")
     .filter(({ deed: event }) => event.heard === true)
-    // Ignore a ping that was in flight when the partition healed: it is lost although packets
-    // arrive again.
+    // Ignore a ping that was in flight when a partition healed. It failed because of the partition,
+    // and is not evidence of one-way loss.
     .filter(
       ({ at, deed: event }) =>
         (evidence.findRecoveryTime(at - event.took) ?? Number.POSITIVE_INFINITY) > at,
@@ -58,7 +58,7 @@ export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-/** Matches an isolated subject, which lost contact with the other members too. */
+/** Matches isolation: the diagnosed member itself reports that it lost contact with its peers. */
 export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
   const { peerReports } = evidence;
   const peerFailures = evidence
@@ -82,8 +82,8 @@ export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /**
- * Matches a partition: the members that lost contact with the subject lost contact with some other
- * members at the same time.
+ * Matches a partition: the peers that lost contact with the diagnosed member lost contact with some
+ * other members at the same time.
  */
 export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
   const { detectorReports, node } = evidence;
@@ -142,8 +142,8 @@ export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /**
- * Returns the members on the subject's side of a partition: those that at least half of the members
- * in `detectorReports` lost contact with at about the same time.
+ * Returns the members on the same side of a partition as the diagnosed member: those that at least
+ * half of the authors of `detectorReports` lost contact with at about the same time.
  */
 function findSameSideMembers(
   evidence: IncidentEvidence,

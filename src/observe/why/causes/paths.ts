@@ -3,8 +3,8 @@ import type { IncidentEvidence } from "../evidence.js";
 import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../member-report.js";
 
 /**
- * Matches a false positive caused by the only member that suspected the subject, because that
- * member was stalled or isolated.
+ * Matches a false positive: only one peer suspected the diagnosed member, and that peer was itself
+ * stalled or isolated.
  */
 export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
   const accusers = evidence.accusers;
@@ -71,7 +71,10 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-/** Matches a suspicion that the subject refuted, with no further evidence. */
+/**
+ * Matches a suspicion that the diagnosed member refuted, when there is no evidence of a more
+ * specific cause.
+ */
 export const diagnoseRefutedSuspicion: DiagnosisRule = (evidence, fmt, name) => {
   const { accusers, incident } = evidence;
   if (accusers.length === 0 || !incident.isResolved || evidence.goneAt !== undefined)

@@ -38,7 +38,8 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
 };
 
 /**
- * Matches a foreign listener: the gossip port accepts connections but closes them without a reply.
+ * Matches another program listening on the gossip port, which accepts connections but closes them
+ * without a reply.
  */
 export const diagnoseForeignListener: DiagnosisRule = (evidence, fmt, name) => {
   const closed = evidence.getFailedProbes("closed");
@@ -93,7 +94,7 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
   };
 };
 
-/** Matches late acks without any worse symptom. */
+/** Matches a member whose only symptom is that its acks arrived late. */
 export const diagnoseSlowAcks: DiagnosisRule = (evidence, fmt, name) => {
   const late = evidence.getProbes("late");
   if (late.length === 0) return undefined;
@@ -160,8 +161,8 @@ function describeSilentConnections(
 }
 
 /**
- * Describes the subject's last ack before the first failed probe, or returns false if there is
- * none.
+ * Describes the diagnosed member's last ack before the first failed probe. Returns false if there
+ * is none, so that the result can be used directly in `because`.
  */
 export function describeLastAck(
   evidence: IncidentEvidence,

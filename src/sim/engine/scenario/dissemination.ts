@@ -7,7 +7,7 @@ export type CombinedDisseminationReport = ReturnType<typeof combineDissemination
 /** Tracks the dissemination of one update: which members have received it, and after how long. */
 export class DisseminationTracker {
   readonly #startedAt: Instant;
-  /** 1 for each node that has not received the update yet. */
+  /** Indexed by node. The value is 1 for each node that has not received the update yet. */
   readonly #pending: Uint8Array;
   /** Delays in order of receipt, and therefore sorted. Has one slot per node in the audience. */
   readonly #times: Float64Array;
@@ -40,8 +40,8 @@ export class DisseminationTracker {
   }
 
   /**
-   * Returns the dissemination percentiles. A time is undefined if it was not reached while the
-   * cluster was observed.
+   * Returns the times at which the first member, half, 99% and all of the audience had received the
+   * update. A time is undefined if that share was not reached while the cluster was observed.
    */
   report() {
     const { times } = this;

@@ -37,7 +37,10 @@ export class ScenarioMetrics implements SimulationObserver {
   };
   readonly #world: ClusterSimulator;
   readonly #indices: ReadonlyMap<string, number>;
-  /** 1 for each node that stays in the cluster and should receive every update. */
+  /**
+   * Indexed by node. The value is 1 for each node that stays in the cluster and should receive
+   * every update.
+   */
   readonly #audience: Uint8Array;
   readonly #stalled: ReadonlySet<number>;
   /** Number of members that each node considers alive. */
@@ -94,7 +97,7 @@ export class ScenarioMetrics implements SimulationObserver {
    */
   reportFalsePositives() {
     const { leaving, stalled, well } = this.#falsePositives;
-    // Undefined for a false positive that was never refuted.
+    // Collect the duration of each false positive, or undefined if it was never refuted.
     const believedFor = Array.from(
       { length: well.views },
       (_, index) => this.#refutationTimes[index],

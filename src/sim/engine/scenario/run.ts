@@ -66,7 +66,10 @@ export function runScenario(
 const stepInterval: Millis = 100;
 const sampleInterval = seconds(1);
 
-/** A join storm that has not converged after this long is reported as incomplete. */
+/**
+ * Maximum time for the cluster to converge after a cold start. If it takes longer, the join phase
+ * is reported as incomplete.
+ */
 const maxJoinTime = seconds(180);
 
 /** Upper and lower bounds on the time allowed for the gossip queues to drain. */
@@ -89,7 +92,9 @@ class ScenarioRun {
   readonly #metrics: ScenarioMetrics;
   readonly #meter: TrafficMeter;
   readonly #phases: { name: PhaseName; at: Instant }[] = [];
-  /** Traffic samples, each per member and second over the interval that ends at `at`. */
+  /**
+   * Traffic samples. Each is the rate per member and second over the interval that ends at `at`.
+   */
   readonly #timeline: ({ at: Instant } & TrafficRate)[] = [];
   readonly #sample: () => TrafficRate;
 
@@ -98,8 +103,8 @@ class ScenarioRun {
     this.#scenario = scenario;
     this.#progress = progress;
     this.#random = new SeededRandom(seed, 0xf00d);
-    // Disable coalescing, so that events are measured when a member learns of them rather than when
-    // handlers would.
+    // Disable coalescing, so that an event is timed when a member learns of it and not when its
+    // handlers would run.
     const config = { timing, compression, refusals, coalescePeriod: 0, userCoalescePeriod: 0 };
     this.#world = new ClusterSimulator({ seed, conditions, config });
     const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
@@ -193,7 +198,8 @@ class ScenarioRun {
   }
 
   /**
-   * Makes the leaving members leave gracefully, and stops each process when its leave completes.
+   * Starts a graceful leave on the members chosen to leave, and stops each process when its leave
+   * completes.
    */
   #leave(): void {
     const { leaving } = this.#roles;

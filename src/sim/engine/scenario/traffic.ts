@@ -16,8 +16,8 @@ export interface TrafficRate {
 }
 
 /**
- * Measures the outbound traffic of all members. Each reading visits every member, so it should be
- * taken rarely.
+ * Measures the outbound traffic of all members. Each reading iterates over every member, so it is
+ * expensive in a large cluster.
  */
 export class TrafficMeter {
   readonly #world: ClusterSimulator;
