@@ -5,7 +5,7 @@ import { gossipPort } from "#harness/agent-process.js";
 import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
-import { StreamReader, type StreamSealOptions, sealStream } from "#wire/stream.js";
+import { encodeStreamMessage, StreamReader, type StreamSealOptions } from "#wire/stream.js";
 import type { PushNodeState } from "#wire/swim-messages.js";
 
 /** The memberlist and Serf protocol versions that both implementations advertise. */
@@ -64,7 +64,7 @@ export class FakeMembers {
     const message = { kind: "push-pull", join: false, members, userState } as const;
     const socket = connect(gossipPort, ip);
     const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
-    socket.write(sealStream(message, sealing));
+    socket.write(encodeStreamMessage(message, sealing));
     try {
       // The reply shows that the agent has received our state.
       for await (const chunk of socket) if (reader.feed(chunk as Buffer) !== undefined) return;

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { rpcPort } from "#harness/agent-process.js";
 import { withDeadline } from "#harness/waiting.js";
-import { MsgpackStreamReader, packValues } from "#rpc/framing.js";
+import { MsgpackStreamReader, packMsgpackValues } from "#rpc/framing.js";
 
 /** A fixed sequence number keeps all responses the same length. */
 const seq = 7;
@@ -17,7 +17,7 @@ const responseTimeout = 10_000;
  */
 export class MembersProbe {
   readonly #socket: Socket;
-  readonly #request = packValues({ Command: "members", Seq: seq });
+  readonly #request = packMsgpackValues({ Command: "members", Seq: seq });
   #responseBytes = 0;
   /** Bytes still expected for the response in flight. */
   #remainingBytes = 0;
@@ -27,7 +27,7 @@ export class MembersProbe {
     const socket = connect({ host: ip, port: rpcPort, noDelay: true });
     await once(socket, "connect");
     const probe = new MembersProbe(socket);
-    socket.write(packValues({ Command: "handshake", Seq: 0 }, { Version: 1 }));
+    socket.write(packMsgpackValues({ Command: "handshake", Seq: 0 }, { Version: 1 }));
     await probe.#read(1);
     await probe.#measureResponseSize();
     socket.on("data", (chunk: Buffer) => {

@@ -1,6 +1,6 @@
 import type { StructuredLogger } from "../base/log.js";
 import type { Millis } from "../base/units.js";
-import type { ApplicationState } from "../observe/agent-setup.js";
+import type { ApplicationStatus } from "../observe/agent-setup.js";
 
 /**
  * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in
@@ -52,7 +52,7 @@ export interface SupervisedApp {
   stop(elapsed: Millis | undefined): Promise<void>;
   /** Kills the application immediately. */
   kill(): void;
-  readonly state: ApplicationState;
+  readonly state: ApplicationStatus;
   /** The final exit status, or undefined if the application has not exited. */
   readonly status: number | undefined;
   /**

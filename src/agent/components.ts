@@ -9,7 +9,7 @@ import { createRpcListener } from "./api/rpc-listener.js";
 import type { Component } from "./component.js";
 import type { AgentContext } from "./context.js";
 import { MetricsPoller } from "./metrics/metrics-poller.js";
-import { createPathCheck } from "./net/path-check.js";
+import { createNetworkPathCheck } from "./net/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerViewQueries } from "./queries/view-queries.js";
 import { handleWhyQuery } from "./queries/why-query.js";
@@ -45,7 +45,7 @@ export function createComponents(
     { start: () => lbComponent.open(plan.lb) },
     { start: () => driver.start(), stop: () => driver.stop() },
     selfStatus,
-    createPathCheck(context),
+    createNetworkPathCheck(context),
     context.joinState,
     ...(onRpcListening === undefined
       ? []

@@ -12,7 +12,7 @@ import type { Environment } from "../system/process-group.js";
 import { scheduleTimeout } from "../system/timers.js";
 import type { SupervisedApp } from "./component.js";
 import { LiveSettings } from "./config/live-settings.js";
-import type { AgentFiles } from "./disk/agent-files.js";
+import type { InitialTagsAndKeyring } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import type { LogRouter } from "./log/log-router.js";
@@ -31,13 +31,13 @@ import { type AgentPlan, buildSerfConfig } from "./preflight/agent-plan.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import { createIntrospection, type Introspection } from "./queries/introspection.js";
 import { DnsComponent } from "./services/dns-component.js";
-import { IdleGc, processMemory } from "./services/idle-gc.js";
+import { IdleGc, processHeapControl } from "./services/idle-gc.js";
 import { LbComponent } from "./services/lb-component.js";
 
 /** Configuration and callbacks provided by the program that embeds the agent. */
 export interface AgentHost {
   readonly plan: AgentPlan;
-  readonly files: AgentFiles;
+  readonly files: InitialTagsAndKeyring;
   readonly logs: LogRouter;
   /** The program name used in log messages. */
   readonly title: string;
@@ -192,7 +192,7 @@ function createMember(
   const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
   const idleGc =
     host.ownsProcess === true
-      ? new IdleGc({ ...processMemory, now: monotonicNow, schedule: scheduleTimeout })
+      ? new IdleGc({ ...processHeapControl, now: monotonicNow, schedule: scheduleTimeout })
       : undefined;
   const serf = new Serf(buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state }), {
     random: { next: Math.random },

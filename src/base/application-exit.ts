@@ -10,7 +10,7 @@ export function formatExitStatus(status: number): string {
  * Classifies an exit description as `killed` (SIGKILL), `crashed` (such as SIGSEGV or SIGABRT) or
  * `other`. It recognizes signal names and the status 128 + N that a shell reports for signal N.
  */
-export function classifyExit(exitDescription: string): "killed" | "crashed" | "other" {
+export function classifyApplicationExit(exitDescription: string): "killed" | "crashed" | "other" {
   if (/SIGKILL|status 137/.test(exitDescription)) return "killed";
   return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(exitDescription) ? "crashed" : "other";
 }

@@ -12,7 +12,7 @@ export interface VivaldiPosition {
  * Returns the Vivaldi distance in seconds, ignoring the adjustment terms. Both vectors must have
  * the same dimensionality.
  */
-export function computeRawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
+export function computeRawVivaldiDistance(a: VivaldiPosition, b: VivaldiPosition): number {
   // This function is called several times for every probe ack, so avoid allocating intermediate
   // arrays.
   const length = a.vec.length;
@@ -26,7 +26,7 @@ export function computeRawDistance(a: VivaldiPosition, b: VivaldiPosition): numb
 
 /** Returns the estimated round-trip time in whole nanoseconds. */
 export function estimateRttNanos(a: VivaldiPosition, b: VivaldiPosition): number {
-  const raw = computeRawDistance(a, b);
+  const raw = computeRawVivaldiDistance(a, b);
   const adjusted = raw + a.adjustment + b.adjustment;
   return Math.trunc((adjusted > 0 ? adjusted : raw) * 1e9);
 }

@@ -5,7 +5,7 @@ const controlsAndSpaces = /[\p{Cc}\p{Z}\p{Bidi_Control}]/gu;
 const shortEscapes: Readonly<Record<string, string>> = { "\t": "\\t", "\n": "\\n", "\r": "\\r" };
 
 /** Escapes control characters so that `text` prints on a single line. */
-export function escapeControls(text: string): string {
+export function escapeControlCharacters(text: string): string {
   return text.replace(controls, escapeCharacter);
 }
 
@@ -13,7 +13,7 @@ export function escapeControls(text: string): string {
  * Escapes control characters and whitespace so that `text` prints as a single field. Otherwise a
  * name that contains spaces could spoof the following columns.
  */
-export function escapeField(text: string): string {
+export function escapeControlsAndWhitespace(text: string): string {
   return text.replace(controlsAndSpaces, escapeCharacter);
 }
 

@@ -11,7 +11,7 @@ export const neverUsedMsgpackTag = 0xc1;
 const fixedBytes = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17];
 
 /** Returns the size of the length field that follows `tag`, or 0 if the type has none. */
-export function getLengthFieldBytes(tag: number): number {
+export function getMsgpackLengthFieldBytes(tag: number): number {
   if (tag >= 0xc4 && tag <= 0xc9) return 1 << ((tag - 0xc4) % 3);
   if (tag >= 0xd9 && tag <= 0xdb) return 1 << (tag - 0xd9);
   if (tag === 0xdc || tag === 0xde) return 2;
@@ -22,7 +22,7 @@ export function getLengthFieldBytes(tag: number): number {
  * Returns the number of values nested directly in a map or array. `length` is the value of the
  * length field.
  */
-export function countNestedValues(tag: number, length: number): number {
+export function countMsgpackNestedValues(tag: number, length: number): number {
   if (tag >= 0x80 && tag <= 0x8f) return 2 * (tag & 0x0f);
   if (tag >= 0x90 && tag <= 0x9f) return tag & 0x0f;
   if (tag === 0xdc || tag === 0xdd) return length;
@@ -32,17 +32,17 @@ export function countNestedValues(tag: number, length: number): number {
 /**
  * Returns the number of bytes that follow the tag and length field. Maps and arrays have no body.
  */
-export function getValueBodyBytes(tag: number, length: number): number {
+export function getMsgpackBodyBytes(tag: number, length: number): number {
   if (tag >= 0xa0 && tag <= 0xbf) return tag & 0x1f;
   if (tag >= 0xca && tag <= 0xd8) return fixedBytes[tag - 0xca] as number;
   if (tag >= 0xdc) return 0;
-  return isExtensionTag(tag) ? 1 + length : length;
+  return isMsgpackExtensionTag(tag) ? 1 + length : length;
 }
 
-export function isStringTag(tag: number): boolean {
+export function isMsgpackStringTag(tag: number): boolean {
   return (tag >= 0xa0 && tag <= 0xbf) || (tag >= 0xd9 && tag <= 0xdb);
 }
 
-export function isExtensionTag(tag: number): boolean {
+export function isMsgpackExtensionTag(tag: number): boolean {
   return (tag >= 0xc7 && tag <= 0xc9) || (tag >= 0xd4 && tag <= 0xd8);
 }

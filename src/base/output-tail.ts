@@ -1,7 +1,7 @@
 import type { Bytes } from "./units.js";
 
 /** A ring buffer that keeps the last `capacity` bytes of an output stream of any length. */
-export class OutputTail {
+export class OutputTailBuffer {
   /** Total number of bytes written, including those that have been overwritten. */
   total = 0;
   readonly #ring: Bytes;

@@ -16,7 +16,7 @@ const wrapperCommands: ReadonlySet<string> = new Set(["exec", "command", "nohup"
  * Parses the first simple command of a shell command line, handling quotes, backslashes,
  * assignments and wrappers such as `exec`.
  */
-export function parseFirstCommand(line: string): SimpleCommand {
+export function parseFirstShellCommand(line: string): SimpleCommand {
   const words: string[] = [];
   let word: string | undefined;
   let quote = "";
@@ -62,7 +62,7 @@ export function parseFirstCommand(line: string): SimpleCommand {
  * secrets. Returns "sh" if the program cannot be determined.
  */
 export function getProgramName(line: string): string {
-  const [program = ""] = parseFirstCommand(line).words;
+  const [program = ""] = parseFirstShellCommand(line).words;
   return /^$|^-|[$`=:]/.test(program) ? "sh" : program;
 }
 

@@ -60,12 +60,12 @@ export function defineFlags(table: Readonly<Record<`-${string}`, FlagHelp>>): re
 }
 
 /** Marks flags as {@link FlagSpec.inherited}, which omits them from the command's help. */
-export function inheritFlags(options: readonly FlagSpec[]): readonly FlagSpec[] {
+export function markFlagsInherited(options: readonly FlagSpec[]): readonly FlagSpec[] {
   return options.map((option) => ({ ...option, inherited: true }));
 }
 
 /** Returns the flags that a command's help and man page section list. */
-export function getOwnFlags({ options }: CliCommand): readonly FlagSpec[] {
+export function getNonInheritedFlags({ options }: CliCommand): readonly FlagSpec[] {
   return options.filter(({ inherited }) => inherited !== true);
 }
 

@@ -1,5 +1,5 @@
 import { Command as HelpPage, Option } from "commander";
-import { type CliCommand, type FlagSpec, getOwnFlags } from "./command.js";
+import { type CliCommand, type FlagSpec, getNonInheritedFlags } from "./command.js";
 import { formatCommandExamples } from "./examples.js";
 import { formatColumns } from "./output.js";
 
@@ -7,7 +7,7 @@ const width = 80;
 
 /** Renders the `-h` page of a command. */
 export function formatCommandHelp(program: string, command: CliCommand): string {
-  return formatPage(program, { ...command, options: getOwnFlags(command) }, [
+  return formatPage(program, { ...command, options: getNonInheritedFlags(command) }, [
     formatCommandExamples(program, command.name),
     command.epilogue,
   ]);

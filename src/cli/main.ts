@@ -4,10 +4,10 @@ import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { CliCommand, Terminal } from "./command.js";
-import { escapeField } from "./output.js";
+import { escapeControlsAndWhitespace } from "./output.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
 import { getErrorHint } from "./rpc-options.js";
-import { StandardOutput, supportsColours } from "./standard-output.js";
+import { StdioWriter, supportsColours } from "./standard-output.js";
 
 /** Serf's exit code for a missing or unknown command. */
 const usageExitCode = 127;
@@ -21,8 +21,8 @@ const exitGracePeriod: Millis = 500;
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
-  const err = new StandardOutput(process.stderr, () => {});
-  const out = new StandardOutput(process.stdout, (error) => {
+  const err = new StdioWriter(process.stderr, () => {});
+  const out = new StdioWriter(process.stdout, (error) => {
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
     if (getErrnoCode(error) !== "EPIPE") {
       err.write(`gossipd: cannot write to standard output: ${formatSystemError(error)}\n`);
@@ -102,7 +102,7 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
   if (invocation !== undefined)
     return await runCommand(invocation.command, invocation.rest, terminal);
   const name = argv[position] as string;
-  terminal.err(`Unknown command "${escapeField(name)}".\n`);
+  terminal.err(`Unknown command "${escapeControlsAndWhitespace(name)}".\n`);
   const { suggestCommand } = await import("./suggestions.js");
   const suggestion = suggestCommand(
     name,

@@ -1,4 +1,4 @@
-import { type FlagSpec, getOwnFlags, type Subcommand } from "./command.js";
+import { type FlagSpec, getNonInheritedFlags, type Subcommand } from "./command.js";
 import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
 import { getCommandExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
@@ -32,7 +32,7 @@ function renderCommandSection({ command, summary }: Subcommand): string {
 ${escapeRoff(`${summary}.`)}
 .PP
 ${escapeRoff(description)}
-${getOwnFlags(command).map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
+${getNonInheritedFlags(command).map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
 }
 
 function renderExamples(commandName: string): string {

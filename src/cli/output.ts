@@ -3,7 +3,7 @@ import { OperatorError } from "../base/errors.js";
 import { formatLocalTime } from "../system/timers.js";
 import type { FlagSpec, ParsedArgs, Terminal } from "./command.js";
 
-export { escapeControls, escapeField } from "../base/escape-controls.js";
+export { escapeControlCharacters, escapeControlsAndWhitespace } from "../base/escape-controls.js";
 
 export const outputFormatFlag: FlagSpec = {
   flag: "format",

@@ -21,7 +21,7 @@ export function supportsColours(isTerminal: boolean | undefined, env: NodeJS.Pro
  * Wraps stdout or stderr. By default, output is written completely, however slow the reader is.
  * After {@link enableLogMode}, writes never block and lines may be dropped.
  */
-export class StandardOutput {
+export class StdioWriter {
   readonly #stream: StandardStream;
   readonly #onError: (reason: Error) => void;
   /**

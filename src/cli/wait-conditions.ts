@@ -10,7 +10,7 @@ import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { createViewDigest, queryViewDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
-import { escapeControls, escapeField } from "./output.js";
+import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
 import { fetchMembers, getAliveMemberNames, queryGossipdMembers } from "./rpc-requests.js";
 
 /**
@@ -42,7 +42,7 @@ export function createMemberCountCondition(
     const filtered = criteria.length === 0 ? "" : ` with ${criteria.join(", ")}`;
     return {
       isMet,
-      description: escapeControls(`${length}${ofTotal} ${noun} ${status}${filtered}`),
+      description: escapeControlCharacters(`${length}${ofTotal} ${noun} ${status}${filtered}`),
     };
   };
 }
@@ -58,7 +58,7 @@ const quietPeriod: Millis = seconds(2);
  * agent reports this itself (see {@link SelfInfo.settled}). A Serf agent counts as settled once its
  * member list has not changed for two seconds.
  */
-export function createSettledCondition(now: () => number): WaitCondition {
+export function createMembershipSettledCondition(now: () => number): WaitCondition {
   let supportsSelfCommand = true;
   let previous: readonly Member[] | undefined;
   let changedAt = 0;
@@ -131,14 +131,14 @@ function findDisagreement(
 
 /** Formats names as `a, b and 3 more`. */
 function summarizeNames(names: readonly string[]): string {
-  return formatTruncatedList(names.map(escapeField), maxListedNames);
+  return formatTruncatedList(names.map(escapeControlsAndWhitespace), maxListedNames);
 }
 
 /**
  * Checks that every balancer has applied its desired state and has the same view of membership as
  * the agent. The view cannot be verified for a balancer that runs next to a Serf agent.
  */
-export async function checkBalancersApplied(agent: RpcClient): Promise<WaitConditionState> {
+export async function checkBalancersInSync(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
   const balancerNodes = getAliveMemberNames(members.filter(({ tags }) => tags.has(balancerTag)));
   if (balancerNodes.length === 0)
@@ -162,7 +162,7 @@ export async function checkBalancersApplied(agent: RpcClient): Promise<WaitCondi
     return reason === undefined ? [] : `${response.balancer} on ${member}: ${reason}`;
   });
   if (waiting.length > 0)
-    return { isMet: false, description: escapeControls(formatTruncatedList(waiting, 1)) };
+    return { isMet: false, description: escapeControlCharacters(formatTruncatedList(waiting, 1)) };
   const description = `${pluralize(balancers.length, "load balancer")} in sync`;
   return { isMet: balancers.length > 0, description };
 }

@@ -1,5 +1,5 @@
 import { formatIp } from "../base/address.js";
-import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
+import type { DnsResolution, ResolvedTarget } from "../observe/resolution.js";
 import { type DnsMemberView, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
 import type { DnsTarget } from "./targets.js";
 
@@ -7,11 +7,11 @@ import type { DnsTarget } from "./targets.js";
  * Resolves `name` as the DNS server would, and explains why each candidate member is included or
  * excluded. The cluster domain may be omitted from `name`.
  */
-export function explainResolution(
+export function explainDnsResolution(
   naming: DnsNamingConfig,
   view: DnsMemberView,
   name: string,
-): Omit<Resolution, "servers"> {
+): Omit<DnsResolution, "servers"> {
   const index = new DnsNameIndex(naming, view);
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isQualified = index.find(bare).kind !== "foreign";
@@ -38,6 +38,6 @@ export function explainResolution(
   };
 }
 
-function toResolvedPlace({ ip, port, target, weight }: DnsTarget): ResolvedPlace {
+function toResolvedPlace({ ip, port, target, weight }: DnsTarget): ResolvedTarget {
   return { ip: formatIp(ip), port: port ?? null, weight, target };
 }

@@ -14,7 +14,7 @@ import { type DnsRecord, dnsClassInternet, type RecordTypeName } from "./records
 import { type DnsTarget, type DnsTargetSet, hashToRing, type TargetRecordType } from "./targets.js";
 import {
   emptyQuestionSection,
-  getRecordSize,
+  getDnsRecordBytes,
   maxDnsMessageBytes,
   type OutgoingDnsMessage,
   optRecordBytes,
@@ -32,7 +32,7 @@ export interface DnsZone {
   readonly random: RandomSource;
 }
 
-export interface DnsClient {
+export interface DnsClientInfo {
   /** Client address. Determines which targets it receives if not all of them fit. */
   readonly ip: string;
   readonly protocol: "udp" | "tcp";
@@ -82,7 +82,7 @@ const [classicUdpBytes, safeUdpBytes, loopbackUdpBytes] = [512, 1_232, 8_192] as
 /** Returns the response to `packet`, or undefined if it is not a query. */
 export function handleDnsQuery(
   packet: Bytes,
-  client: DnsClient,
+  client: DnsClientInfo,
   zone: DnsZone,
 ): DnsResponse | undefined {
   const header = readDnsHeader(packet);
@@ -97,7 +97,7 @@ export function handleDnsQuery(
 
 function buildReply(
   message: DnsMessage | undefined,
-  { ip }: DnsClient,
+  { ip }: DnsClientInfo,
   maxBytes: number,
   zone: DnsZone,
 ): DnsReply {
@@ -162,7 +162,7 @@ function lookUp(
   // Agents on the same host share an address, so the PTR records may not all fit.
   let remainingBytes = budget.maxBytes;
   const answers = matching.filter((record) => {
-    remainingBytes -= getRecordSize(record);
+    remainingBytes -= getDnsRecordBytes(record);
     return remainingBytes >= 0;
   });
   const isTruncated = answers.length < matching.length;
@@ -192,7 +192,7 @@ function selectTargets(
     const selected: DnsTarget[] = [];
     while (selected.length < Math.min(limit, ring.length) && !isTruncated) {
       const target = ring[(start + selected.length) % ring.length] as DnsTarget;
-      remainingBytes -= getRecordSize(toTargetRecord(type, target, "", 0));
+      remainingBytes -= getDnsRecordBytes(toTargetRecord(type, target, "", 0));
       isTruncated = remainingBytes < 0;
       if (!isTruncated) selected.push(target);
     }
@@ -242,7 +242,7 @@ function toAddressRecord({ ip, target }: DnsTarget, ttl: number): DnsRecord {
 
 function getMaxResponseBytes(
   message: DnsMessage | undefined,
-  { isLocal, protocol }: DnsClient,
+  { isLocal, protocol }: DnsClientInfo,
 ): number {
   if (protocol === "tcp") return maxDnsMessageBytes;
   if (message?.edns === undefined) return classicUdpBytes;

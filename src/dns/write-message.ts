@@ -47,7 +47,7 @@ export function encodeQuestionSection(name: string, type: RecordTypeName): Quest
 }
 
 /** Returns the encoded size of a record whose owner name is a pointer to the question. */
-export function getRecordSize(record: DnsRecord): number {
+export function getDnsRecordBytes(record: DnsRecord): number {
   const fixed = 2 + 10;
   switch (record.type) {
     case "A":

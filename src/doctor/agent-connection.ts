@@ -1,7 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import type { AgentSetup, ApplicationState } from "../observe/agent-setup.js";
-import type { HandlerState } from "../observe/handler-run.js";
+import type { AgentSetup, ApplicationStatus } from "../observe/agent-setup.js";
+import type { HandlerStatus } from "../observe/handler-run.js";
 import type { RpcStats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
 import type { ClusterCheckContext } from "./cluster.js";
@@ -18,8 +18,8 @@ export interface AgentConnection extends ClusterCheckContext {
    * it.
    */
   readonly setup: AgentSetup | undefined;
-  readonly handlerStates: readonly HandlerState[] | undefined;
-  readonly application: ApplicationState | undefined;
+  readonly handlerStates: readonly HandlerStatus[] | undefined;
+  readonly application: ApplicationStatus | undefined;
 }
 
 /**

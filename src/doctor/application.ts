@@ -1,13 +1,13 @@
 import { basename } from "node:path";
-import { classifyExit } from "../base/application-exit.js";
+import { classifyApplicationExit } from "../base/application-exit.js";
 import { pluralize } from "../base/format-text.js";
-import { parseFirstCommand } from "../base/shell-words.js";
-import type { ApplicationCheck, ApplicationState } from "../observe/agent-setup.js";
+import { parseFirstShellCommand } from "../base/shell-words.js";
+import type { ApplicationReadinessCheck, ApplicationStatus } from "../observe/agent-setup.js";
 import { getPortListenStatus, listProcessTreeListeners } from "../system/listening-sockets.js";
 import type { Finding } from "./finding.js";
 import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";
 import { readTextHead } from "./paths.js";
-import { checkCommandLine, findConfigFiles } from "./service.js";
+import { checkProgramAndPaths, findConfigFilesInArguments } from "./service.js";
 
 const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
 
@@ -16,11 +16,11 @@ const checkLogsRemedy = "check the application's output with docker logs or kube
  * a mismatch between its listening ports and those that health checks and balancers use. `path` is
  * the application's PATH, and `portTag` is the member's `port` tag.
  */
-export async function checkApplication(state: ApplicationState, path: string, portTag?: string) {
+export async function checkApplication(state: ApplicationStatus, path: string, portTag?: string) {
   const argv = unwrapShellCommand(state.command);
   const subject = `application ${basename(argv[0] ?? "?")}`;
   const prerequisites = new FindingCollector("service", subject);
-  await checkCommandLine(argv, { path, cwd: state.folder }, prerequisites);
+  await checkProgramAndPaths(argv, { path, cwd: state.folder }, prerequisites);
   const runtime = new FindingCollector("application", subject);
   if (state.phase !== "running")
     return [...prerequisites.all, ...reportExit(state, prerequisites.hasProblems, runtime)];
@@ -43,11 +43,11 @@ export function parsePortTag(text: string | undefined): number | undefined {
 function unwrapShellCommand(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
-  return isShell && script !== undefined ? parseFirstCommand(script).words : command;
+  return isShell && script !== undefined ? parseFirstShellCommand(script).words : command;
 }
 
 function reportExit(
-  state: ApplicationState,
+  state: ApplicationStatus,
   isExplained: boolean,
   findings: FindingCollector,
 ): readonly Finding[] {
@@ -63,7 +63,7 @@ function reportExit(
 }
 
 function explainExit(lastExit: string): string | undefined {
-  const exit = classifyExit(lastExit);
+  const exit = classifyApplicationExit(lastExit);
   if (exit === "killed") {
     return "the process was killed, most likely for exceeding its memory limit";
   }
@@ -71,7 +71,7 @@ function explainExit(lastExit: string): string | undefined {
 }
 
 async function checkListeningPorts(
-  state: ApplicationState,
+  state: ApplicationStatus,
   tag: number | undefined,
   findings: FindingCollector,
 ) {
@@ -118,7 +118,7 @@ async function checkListeningPorts(
 function explainPortMismatch(
   actual: number,
   expected: number,
-  state: ApplicationState,
+  state: ApplicationStatus,
 ): FindingDetails {
   const argv = unwrapShellCommand(state.command);
   const portPattern = new RegExp(`(?<![\\d.])${actual}(?![\\d.])`);
@@ -129,7 +129,7 @@ function explainPortMismatch(
     causes.push(`the command line contains "${argv.slice(argIndex - 1, argIndex + 1).join(" ")}"`);
     remedy.push(`change ${actual} to ${expected} in the command line`);
   }
-  for (const config of findConfigFiles(argv.slice(1), state.folder)) {
+  for (const config of findConfigFilesInArguments(argv.slice(1), state.folder)) {
     const lines = readTextHead(config).split("\n");
     const lineIndex = lines.findIndex(
       (line) => /port|listen|bind|addr/i.test(line) && portPattern.test(line),
@@ -150,7 +150,7 @@ function explainPortMismatch(
 }
 
 /** Reports the state of the readiness checks. Called only if no port problem was found. */
-function checkReadiness(state: ApplicationState, findings: FindingCollector): readonly Finding[] {
+function checkReadiness(state: ApplicationStatus, findings: FindingCollector): readonly Finding[] {
   const { checks, complaint: checkError, isReady } = state;
   if (isReady)
     return findings.ok(checks.length === 0 ? "running" : "running and passing its health checks");
@@ -167,12 +167,12 @@ function checkReadiness(state: ApplicationState, findings: FindingCollector): re
  * Formats a check as its flag. The command of an exec check is omitted, because it may contain a
  * password and findings are sent to other members.
  */
-function formatCheck({ kind, target }: ApplicationCheck): string {
+function formatCheck({ kind, target }: ApplicationReadinessCheck): string {
   return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
 }
 
 /** Returns the loopback port that a check connects to, if any. */
-function getLocalCheckPort({ kind, target }: ApplicationCheck): number | undefined {
+function getLocalCheckPort({ kind, target }: ApplicationReadinessCheck): number | undefined {
   const match = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
   return kind === "exec" || match === null ? undefined : Number(match[1]);
 }

@@ -6,7 +6,7 @@ import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.j
 import type { ClusterView } from "../lb/model.js";
 import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
 import type { LbStatusResponse } from "../lb/queries.js";
-import { describeStaleness, isPidRunning } from "../lb/report/read-status.js";
+import { describeStatusStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findUnservedMembers } from "../lb/report/unserved-members.js";
 import { matchesSelector } from "../lb/selector.js";
@@ -18,8 +18,8 @@ import {
   FindingCollector,
   type FindingDetails,
   formatNameList,
-  quoteOperand,
   quotePath,
+  quotePositionalArgument,
 } from "./finding.js";
 import { checkReadableFile, checkWritableDirectory } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
@@ -103,7 +103,7 @@ function checkManager({
     const cause = "these balancers are not running, or are running as a different user";
     return findings.warn(`no status file in ${config.stateDir}`, { cause, remedy });
   }
-  const stale = describeStaleness(status, new Date(), isPidRunning);
+  const stale = describeStatusStaleness(status, new Date(), isPidRunning);
   if (stale !== undefined) return findings.fail(`not running: ${stale}`, { remedy });
   const { keeper: manager } = status;
   return findings.ok(
@@ -208,7 +208,9 @@ function explainNotReady(
   );
   if (outOfRotation.length > 0) {
     return {
-      remedy: outOfRotation.slice(0, 5).map(({ node }) => `gossipd ready ${quoteOperand(node)}`),
+      remedy: outOfRotation
+        .slice(0, 5)
+        .map(({ node }) => `gossipd ready ${quotePositionalArgument(node)}`),
     };
   }
   const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
@@ -230,7 +232,7 @@ function explainNotReady(
     cause: "the members are not responding: their agents were killed or their hosts are down",
     remedy: [
       restartRemedy,
-      ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quoteOperand(node)}`),
+      ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
     ],
   };
 }
@@ -336,7 +338,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
     if (until === null) continue;
     const remaining = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;
     const summary = `member ${node} is flapping and stays out of rotation for another ${formatDuration(remaining)}`;
-    findings.warn(summary, { remedy: `gossipd why ${quoteOperand(node)}` });
+    findings.warn(summary, { remedy: `gossipd why ${quotePositionalArgument(node)}` });
   }
   if (condition === "warming up") {
     const age = Math.round((Date.now() - Date.parse(status.since)) / 1_000);

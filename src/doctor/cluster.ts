@@ -10,7 +10,7 @@ import {
   type DoctorCheckName,
   FindingCollector,
   formatNameList,
-  quoteOperand,
+  quotePositionalArgument,
 } from "./finding.js";
 import type { PeerClient, ReachabilityResponses } from "./peer-client.js";
 import { describePingOutcome } from "./peer-client.js";
@@ -56,7 +56,7 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   if (seeds.length > 0) {
     const summary = `the agent has not joined any of its seeds: ${seeds.slice(0, 5).join(", ")}`;
     return findings.fail(summary, {
-      remedy: `retry the join to see the error: gossipd join ${quoteOperand(seeds[0] ?? "")}`,
+      remedy: `retry the join to see the error: gossipd join ${quotePositionalArgument(seeds[0] ?? "")}`,
     });
   }
   const local = members.find(({ name }) => name === self);
@@ -83,7 +83,7 @@ async function checkFailedMembers({
   findings.addAll((await Promise.all(probes)).flat());
   const unprobed = failed.slice(maxProbedFailedMembers);
   if (unprobed[0] === undefined) return findings.all;
-  const remedy = `gossipd why ${quoteOperand(unprobed[0].name)}`;
+  const remedy = `gossipd why ${quotePositionalArgument(unprobed[0].name)}`;
   return findings.warn(
     `${pluralize(unprobed.length, "more member")} marked as failed: ${formatNameList(unprobed)}`,
     { remedy },
@@ -98,13 +98,15 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
   const findings = createFindings("members");
   const reachability = await peers.probe(name);
   if (reachability === undefined) {
-    return findings.warn("marked as failed", { remedy: `gossipd why ${quoteOperand(name)}` });
+    return findings.warn("marked as failed", {
+      remedy: `gossipd why ${quotePositionalArgument(name)}`,
+    });
   }
   if (respondsOnTcpAndUdp(reachability)) {
     return createFindings("split").fail("marked as failed, but an agent responds at that address", {
       cause: "the cluster is partitioned, or the member has only just restarted",
       remedy: [
-        `gossipd join ${quoteOperand(address)}`,
+        `gossipd join ${quotePositionalArgument(address)}`,
         `to rejoin automatically, start every agent with -retry-join ${address}`,
       ],
     });
@@ -122,7 +124,7 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
       remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
     });
   }
-  const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quoteOperand(name)}`;
+  const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
   const summary = `marked as failed and not responding (${describePingOutcome(reachability.tcp)})`;
   const cause = isRefused
@@ -161,7 +163,7 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Fi
     )
       ? "TCP works but UDP does not, so a firewall is probably blocking UDP"
       : "packets are being lost, or these members have just failed",
-    remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quoteOperand(name)}`),
+    remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quotePositionalArgument(name)}`),
   });
 }
 

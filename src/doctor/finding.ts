@@ -163,6 +163,6 @@ export function escapeLeadingDash(path: string): string {
  * Quotes a positional argument for a command that supports `--`, as gossipd's commands do. Node
  * names are untrusted, so a member could be called `-prune`.
  */
-export function quoteOperand(text: string): string {
+export function quotePositionalArgument(text: string): string {
   return text.startsWith("-") ? `-- ${shellQuoteIfNeeded(text)}` : shellQuoteIfNeeded(text);
 }

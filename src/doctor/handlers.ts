@@ -1,12 +1,12 @@
 import { basename, isAbsolute } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { pluralize } from "../base/format-text.js";
-import { parseFirstCommand } from "../base/shell-words.js";
-import type { HandlerRun, HandlerState } from "../observe/handler-run.js";
+import { parseFirstShellCommand } from "../base/shell-words.js";
+import type { HandlerRun, HandlerStatus } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
 import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
-import { FindingCollector, quoteOperand, quotePath } from "./finding.js";
+import { FindingCollector, quotePath, quotePositionalArgument } from "./finding.js";
 import { resolvePathIn } from "./paths.js";
 import type { ExecutionEnvironment } from "./programs.js";
 
@@ -38,7 +38,7 @@ export async function checkHandler(
     "handler",
     `handler ${handler.filters.join(",")}=${handler.script}`,
   );
-  const { words, isComplete } = parseFirstCommand(handler.script);
+  const { words, isComplete } = parseFirstShellCommand(handler.script);
   const [program = ""] = words;
   if (program === "" || program.includes("$")) {
     return findings.skip("not checked: the command depends on shell expansion");
@@ -94,7 +94,7 @@ const slowRunThreshold = 5_000;
  * Checks a handler's history in the agent's journal for failures, slow runs and missed membership
  * changes.
  */
-export function checkHandlerRuns(state: HandlerState, now: number): readonly Finding[] {
+export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Finding[] {
   const {
     counts,
     filters,
@@ -109,7 +109,7 @@ export function checkHandlerRuns(state: HandlerState, now: number): readonly Fin
     "handler-runs",
     `runs of handler ${filters.join(",")}=${script}`,
   );
-  const rerun = `gossipd handlers rerun ${quoteOperand(script)}`;
+  const rerun = `gossipd handlers rerun ${quotePositionalArgument(script)}`;
   if (lastRun !== null && lastRun.result !== "ok" && lastRun.result !== "running") {
     const retryNote = backoff === null ? "" : `; next retry at ${backoff.until}`;
     findings.fail(`the last run (${lastRun.event}) ${describeRunOutcome(lastRun)}${retryNote}`, {

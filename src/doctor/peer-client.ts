@@ -7,7 +7,7 @@ import type {
   IntrospectionTopics,
 } from "../observe/introspection-topics.js";
 import {
-  type PortState,
+  type HostPortStatus,
   type Reachability,
   type ReachabilityRequest,
   type ReachabilityResponse,
@@ -102,7 +102,7 @@ export class PeerClient {
    * Asks a member whether one of its ports has a listener. Returns undefined if it does not
    * respond.
    */
-  async queryPortState(node: string, port: number): Promise<PortState | undefined> {
+  async queryPortState(node: string, port: number): Promise<HostPortStatus | undefined> {
     const responses = await this.#queryReachability({ port }, [node]);
     return responses.get(node)?.response.port ?? undefined;
   }
@@ -245,7 +245,7 @@ function parseReachability(value: unknown): Reachability | null {
   return tcp && udp ? { address: value.address, tcp, udp } : null;
 }
 
-function parsePortState(value: unknown): PortState | null {
+function parsePortState(value: unknown): HostPortStatus | null {
   if (!isObject(value)) return null;
   const listens = listenStates.find((state) => state === value.listens);
   const ports = Array.isArray(value.others) ? value.others.slice(0, 16) : [];

@@ -13,7 +13,7 @@ export interface ExecutionEnvironment {
 export const systemSearchPath = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
 /** Like {@link findInPath}, but also searches the system directories. */
-export function findProgramInSystemPath(name: string, path: string): string | undefined {
+export function findInPathOrSystemDirectories(name: string, path: string): string | undefined {
   return findInPath(name, `${path}:${systemSearchPath}`);
 }
 

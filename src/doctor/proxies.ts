@@ -3,7 +3,7 @@ import { formatHostPort, formatIp } from "../base/address.js";
 import { countOccurrences } from "../base/collections.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../base/errors.js";
 import { balancerTag, getMemberState, type Member } from "../base/member.js";
-import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
 import { listDeclaredServers } from "../lb/haproxy/config-servers.js";
@@ -24,8 +24,8 @@ import {
   FindingCollector,
   type FindingDetails,
   formatNameList,
-  quoteOperand,
   quotePath,
+  quotePositionalArgument,
 } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
 import type { CheckTask, DoctorOptions } from "./options.js";
@@ -145,7 +145,7 @@ function findHandlerConfigFiles({
   handlers,
 }: ProxyTaskContext): readonly string[] {
   return handlers.flatMap(({ script }) => {
-    const files = parseFirstCommand(script).words.map((word) => resolve(cwd, word));
+    const files = parseFirstShellCommand(script).words.map((word) => resolve(cwd, word));
     const names = files.map((file) => basename(file));
     if (names.includes("haproxy.sh")) return [handlerEnv.HAPROXY_CFG || "/etc/haproxy/haproxy.cfg"];
     if (names.includes("nginx.sh")) return [handlerEnv.NGINX_CFG || "/etc/nginx/nginx.conf"];
@@ -264,9 +264,9 @@ function explainUnlisted(context: ProxyTaskContext, handler: string | undefined)
   const { host, port } = context.target;
   // Serf agents do not support `handlers rerun`.
   const rerun = context.connection?.handlerStates
-    ? `run the handler again: gossipd handlers rerun ${quoteOperand(handler)}`
+    ? `run the handler again: gossipd handlers rerun ${quotePositionalArgument(handler)}`
     : `run the handler manually: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} ` +
-      `sh -c ${quoteOperand(handler)}`;
+      `sh -c ${quotePositionalArgument(handler)}`;
   const remedy = [
     "check the handler's status (gossipd handlers) and recent runs (gossipd handlers log)",
     rerun,

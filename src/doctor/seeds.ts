@@ -1,7 +1,12 @@
 import { type Address, formatAddress, formatIp } from "../base/address.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { Finding } from "./finding.js";
-import { createHostRemedy, downgradeToWarning, FindingCollector, quoteOperand } from "./finding.js";
+import {
+  createHostRemedy,
+  downgradeToWarning,
+  FindingCollector,
+  quotePositionalArgument,
+} from "./finding.js";
 import { describePingOutcome } from "./peer-client.js";
 
 export interface SeedCheckDeps {
@@ -36,7 +41,7 @@ async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Fi
     return findings.fail(addresses, {
       cause: "the name is not in DNS or /etc/hosts",
       remedy: [
-        `getent hosts ${quoteOperand(seed.replace(/^.*\//, "").replace(/:\d+$/, ""))}`,
+        `getent hosts ${quotePositionalArgument(seed.replace(/^.*\//, "").replace(/:\d+$/, ""))}`,
         "or use an IP address instead of the name",
       ],
     });

@@ -11,7 +11,7 @@ import {
 } from "../system/listening-sockets.js";
 import { raceTimeout } from "../system/timers.js";
 import type { Finding } from "./finding.js";
-import { createHostRemedy, FindingCollector, quoteOperand } from "./finding.js";
+import { createHostRemedy, FindingCollector, quotePositionalArgument } from "./finding.js";
 import type { ApplicationProblemCache, PeerClient } from "./peer-client.js";
 import { listLocalIps } from "./ports.js";
 
@@ -139,10 +139,10 @@ async function reportDialResult(
         remedy: [
           ...(owner?.status === "failed"
             ? [
-                `restart ${owner.name}, or remove it: gossipd force-leave ${quoteOperand(owner.name)}`,
+                `restart ${owner.name}, or remove it: gossipd force-leave ${quotePositionalArgument(owner.name)}`,
               ]
             : []),
-          `allow TCP port ${port} on ${owner?.name ?? host}, then test with: nc -vz ${quoteOperand(host)} ${port}`,
+          `allow TCP port ${port} on ${owner?.name ?? host}, then test with: nc -vz ${quotePositionalArgument(host)} ${port}`,
         ],
       });
     case "unreachable":

@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
-import { parseFirstCommand } from "../base/shell-words.js";
+import { parseFirstShellCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
@@ -8,7 +8,7 @@ import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";
-import { type ExecutionEnvironment, findProgramInSystemPath } from "./programs.js";
+import { type ExecutionEnvironment, findInPathOrSystemDirectories } from "./programs.js";
 
 /** How long a service may run when started with `-try`. */
 const trialRunTimeout = 3_000;
@@ -27,12 +27,12 @@ export async function checkService(
   shouldStart: boolean,
 ) {
   const findings = new FindingCollector("service", `service ${command}`);
-  const { words: args } = parseFirstCommand(command);
+  const { words: args } = parseFirstShellCommand(command);
   const [program = "", ...rest] = args;
   if (program === "") return findings.skip("not checked: the command depends on shell expansion");
-  await checkCommandLine(args, commandEnv, findings);
+  await checkProgramAndPaths(args, commandEnv, findings);
   const listens = await checkServicePort(
-    findConfiguredPort(rest, findConfigFiles(rest, commandEnv.cwd)),
+    findConfiguredPort(rest, findConfigFilesInArguments(rest, commandEnv.cwd)),
     findings,
   );
   if (shouldStart && !listens) await checkTrialRun(command, commandEnv.cwd, findings);
@@ -41,7 +41,7 @@ export async function checkService(
 }
 
 /** Checks that the program exists, along with the paths named in its arguments and config files. */
-export async function checkCommandLine(
+export async function checkProgramAndPaths(
   [program = "", ...rest]: readonly string[],
   { cwd, path }: ExecutionEnvironment,
   findings: FindingCollector,
@@ -49,7 +49,7 @@ export async function checkCommandLine(
   const programFindings = findings.forSubject(`program ${program}`);
   if (program.includes("/")) {
     await checkExecutable({ file: resolvePathIn(cwd, program), path, findings: programFindings });
-  } else if (findProgramInSystemPath(program, path) === undefined) {
+  } else if (findInPathOrSystemDirectories(program, path) === undefined) {
     const remedy = `install ${program}, or use its absolute path (PATH is ${path})`;
     programFindings.fail("not found in PATH", { remedy });
   }
@@ -61,11 +61,14 @@ export async function checkCommandLine(
     programFindings.fail(`the script ${script} does not exist`, { cause });
   }
   for (const named of findPathArguments(rest, cwd)) checkPathArgument(named, rest, findings);
-  for (const config of findConfigFiles(rest, cwd)) checkPathsInConfig(config, findings);
+  for (const config of findConfigFilesInArguments(rest, cwd)) checkPathsInConfig(config, findings);
 }
 
 /** Returns the existing config files named on a command line. */
-export function findConfigFiles(args: readonly string[], cwd: string): readonly string[] {
+export function findConfigFilesInArguments(
+  args: readonly string[],
+  cwd: string,
+): readonly string[] {
   const named = findPathArguments(args, cwd).filter(({ expected }) => expected === "file");
   const paths = new Set(named.map(({ path }) => path));
   return [...paths].filter((path) => getPathKind(path) === "file");

@@ -1,5 +1,5 @@
 import { networkInterfaces } from "node:os";
-import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
 import type { ClusterView } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
@@ -10,7 +10,7 @@ import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { createHostRemedy, FindingCollector, formatNameList } from "./finding.js";
 import { checkReadableFile } from "./paths.js";
-import { findProgramInSystemPath, formatInstallRemedy } from "./programs.js";
+import { findInPathOrSystemDirectories, formatInstallRemedy } from "./programs.js";
 
 /** Checks the prerequisites, status and ownership of the virtual IP. */
 export function checkVirtualIp(
@@ -22,7 +22,7 @@ export function checkVirtualIp(
   if (config === undefined) return [];
   const ip = stripPrefixLength(config);
   const findings = new FindingCollector("virtual-ip", `virtual IP ${config.address}`);
-  if (findProgramInSystemPath("ip", path) === undefined) {
+  if (findInPathOrSystemDirectories("ip", path) === undefined) {
     findings.fail("the ip command, which is needed to assign the address, was not found", {
       remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
     });
@@ -107,7 +107,7 @@ async function validateKeepalivedConfig(
   path: string,
   findings: FindingCollector,
 ): Promise<void> {
-  const program = findProgramInSystemPath("keepalived", path);
+  const program = findInPathOrSystemDirectories("keepalived", path);
   if (program === undefined) {
     const remedy = formatInstallRemedy("keepalived");
     findings.fail("keepalived is not installed", { remedy });
@@ -168,10 +168,10 @@ function checkVrrpScript(
   const script = /^\s*script\s+(?:"([^"]*)"|(\S.*))$/m.exec(body);
   const command = script?.[1] ?? script?.[2] ?? "";
   const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
-  const [program = ""] = parseFirstCommand(command).words;
+  const [program = ""] = parseFirstShellCommand(command).words;
   const exists = program.includes("/")
     ? getPathKind(program) === "file"
-    : findProgramInSystemPath(program, path) !== undefined;
+    : findInPathOrSystemDirectories(program, path) !== undefined;
   if (program !== "" && !exists) {
     findings.fail(`${title} runs ${program}, which was not found`, {
       cause: "a check script that cannot be executed always fails",

@@ -10,7 +10,11 @@ import type { HttpHost } from "./host.js";
 import { HttpError } from "./http-error.js";
 import { readQueryParameters } from "./inputs.js";
 import { readRoutes } from "./read-routes.js";
-import { rejectCrossSiteRequest, rejectIfBacklogged, requireToken } from "./request-guards.js";
+import {
+  authorizeWriteRequest,
+  rejectCrossSiteRequest,
+  rejectIfBacklogged,
+} from "./request-guards.js";
 import {
   defineGetRoute,
   type HttpEnv,
@@ -21,7 +25,7 @@ import {
   notFoundResponse,
   sendJson,
 } from "./route.js";
-import { createResponseSpec, stringSchema } from "./schema.js";
+import { createOpenApiResponse, stringSchema } from "./schema.js";
 import { writeRoutes } from "./write-routes.js";
 
 /**
@@ -44,7 +48,7 @@ const bundledPage = new URL("../page/page.html", import.meta.url);
  */
 const pageRoute = defineGetRoute("/", "page", {
   summary: "Show the live dashboard",
-  successResponse: createResponseSpec(
+  successResponse: createOpenApiResponse(
     "A self-contained HTML page that only calls the /v1 API.",
     stringSchema,
     "text/html",
@@ -65,7 +69,7 @@ export const httpRoutes: readonly HttpRoute[] = [
   ...writeRoutes,
   defineGetRoute("/v1/openapi.json", "openapi", {
     summary: "Get the OpenAPI document",
-    successResponse: createResponseSpec("An OpenAPI 3.1 document.", { type: "object" }),
+    successResponse: createOpenApiResponse("An OpenAPI 3.1 document.", { type: "object" }),
     async handler(c): Promise<Response> {
       const { buildOpenApiDocument } = await lazyImport(() => import("./openapi.js"));
       return sendJson(c, buildOpenApiDocument(httpRoutes));
@@ -94,7 +98,7 @@ export function createRequestHandler({
   for (const { handler, method, parameters, path } of httpRoutes) {
     if (method === "POST") {
       app.post(path, (c, next) => {
-        requireToken(c.env, c.req.path);
+        authorizeWriteRequest(c.env, c.req.path);
         return limitBody(c, next);
       });
     }

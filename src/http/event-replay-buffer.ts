@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import type { AgentEvent } from "../observe/agent-event.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { HistoryEntryJson, ServerSentEvents } from "../observe/introspection-topics.js";
-import type { StreamRecord } from "../rpc/api.js";
+import type { AgentStreamEvent } from "../rpc/api.js";
 import type { HttpHost } from "./host.js";
 
 /** Maximum number of members per event. Larger batches are split to bound the event size. */
@@ -63,7 +63,7 @@ export class EventReplayBuffer {
   }
 
   /** Appends a member event, user event or query. */
-  appendRecord(record: StreamRecord, host: Pick<HttpHost, "describe" | "wallClock">): void {
+  appendRecord(record: AgentStreamEvent, host: Pick<HttpHost, "describe" | "wallClock">): void {
     const at = host.wallClock();
     if (record.kind === "member") {
       for (let first = 0; first < record.members.length; first += membersPerEvent) {

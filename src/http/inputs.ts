@@ -12,17 +12,17 @@ import {
   arraySchema,
   type BodyFieldSpecs,
   booleanSchema,
-  type InputSpec,
   integerSchema,
   type JsonSchema,
   type QueryParameterSpecs,
+  type RequestInputSpec,
   stringMapSchema,
   stringSchema,
   withDescription,
 } from "./schema.js";
 
-type Parameter<Value> = InputSpec<readonly string[], Value>;
-type BodyField<Value> = InputSpec<unknown, Value>;
+type Parameter<Value> = RequestInputSpec<readonly string[], Value>;
+type BodyField<Value> = RequestInputSpec<unknown, Value>;
 
 export const queryParamParsers = {
   text: (description: string): Parameter<string> => ({
@@ -117,7 +117,7 @@ export async function readBodyFields<Values>(
   c: RouteContext,
   table: BodyFieldSpecs<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
-  const body = tryParseJson(await readJsonText(c));
+  const body = tryParseJson(await readJsonBodyText(c));
   if (body === undefined) throw new HttpError(400, "the request body is not valid JSON");
   if (!isObject(body)) throw invalidValueError("the request body", "a JSON object");
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
@@ -130,7 +130,7 @@ export async function readBodyFields<Values>(
   return (key) => table[key].read(getJsonField(body, key), key);
 }
 
-export async function readJsonText(c: RouteContext): Promise<string> {
+export async function readJsonBodyText(c: RouteContext): Promise<string> {
   const type = c.env.incoming.headers["content-type"] ?? "";
   if (!/^application\/json *(?:;|$)/i.test(type)) {
     throw new HttpError(

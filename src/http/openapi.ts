@@ -8,7 +8,7 @@ import {
   arraySchema,
   type BodyFieldSpecs,
   booleanSchema,
-  createResponseSpec,
+  createOpenApiResponse,
   dateTimeSchema,
   enumSchema,
   integerSchema,
@@ -89,7 +89,7 @@ function buildParameters({ headers = {}, parameters = {} }: HttpRoute): JsonSche
 function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): JsonSchema {
   const responses: Record<number, JsonSchema> = {};
   const add = (status: number, description: string): void => {
-    responses[status] = createResponseSpec(description, schemaRef("Error"));
+    responses[status] = createOpenApiResponse(description, schemaRef("Error"));
   };
   add(
     403,

@@ -1,7 +1,7 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { HandlerState } from "../observe/handler-run.js";
+import type { HandlerStatus } from "../observe/handler-run.js";
 import type {
   IntrospectionTopicName,
   IntrospectionTopics,
@@ -21,7 +21,7 @@ import {
 import {
   arraySchema,
   booleanSchema,
-  createResponseSpec,
+  createOpenApiResponse,
   objectSchema,
   schemaRef,
   stringSchema,
@@ -38,23 +38,23 @@ export const readRoutes: readonly HttpRoute[] = [
       status: queryParamParsers.text("Regular expression that must match the status."),
       tag: queryParamParsers.pairs("Tag filter of the form KEY=REGEX. Can be repeated."),
     },
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The members that match the filters.",
       arraySchema(schemaRef("MemberInfo")),
     ),
     async handler(c, { tag: tags = {}, ...filter }) {
-      const { members } = await requestAgentTopic(c, "members", { ...filter, tags });
+      const { members } = await requestIntrospectionTopic(c, "members", { ...filter, tags });
       return sendJson(c, members);
     },
   }),
   defineGetRoute("/v1/self", "self", {
     summary: "Get the local agent's state",
     parameters: {},
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The agent's configuration and health.",
       schemaRef("SelfInfo"),
     ),
-    handler: async (c) => sendJson(c, await requestAgentTopic(c, "self", {})),
+    handler: async (c) => sendJson(c, await requestIntrospectionTopic(c, "self", {})),
   }),
   defineGetRoute("/v1/resolve", "resolve", {
     summary: "Explain how a DNS name resolves",
@@ -63,12 +63,12 @@ export const readRoutes: readonly HttpRoute[] = [
         "Name to resolve, such as `web`, `_web._tcp` or `db1.node`. The domain is optional.",
       ),
     },
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The lookup result. Available even if the DNS server is disabled.",
       schemaRef("Resolution"),
     ),
     handler: async (c, { name = "" }) =>
-      sendJson(c, await requestAgentTopic(c, "resolve", { name })),
+      sendJson(c, await requestIntrospectionTopic(c, "resolve", { name })),
   }),
   defineGetRoute("/v1/events", "events", {
     summary: "Stream events (server-sent events)",
@@ -81,7 +81,7 @@ export const readRoutes: readonly HttpRoute[] = [
     headers: {
       "Last-Event-ID": "ID of the last event received. Browsers send this header automatically.",
     },
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
         "`deed` (any other event history entry) and `reset` events, each with a JSON object " +
         "as data. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
@@ -105,12 +105,12 @@ export const readRoutes: readonly HttpRoute[] = [
       within,
       after: queryParamParsers.count("Return only entries whose `seq` is greater than this value."),
     },
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The matching entries that are still retained.",
       objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
     ),
     async handler(c, { after = 0, ...filter }) {
-      const { entries } = await requestAgentTopic(c, "chronicle", filter);
+      const { entries } = await requestIntrospectionTopic(c, "chronicle", filter);
       return sendJson(c, {
         entries: entries.filter(({ seq }) => seq > after).map(toHistoryEntryJson),
       });
@@ -118,7 +118,7 @@ export const readRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/v1/lb", "lb", {
     summary: "Get the desired and live state of the load balancers",
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The status of each load balancer, in the same format as the `status.json` file.",
       schemaRef("LbStatus"),
     ),
@@ -131,12 +131,12 @@ export const readRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/handlers", "handlers", {
     summary: "List event handlers and their status",
     parameters: {},
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The handlers, in configuration order.",
       schemaRef("Handlers"),
     ),
     async handler(c) {
-      const { handlers, journal } = await requestAgentTopic(c, "handlers", {});
+      const { handlers, journal } = await requestIntrospectionTopic(c, "handlers", {});
       return sendJson(c, { handlers: handlers.map(redactHandlerState), journal });
     },
   }),
@@ -152,18 +152,18 @@ export const readRoutes: readonly HttpRoute[] = [
         "Maximum number of runs to return. The most recent runs are selected.",
       ),
     },
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The matching runs.",
       objectSchema({ runs: arraySchema(schemaRef("HandlerRun")) }),
     ),
     async handler(c, filter) {
-      const { runs } = await requestAgentTopic(c, "handlers-log", filter);
+      const { runs } = await requestIntrospectionTopic(c, "handlers-log", filter);
       return sendJson(c, { runs: runs.map(redactScriptArguments) });
     },
   }),
   defineGetRoute("/healthz", "healthz", {
     summary: "Check that the agent is running",
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The agent is running.",
       objectSchema({ ok: { ...booleanSchema, const: true } }),
     ),
@@ -171,8 +171,10 @@ export const readRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/readyz", "readyz", {
     summary: "Check that the agent is ready (joined, not leaving, and with stable membership)",
-    successResponse: createResponseSpec("The agent is ready.", schemaRef("Readiness")),
-    otherResponses: { 503: createResponseSpec("The agent is not ready.", schemaRef("Readiness")) },
+    successResponse: createOpenApiResponse("The agent is ready.", schemaRef("Readiness")),
+    otherResponses: {
+      503: createOpenApiResponse("The agent is not ready.", schemaRef("Readiness")),
+    },
     handler(c) {
       const { joined, leaving, settled } = c.env.server.host.readiness();
       const ready = joined && settled && !leaving;
@@ -181,7 +183,7 @@ export const readRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/metrics", "metrics", {
     summary: "Get Prometheus metrics",
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "Metrics in the Prometheus text format.",
       stringSchema,
       "text/plain",
@@ -197,7 +199,7 @@ export const readRoutes: readonly HttpRoute[] = [
  * Sends an introspection request to the agent and returns its response, typed according to the
  * topic.
  */
-export function requestAgentTopic<Name extends IntrospectionTopicName>(
+export function requestIntrospectionTopic<Name extends IntrospectionTopicName>(
   c: RouteContext,
   topic: Name,
   request: IntrospectionTopics[Name]["ask"],
@@ -221,7 +223,7 @@ export function redactScriptArguments<Run extends { readonly script: string }>(r
   return { ...run, script: getProgramName(run.script) };
 }
 
-function redactHandlerState(handler: HandlerState): HandlerState {
+function redactHandlerState(handler: HandlerStatus): HandlerStatus {
   const { lastRun, running } = handler;
   return {
     ...redactScriptArguments(handler),

@@ -47,7 +47,10 @@ export function rejectIfBacklogged({ server }: HttpExchange): void {
  * Authorises a write request to `path` and logs it. Unix socket connections need no token.
  * Otherwise throws `HttpError` if the token is missing or wrong, or if none is configured.
  */
-export function requireToken({ connection, incoming, server }: HttpExchange, path: string): void {
+export function authorizeWriteRequest(
+  { connection, incoming, server }: HttpExchange,
+  path: string,
+): void {
   if (!connection.isTrusted) checkToken(incoming.headers, server.host.token);
   const client = connection.isTrusted ? "unix socket" : getClientIp(incoming.socket);
   server.host.log.info({ client, path }, "http write request");

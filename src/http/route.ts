@@ -5,7 +5,7 @@ import type { EventReplayBuffer } from "./event-replay-buffer.js";
 import type { EventStreams } from "./event-streams.js";
 import type { HttpHost, HttpLimits } from "./host.js";
 import {
-  createResponseSpec,
+  createOpenApiResponse,
   type JsonSchema,
   type QueryParameterSpecs,
   schemaRef,
@@ -95,7 +95,7 @@ export function definePostRoute(
 export const healthCheckPaths = ["/healthz", "/readyz"];
 
 export const notFoundResponse = {
-  404: createResponseSpec("The resource was not found.", schemaRef("Error")),
+  404: createOpenApiResponse("The resource was not found.", schemaRef("Error")),
 };
 
 /** Responses up to this size do not count towards the unsent-bytes limit. */

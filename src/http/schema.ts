@@ -2,7 +2,7 @@
 export type JsonSchema = Readonly<Record<string, unknown>>;
 
 /** A query parameter or body field, with its OpenAPI schema and its parser. */
-export interface InputSpec<Raw, Value> {
+export interface RequestInputSpec<Raw, Value> {
   readonly schema: JsonSchema;
   readonly isRequired?: boolean;
   /** Parses and validates a raw value. Throws `HttpError` if it is invalid. */
@@ -11,12 +11,12 @@ export interface InputSpec<Raw, Value> {
 
 /** Query parameter specs by name. Each parser receives all values given for its key. */
 export type QueryParameterSpecs<Values> = {
-  readonly [Key in keyof Values]: InputSpec<readonly string[], Values[Key]>;
+  readonly [Key in keyof Values]: RequestInputSpec<readonly string[], Values[Key]>;
 };
 
 /** Body field specs by name. A JSON null is passed to the parser as undefined. */
 export type BodyFieldSpecs<Values> = {
-  readonly [Key in keyof Values]: InputSpec<unknown, Values[Key]>;
+  readonly [Key in keyof Values]: RequestInputSpec<unknown, Values[Key]>;
 };
 
 export const stringSchema: JsonSchema = { type: "string" };
@@ -59,7 +59,7 @@ export function objectSchema(fields: Readonly<Record<string, JsonSchema>>): Json
   };
 }
 
-export function createResponseSpec(
+export function createOpenApiResponse(
   description: string,
   schema: JsonSchema,
   type = "application/json",

@@ -2,8 +2,12 @@ import type { RpcQueryParams } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";
 import { toPayloadJson } from "./event-replay-buffer.js";
 import { HttpError } from "./http-error.js";
-import { bodyFieldParsers, readBodyFields, readJsonText, withFieldDefault } from "./inputs.js";
-import { redactScriptArguments, requestAgentTopic, requireLbStatus } from "./read-routes.js";
+import { bodyFieldParsers, readBodyFields, readJsonBodyText, withFieldDefault } from "./inputs.js";
+import {
+  redactScriptArguments,
+  requestIntrospectionTopic,
+  requireLbStatus,
+} from "./read-routes.js";
 import {
   definePostRoute,
   type HttpRoute,
@@ -13,7 +17,7 @@ import {
 } from "./route.js";
 import {
   booleanSchema,
-  createResponseSpec,
+  createOpenApiResponse,
   objectSchema,
   schemaRef,
   stringSchema,
@@ -102,7 +106,7 @@ export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/event", "sendEvent", {
     summary: "Broadcast a user event",
     requestSchema: schemaRef("UserEventRequest"),
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The event was queued for broadcast.",
       objectSchema({ sent: { ...booleanSchema, const: true } }),
     ),
@@ -115,7 +119,7 @@ export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/query", "query", {
     summary: "Send a query and collect responses until the timeout",
     requestSchema: schemaRef("QueryRequest"),
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The acks and responses received.",
       schemaRef("QueryAnswers"),
     ),
@@ -134,13 +138,13 @@ export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/lb", "orderLb", {
     summary: "Send a command to the agent's load balancers",
     requestSchema: schemaRef("LbOrder"),
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "A one-line summary of the result.",
       objectSchema({ done: stringSchema }),
     ),
     otherResponses: notFoundResponse,
     async handler(c) {
-      const command = await readJsonText(c);
+      const command = await readJsonBodyText(c);
       requireLbStatus(c);
       return sendJson(c, { done: c.env.server.host.runLbCommand(command) });
     },
@@ -148,7 +152,7 @@ export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/handlers/rerun", "rerunHandler", {
     summary: "Repeat an event handler run with the current member data",
     requestSchema: schemaRef("RerunRequest"),
-    successResponse: createResponseSpec(
+    successResponse: createOpenApiResponse(
       "The event that was delivered to the handler.",
       schemaRef("Rerun"),
     ),
@@ -157,7 +161,10 @@ export const writeRoutes: readonly HttpRoute[] = [
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
       const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
       extendIdleTimeout(c, wait);
-      const { run, ...rerun } = await requestAgentTopic(c, "handlers-rerun", { ...selector, wait });
+      const { run, ...rerun } = await requestIntrospectionTopic(c, "handlers-rerun", {
+        ...selector,
+        wait,
+      });
       return sendJson(c, {
         ...redactScriptArguments(rerun),
         run: run && redactScriptArguments(run),

@@ -1,6 +1,6 @@
 import type { StructuredLogger } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { BalancerReconciled } from "../observe/agent-event.js";
+import type { BalancerReconciledEvent } from "../observe/agent-event.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { runHealthCheck } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
@@ -18,7 +18,7 @@ export interface LbHost {
   /**
    * Called after each reconciliation that changed something, failed with a new error, or recovered.
    */
-  readonly onReconciled?: (event: BalancerReconciled) => void;
+  readonly onReconciled?: (event: BalancerReconciledEvent) => void;
   /**
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */

@@ -51,7 +51,7 @@ type StatusLine = Omit<LbStatusResponse, "form">;
 type QueryTarget = Pick<LoadBalancer, "drainStatus" | "execute" | "status">;
 
 /** Prefix of the response to a command that failed. */
-export const commandErrorPrefix = "error: ";
+export const lbCommandErrorPrefix = "error: ";
 
 /**
  * Returns the response to the query `name`, or undefined if the query is not addressed to a local
@@ -136,7 +136,7 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
     if (name !== undefined && !isLocal) return undefined;
     return truncate(balancer.execute(command), maxResponseBytes);
   } catch (error) {
-    return truncate(`${commandErrorPrefix}${asOperatorError(error).message}`, maxResponseBytes);
+    return truncate(`${lbCommandErrorPrefix}${asOperatorError(error).message}`, maxResponseBytes);
   }
 }
 
@@ -147,7 +147,7 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
 export type WireLbCommand = LbCommand & { readonly until?: never; readonly for?: string };
 
 /** Returns true if `value` is a valid override: an admin state, or "none" to clear the override. */
-export function isOverrideValue(value: unknown): value is AdminState | "none" {
+export function isAdminOverrideValue(value: unknown): value is AdminState | "none" {
   return value === "none" || adminStates.some((state) => state === value);
 }
 
@@ -173,7 +173,7 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
       return { kind, node: readStringField(value, "node") };
     case "override": {
       const { admission: adminState } = value;
-      if (!isOverrideValue(adminState)) {
+      if (!isAdminOverrideValue(adminState)) {
         throw new OperatorError("admission must be ready, drain, out or none");
       }
       const command = { kind, node: requireNodeField(value), admission: adminState } as const;

@@ -1,7 +1,7 @@
 import { basename } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { pluralize } from "../base/format-text.js";
-import { OutputTail } from "../base/output-tail.js";
+import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { defaultSearchPath } from "../system/paths.js";
@@ -96,8 +96,8 @@ function buildSearchPath(): string {
  * summary in the tail.
  */
 class CappedOutput {
-  readonly #head = new OutputTail(outputLimitBytes);
-  readonly #tail = new OutputTail(outputLimitBytes);
+  readonly #head = new OutputTailBuffer(outputLimitBytes);
+  readonly #tail = new OutputTailBuffer(outputLimitBytes);
 
   write(chunk: Bytes): void {
     const remaining = outputLimitBytes - this.#head.total;

@@ -10,7 +10,11 @@ export {
   type OperatorErrorCode,
   type OperatorErrorOptions,
 } from "../base/errors.js";
-export type { Resolution, ResolvedMember, ResolvedPlace } from "../observe/resolution.js";
+export type {
+  DnsResolution as Resolution,
+  ResolvedMember,
+  ResolvedTarget as ResolvedPlace,
+} from "../observe/resolution.js";
 export { Agent } from "./agent.js";
 export type { AgentOptions } from "./agent-options.js";
 export type { Payload } from "./arguments.js";

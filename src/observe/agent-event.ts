@@ -9,10 +9,10 @@ import type { SwimObservation } from "../swim/observation.js";
  */
 export type AgentEvent =
   | Exclude<SwimObservation, { readonly kind: "acked" }>
-  | MemberEventDispatched
-  | HandlerFinished
-  | BalancerReconciled
-  | ProcessStalled
+  | MemberEventDispatchedEvent
+  | HandlerFinishedEvent
+  | BalancerReconciledEvent
+  | ProcessStalledEvent
   | AgentStarted
   | AgentLeaving;
 
@@ -20,7 +20,7 @@ export type AgentEvent =
  * A member event was dispatched to handlers and event streams. `nodes` holds at most {@link
  * maxListedNodes} names; `count` is the total.
  */
-export interface MemberEventDispatched {
+export interface MemberEventDispatchedEvent {
   readonly kind: "told";
   readonly event: MemberEventKind;
   readonly nodes: readonly string[];
@@ -28,7 +28,7 @@ export interface MemberEventDispatched {
 }
 
 /** A handler run finished. */
-export interface HandlerFinished {
+export interface HandlerFinishedEvent {
   readonly kind: "handler";
   /** ID of the run in the handler journal. */
   readonly run: number;
@@ -47,7 +47,7 @@ export interface HandlerFinished {
 }
 
 /** A balancer reconciliation changed something or failed. */
-export interface BalancerReconciled {
+export interface BalancerReconciledEvent {
   readonly kind: "applied";
   readonly balancer: string;
   readonly way: "none" | "runtime" | "reload";
@@ -70,7 +70,7 @@ export interface BalancerReconciled {
  * stopped), `busy` if the event loop was blocked, and `clock` if the wall clock jumped, for example
  * after a suspend.
  */
-export interface ProcessStalled {
+export interface ProcessStalledEvent {
   readonly kind: "stalled";
   /** Name of the local node. */
   readonly node: string;

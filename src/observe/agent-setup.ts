@@ -52,7 +52,7 @@ export const reportedEnvVars: readonly string[] = [
 ];
 
 /** A readiness check of the supervised application. */
-export interface ApplicationCheck {
+export interface ApplicationReadinessCheck {
   readonly kind: "tcp" | "http" | "exec";
   /**
    * The address, URL or command to check, such as `127.0.0.1:8081`, `http://127.0.0.1:8081/health`
@@ -62,7 +62,7 @@ export interface ApplicationCheck {
 }
 
 /** The status of the supervised application. */
-export interface ApplicationState {
+export interface ApplicationStatus {
   /** The program and its arguments. */
   readonly command: readonly string[];
   /** Working directory. */
@@ -85,7 +85,7 @@ export interface ApplicationState {
   readonly lastEnd: string | null;
   /** Milliseconds until the next restart, or null unless the phase is `waiting`. */
   readonly nextStart: number | null;
-  readonly checks: readonly ApplicationCheck[];
+  readonly checks: readonly ApplicationReadinessCheck[];
   /** Whether all checks pass. Without checks, whether the process is running. */
   readonly isReady: boolean;
   /** One-line error from the latest checks, or null if they passed or have not run yet. */

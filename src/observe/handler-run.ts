@@ -60,7 +60,7 @@ export interface HandlerRun {
 }
 
 /** The status of one configured handler script. A script with several filters appears once. */
-export interface HandlerState {
+export interface HandlerStatus {
   readonly script: string;
   readonly filters: readonly string[];
   /** `state` handlers receive the member list; `event` handlers receive individual events. */

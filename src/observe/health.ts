@@ -1,4 +1,4 @@
-import { escapeControls } from "../base/escape-controls.js";
+import { escapeControlCharacters } from "../base/escape-controls.js";
 import { pluralize } from "../base/format-text.js";
 import type { LocalAgentInfo } from "./member-info.js";
 
@@ -21,7 +21,7 @@ export function evaluateAgentHealth(
 ): { code: 0 | 1; text: string } {
   const problem = findHealthProblem(input, requireReady);
   const description = problem === undefined ? `healthy: ${describeHealth(input)}` : problem;
-  const text = `${escapeControls(input.name)} is ${escapeControls(description)}`;
+  const text = `${escapeControlCharacters(input.name)} is ${escapeControlCharacters(description)}`;
   return { code: problem === undefined ? 0 : 1, text };
 }
 

@@ -1,14 +1,14 @@
-import type { AgentSetup, ApplicationState } from "./agent-setup.js";
+import type { AgentSetup, ApplicationStatus } from "./agent-setup.js";
 import type { EventHistoryEntry } from "./event-history.js";
 import type {
   HandlerRerunResult,
   HandlerRun,
   HandlerRunResult,
-  HandlerState,
+  HandlerStatus,
 } from "./handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "./member-info.js";
 import type { Reachability } from "./reachability.js";
-import type { Resolution } from "./resolution.js";
+import type { DnsResolution } from "./resolution.js";
 import type { ViewDigestResponse } from "./view/view-query.js";
 
 /**
@@ -20,7 +20,7 @@ export interface IntrospectionTopics {
   readonly application: {
     readonly ask: Record<never, never>;
     /** The response. `application` is null if the agent does not supervise one. */
-    readonly answer: { readonly application: ApplicationState | null };
+    readonly answer: { readonly application: ApplicationStatus | null };
   };
   /** Returns the event history, oldest first. */
   readonly chronicle: {
@@ -36,7 +36,7 @@ export interface IntrospectionTopics {
   readonly handlers: {
     readonly ask: Record<never, never>;
     readonly answer: {
-      readonly handlers: readonly HandlerState[];
+      readonly handlers: readonly HandlerStatus[];
       /** Path of the journal file, or null if runs are kept only in memory. */
       readonly journal: string | null;
     };
@@ -87,7 +87,7 @@ export interface IntrospectionTopics {
    * Explains the DNS response for a name. A name outside the cluster domain is treated as relative
    * to it.
    */
-  readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
+  readonly resolve: { readonly ask: { readonly name: string }; readonly answer: DnsResolution };
   readonly self: { readonly ask: Record<never, never>; readonly answer: LocalAgentInfo };
   /** Returns the configuration that `gossipd doctor` checks. */
   readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentSetup };

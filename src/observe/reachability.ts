@@ -29,7 +29,7 @@ export interface Reachability {
 }
 
 /** The listening state of a TCP port, as reported by the host itself. */
-export interface PortState {
+export interface HostPortStatus {
   readonly port: number;
   /**
    * `loopback` means that only local clients can connect; `unknown` means that the host cannot
@@ -67,7 +67,7 @@ export interface ReachabilityResponse {
    * not know it.
    */
   readonly reach: Reachability | null;
-  readonly port: PortState | null;
+  readonly port: HostPortStatus | null;
   /**
    * The problems of the responder's application. Null if it supervises none, and undefined if they
    * were not requested or the responder is an older version.

@@ -1,5 +1,5 @@
 /** The result of resolving a DNS name, with the reason why each member is included or excluded. */
-export interface Resolution {
+export interface DnsResolution {
   /** The fully qualified name, without the trailing dot. */
   readonly name: string;
   /**
@@ -11,7 +11,7 @@ export interface Resolution {
    * The targets that are served, with suspected members last. DNS responses list them in random
    * order.
    */
-  readonly places: readonly ResolvedPlace[];
+  readonly places: readonly ResolvedTarget[];
   /** Number of randomly chosen targets in each response, or null if all are returned. */
   readonly some: number | null;
   /** All members that were considered for the response. */
@@ -21,7 +21,7 @@ export interface Resolution {
 }
 
 /** A target that a DNS name resolves to. */
-export interface ResolvedPlace {
+export interface ResolvedTarget {
   /** IP address in the A or AAAA record. */
   readonly ip: string;
   /** Port of the SRV record, or null if the target has none. */
@@ -37,7 +37,7 @@ export interface ResolvedMember {
   /** Name of the member. */
   readonly name: string;
   /** The member's target, or null if it is excluded from responses. */
-  readonly place: ResolvedPlace | null;
+  readonly place: ResolvedTarget | null;
   /** The reason why the member is excluded, or an optional note if it is included. */
   readonly reason: string;
 }

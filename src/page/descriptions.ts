@@ -2,7 +2,7 @@ import type { AgentEvent, AgentEventOfKind } from "../observe/agent-event.js";
 import { formatElapsed, pluralize } from "./format.js";
 
 /** The categories by which the timeline can be filtered. */
-export const timelineTopics = [
+export const timelineCategories = [
   "Members",
   "Suspicions",
   "Probes",
@@ -11,7 +11,7 @@ export const timelineTopics = [
   "Agent",
 ] as const;
 
-export type TimelineTopic = (typeof timelineTopics)[number];
+export type TimelineCategory = (typeof timelineCategories)[number];
 
 /**
  * Colour tone of a timeline entry: `bad` for failures, `warn` for possible problems, `good` for
@@ -24,7 +24,7 @@ export type TimelineTone = "bad" | "warn" | "good" | "info" | "quiet";
 export type SentencePart = string | { readonly member: string };
 
 export interface EventDescription {
-  readonly topic: TimelineTopic;
+  readonly topic: TimelineCategory;
   readonly tone: TimelineTone;
   readonly summary: readonly SentencePart[];
   /** The cause or evidence. Empty if there is none to show. */
@@ -108,7 +108,7 @@ const describers: {
     return describe("Members", "bad", ["Duplicate node name ", toMemberLink(node)], cause);
   },
   told({ count, event, nodes }) {
-    const summary = [...formatMemberList(nodes, count), ` ${memberEventLabels[event]}`];
+    const summary = [...formatMemberLinks(nodes, count), ` ${memberEventLabels[event]}`];
     if (event === "member-update") return describe("Members", "info", summary, "Tags changed");
     if (event === "member-reap") {
       return describe(
@@ -122,18 +122,18 @@ const describers: {
       "Handlers",
       "quiet",
       [`Dispatched ${event} to handlers`],
-      ...formatMemberList(nodes, count),
+      ...formatMemberLinks(nodes, count),
     );
   },
   handler({ count, event, failure, nodes, script, took: duration }) {
-    const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
+    const subjects = count > 0 ? [" (", ...formatMemberLinks(nodes, count), ")"] : [];
     const cause = [`Event ${event}`, ...subjects, `, took ${formatElapsed(duration)}`];
     if (failure === undefined)
       return describe("Handlers", "info", [`Handler ${script} succeeded`], ...cause);
     return describe("Handlers", "bad", [`Handler ${script} failed`], ...cause, `: ${failure}`);
   },
   applied({ balancer, cause, count, failure, nodes, took: duration, way: method }) {
-    const subjects = count > 0 ? [" (", ...formatMemberList(nodes, count), ")"] : [];
+    const subjects = count > 0 ? [" (", ...formatMemberLinks(nodes, count), ")"] : [];
     const trigger = [`Trigger: ${cause}`, ...subjects];
     if (failure !== undefined) {
       return describe(
@@ -186,7 +186,7 @@ function describeProbe(event: AgentEventOfKind<"probe">): EventDescription {
     tcp,
     unheard: whileIsolated,
   } = event;
-  const relayParts = formatMemberList(relays);
+  const relayParts = formatMemberLinks(relays);
   const describePartialAck = (route: string, ...cause: SentencePart[]) =>
     describe("Probes", "warn", [toMemberLink(node), ` is only reachable ${route}`], ...cause);
   if (outcome === "late") {
@@ -264,7 +264,7 @@ const applyMethodLabels = {
 };
 
 function describe(
-  topic: TimelineTopic,
+  topic: TimelineCategory,
   tone: TimelineTone,
   summary: readonly SentencePart[],
   ...cause: SentencePart[]
@@ -277,7 +277,7 @@ function toMemberLink(member: string): SentencePart {
 }
 
 /** Formats names as `a, b and 3 more`, with each listed name clickable. */
-export function formatMemberList(names: readonly string[], count = names.length): SentencePart[] {
+export function formatMemberLinks(names: readonly string[], count = names.length): SentencePart[] {
   if (names.length === 0) return [pluralize(count, "member")];
   const shown = names.slice(0, count > 3 ? 2 : 3);
   const rest = count - shown.length;
@@ -295,4 +295,4 @@ export function toPlainText(parts: readonly SentencePart[]): string {
 
 /** Like {@link formatMemberLinks}, but returns plain text. */
 export const formatMemberNames = (names: readonly string[]): string =>
-  toPlainText(formatMemberList(names));
+  toPlainText(formatMemberLinks(names));

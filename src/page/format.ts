@@ -52,7 +52,7 @@ export function formatClockTime(at: number): string {
 }
 
 /** Formats a local date, such as `22 Dec 2026`. */
-export function formatDay(at: number): string {
+export function formatLocalDate(at: number): string {
   return new Date(at).toLocaleDateString("en-GB", {
     day: "numeric",
     month: "short",

@@ -3,7 +3,7 @@ import type { ServerStatus } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import {
-  formatMemberList,
+  formatMemberLinks,
   formatMemberNames,
   getFailureCause,
   type SentencePart,
@@ -110,7 +110,7 @@ export function buildHeadlines(
     const cause = isSingle && last.cause !== "" ? `: ${last.cause}` : "";
     const verbPhrase =
       isSingle || formatWhen(last.at) === "" ? " failed" : " failed, most recently";
-    add("bad", ...formatMemberList(names), `${verbPhrase}${formatWhen(last.at)}${cause}`);
+    add("bad", ...formatMemberLinks(names), `${verbPhrase}${formatWhen(last.at)}${cause}`);
   }
   const { address, trouble: virtualIpError } = lb?.virtualIp ?? {};
   if (virtualIpError) add("bad", `Virtual IP ${address}: ${truncateMiddle(virtualIpError, 160)}`);
@@ -126,7 +126,7 @@ export function buildHeadlines(
       add(
         "warn",
         `Balancer ${name} has ${servers} out of sync`,
-        ...(nodes.length > 0 ? [": ", ...formatMemberList(nodes)] : []),
+        ...(nodes.length > 0 ? [": ", ...formatMemberLinks(nodes)] : []),
       );
     }
   }
@@ -135,7 +135,7 @@ export function buildHeadlines(
   if (suspect !== undefined) {
     const by = suspects.length === 1 ? ` by ${formatMemberNames(suspect.suspectedBy)}` : "";
     const verb = suspects.length === 1 ? " is suspected" : " are suspected";
-    add("warn", ...formatMemberList(suspects.map(({ name }) => name)), `${verb}${by}`);
+    add("warn", ...formatMemberLinks(suspects.map(({ name }) => name)), `${verb}${by}`);
   }
   for (const { at, failure, script } of findFailedHandlers(history, now)) {
     add("warn", `Handler ${script} failed${formatWhen(at)}: ${truncateMiddle(failure, 160)}`);
@@ -151,7 +151,7 @@ export function buildHeadlines(
   for (const [status, label] of plannedStatusLabels) {
     const names = withStatus(status).map(({ name }) => name);
     if (names.length === 0) continue;
-    add("good", ...formatMemberList(names), ` ${names.length === 1 ? "is" : "are"} ${label}`);
+    add("good", ...formatMemberLinks(names), ` ${names.length === 1 ? "is" : "are"} ${label}`);
   }
   return headlines;
 }

@@ -6,7 +6,7 @@ import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
 import { formatCoarseDuration, pluralize, sanitizeText } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
-import { getLiveState, getSyncStatus } from "./server-state.js";
+import { getServerDisplayState, getSyncStatus } from "./server-state.js";
 
 interface PoolProps {
   readonly pool: PoolStatus;
@@ -119,7 +119,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
       </td>
       <td>
         <StateNote
-          state={getLiveState(server)}
+          state={getServerDisplayState(server)}
           notes={[
             served?.name ?? "",
             weightDiffers && served?.state === "ready" ? `weight ${served.weight}` : "",

@@ -35,13 +35,19 @@ export function findDriftedServers(
 }
 
 /** The state that the page displays for a server, derived from its live and desired state. */
-export type LiveState = "ready" | "draining" | "drained" | "maintenance" | "out" | "absent";
+export type ServerDisplayState =
+  | "ready"
+  | "draining"
+  | "drained"
+  | "maintenance"
+  | "out"
+  | "absent";
 
 /**
  * Returns the state to display for a server. The proxy does not record why a server is disabled, so
  * the reason is taken from the desired state.
  */
-export function getLiveState({ desired, served }: ServerStatus): LiveState {
+export function getServerDisplayState({ desired, served }: ServerStatus): ServerDisplayState {
   if (served?.state === "ready") return "ready";
   if (served?.state === "drain") return "draining";
   if (desired?.cause === "maintenance") return "maintenance";
@@ -57,7 +63,7 @@ export function markDrainedMembers(
   const drained = new Map<string, boolean>();
   for (const { pools, process } of lb?.balancers ?? []) {
     for (const server of pools.flatMap(({ servers }) => servers)) {
-      const isDrained = process !== null && getLiveState(server) === "drained";
+      const isDrained = process !== null && getServerDisplayState(server) === "drained";
       drained.set(server.node, isDrained && drained.get(server.node) !== false);
     }
   }

@@ -5,14 +5,14 @@ import {
   describeAgentEvent,
   type EventDescription,
   type SentencePart,
+  type TimelineCategory,
   type TimelineTone,
-  type TimelineTopic,
-  timelineTopics,
+  timelineCategories,
 } from "./descriptions.js";
 import {
   formatClockTime,
   formatCoarseDuration,
-  formatDay,
+  formatLocalDate,
   formatTimeAgo,
   pluralize,
   sanitizeText,
@@ -37,8 +37,9 @@ export const EventTimeline = memo(function EventTimeline(props: TimelineProps): 
   const { history, members, self, memberName } = props;
   const { select } = usePageActions();
   const clockSkew = useContext(ClockSkewContext);
-  const [topic, setTopic] = useState<TimelineTopic>();
-  const toggleTopic = (clicked: TimelineTopic) => setTopic(topic === clicked ? undefined : clicked);
+  const [topic, setTopic] = useState<TimelineCategory>();
+  const toggleTopic = (clicked: TimelineCategory) =>
+    setTopic(topic === clicked ? undefined : clicked);
   const [showAll, setShowAll] = useState(false);
   const [rowLimit, setRowLimit] = useState(pageSize);
   const now = Math.floor((useNow(5_000) + clockSkew) / 5_000) * 5_000;
@@ -76,7 +77,7 @@ export const EventTimeline = memo(function EventTimeline(props: TimelineProps): 
       {related.length > 0 && <ActivityStrip history={related} now={now} />}
       <fieldset class="topics">
         <legend class="hidden">Filter events by topic</legend>
-        {timelineTopics.map((option) => (
+        {timelineCategories.map((option) => (
           <ToggleButton key={option} isOn={topic === option} onClick={() => toggleTopic(option)}>
             {option}
           </ToggleButton>
@@ -137,8 +138,8 @@ function describeMemberUpdate(
  * Otherwise returns an empty string.
  */
 function getDaySeparator(newer: EventHistoryEntry | undefined, { at }: EventHistoryEntry): string {
-  const day = formatDay(at);
-  return newer !== undefined && formatDay(newer.at) !== day ? day : "";
+  const day = formatLocalDate(at);
+  return newer !== undefined && formatLocalDate(newer.at) !== day ? day : "";
 }
 
 interface TimelineItemProps {
@@ -159,7 +160,7 @@ const TimelineItem = memo(function TimelineItem(props: TimelineItemProps): JSX.E
       <li class={tone} data-kind={entry.deed.kind}>
         <time
           dateTime={new Date(entry.at).toISOString()}
-          title={`${formatDay(entry.at)}, ${formatTimeAgo(Date.now() + clockSkew - entry.at)}`}
+          title={`${formatLocalDate(entry.at)}, ${formatTimeAgo(Date.now() + clockSkew - entry.at)}`}
         >
           {formatClockTime(entry.at)}
         </time>

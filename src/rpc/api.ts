@@ -24,7 +24,7 @@ export type RpcEvent =
  * RpcApi.respond}, which the server maps to a per-connection ID. `expiresIn` is the time that
  * remains for responding to the query.
  */
-export type StreamRecord =
+export type AgentStreamEvent =
   | Exclude<RpcEvent, { kind: "query" }>
   | (Extract<RpcEvent, { kind: "query" }> & { readonly expiresIn: Millis });
 
@@ -58,7 +58,7 @@ export type RpcQueryReply =
   | { readonly kind: "response"; readonly from: string; readonly payload: Bytes };
 
 /** A record in a query's result stream. `done` is always the last one. */
-export type QueryRecord = RpcQueryReply | { readonly kind: "done" };
+export type RpcQueryRecord = RpcQueryReply | { readonly kind: "done" };
 
 /** Returns the report for a key operation that was rejected before it was sent to any member. */
 export function createRejectedKeyReport(error: string): KeyReport {
@@ -104,7 +104,7 @@ export interface RpcApi {
    * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
    * `OperatorError("Invalid event filter")` if it is malformed.
    */
-  subscribe(filter: string, listener: (record: StreamRecord) => void): Unsubscribe;
+  subscribe(filter: string, listener: (record: AgentStreamEvent) => void): Unsubscribe;
   /**
    * Replays the buffered log lines at or above `level`, then streams new ones. Throws
    * `OperatorError("Unknown log level: X")` for an invalid level.
@@ -114,7 +114,7 @@ export interface RpcApi {
    * Sends a query to the cluster. The `done` record is emitted at the deadline, or immediately when
    * the returned function is called. Throws `OperatorError` if the name or size is not allowed.
    */
-  query(params: RpcQueryParams, listener: (record: QueryRecord) => void): Unsubscribe;
+  query(params: RpcQueryParams, listener: (record: RpcQueryRecord) => void): Unsubscribe;
   /**
    * Runs a keyring operation. `key` is base64, or empty for `list`. Errors are returned in the
    * report.

@@ -39,7 +39,7 @@ export function structCodec<T>(
       return map;
     },
     decode(value) {
-      const map = decodeMap(value);
+      const map = decodeMsgpackMap(value);
       const decoded = {} as T;
       for (const { codec, key, name } of fields) decoded[key] = codec.decode(map.get(name), name);
       return decoded;
@@ -55,7 +55,7 @@ export function withWireName<T>(wireName: string, codec: RpcCodec<T>): RpcCodec<
 export function singleFieldCodec<T>(name: string, codec: RpcCodec<T>): RpcCodec<T> {
   return {
     encode: (value) => ({ [name]: codec.encode(value) }),
-    decode: (value) => codec.decode(decodeMap(value).get(name), name),
+    decode: (value) => codec.decode(decodeMsgpackMap(value).get(name), name),
   };
 }
 
@@ -67,7 +67,7 @@ export function mapCodec<T>(item: RpcCodec<T>): RpcCodec<ReadonlyMap<string, T>>
       ),
     decode(value, field) {
       const map = new Map<string, T>();
-      for (const [key, element] of decodeMap(value, field))
+      for (const [key, element] of decodeMsgpackMap(value, field))
         map.set(asString(key, field), item.decode(element, field));
       return map;
     },
@@ -166,7 +166,7 @@ function asString(value: unknown, field?: string): string {
     : throwTypeMismatch("a string", field);
 }
 
-export function decodeMap(value: unknown, field?: string): ReadonlyMap<unknown, unknown> {
+export function decodeMsgpackMap(value: unknown, field?: string): ReadonlyMap<unknown, unknown> {
   const map = value ?? new Map();
   return map instanceof Map ? map : throwTypeMismatch("a map", field);
 }

@@ -10,7 +10,7 @@ import { toRpcError } from "./errors.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";
 import {
   emptyBodyCodec,
-  packMessage,
+  packRpcMessage,
   type RpcCommand,
   type RpcRequestBody,
   type RpcResponseBody,
@@ -151,7 +151,7 @@ export class RpcConnection {
     const seq = this.#lastSeq;
     const { hasErrorBody, request, response } = rpcCommandCodecs[command];
     this.#socket.write(
-      packMessage(requestHeaderCodec.encode({ command, seq }), request.encode(body)),
+      packRpcMessage(requestHeaderCodec.encode({ command, seq }), request.encode(body)),
     );
     const { promise, reject, resolve } = createDeferred<RpcResponse<C>>();
     const settle = (error: string, value?: unknown): void => {

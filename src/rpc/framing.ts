@@ -1,11 +1,11 @@
 import { isUtf8 } from "node:buffer";
 import { Packr } from "msgpackr/pack";
 import {
-  countNestedValues,
-  getLengthFieldBytes,
-  getValueBodyBytes,
-  isExtensionTag,
-  isStringTag,
+  countMsgpackNestedValues,
+  getMsgpackBodyBytes,
+  getMsgpackLengthFieldBytes,
+  isMsgpackExtensionTag,
+  isMsgpackStringTag,
   neverUsedMsgpackTag,
 } from "../base/msgpack-tags.js";
 
@@ -50,7 +50,7 @@ export class PackedMsgpack {
   }
 }
 
-export function packValues(...values: readonly unknown[]): Buffer {
+export function packMsgpackValues(...values: readonly unknown[]): Buffer {
   return PackedMsgpack.of(values).bytes;
 }
 
@@ -183,19 +183,19 @@ export class MsgpackStreamReader {
   #scanToken(): boolean {
     const type = this.#buffer[this.#scanned] as number;
     // The protocol does not use msgpack extension types.
-    if (type === neverUsedMsgpackTag || isExtensionTag(type)) {
+    if (type === neverUsedMsgpackTag || isMsgpackExtensionTag(type)) {
       throw new FramingError(`unsupported MessagePack type 0x${type.toString(16)}`);
     }
-    const width = getLengthFieldBytes(type);
+    const width = getMsgpackLengthFieldBytes(type);
     const body = this.#scanned + 1 + width;
     if (body > this.#end) return false;
     const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#scanned + 1, width);
-    const values = countNestedValues(type, length);
-    const end = body + getValueBodyBytes(type, length);
+    const values = countMsgpackNestedValues(type, length);
+    const end = body + getMsgpackBodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
       throw new FramingError(`value exceeds the limit of ${this.#maxValueBytes} bytes`);
     }
-    if (isStringTag(type)) {
+    if (isMsgpackStringTag(type)) {
       if (end > this.#end) return false;
       if (!isUtf8(this.#buffer.subarray(body, end))) this.#recordNonUtf8String(body, end);
     }

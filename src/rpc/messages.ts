@@ -2,12 +2,12 @@ import { weakMemoize } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQueryParams, RpcStats } from "./api.js";
+import type { RpcCoordinate, RpcEvent, RpcQueryParams, RpcQueryRecord, RpcStats } from "./api.js";
 import {
   booleanCodec,
   bytesCodec,
   countMapCodec,
-  decodeMap,
+  decodeMsgpackMap,
   integerCodec,
   listCodec,
   mapCodec,
@@ -28,7 +28,7 @@ import {
   packArrayHeader,
   packFloat64,
   packMapHeader,
-  packValues,
+  packMsgpackValues,
 } from "./framing.js";
 
 /** The only existing version of the RPC protocol. */
@@ -44,7 +44,7 @@ export const maxQueryTimeout: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nano
 export const maxRelayFactor = 255;
 
 /** Throws an `OperatorError` with Serf's message if the relay factor is out of range. */
-export function checkRelayFactor(factor: number): void {
+export function validateRelayFactor(factor: number): void {
   if (factor >= 0 && factor <= maxRelayFactor) return;
   throw new OperatorError(`Relay factor must be between 0 and ${maxRelayFactor}`);
 }
@@ -71,12 +71,12 @@ export const responseHeaderCodec = structCodec({ error: stringCodec, seq: sequen
 /**
  * Encodes a response or stream record, with a header that carries the request's sequence number.
  */
-export function packResponse(seq: RpcSequenceNumber, error: string, body?: unknown): Uint8Array {
-  return packMessage(responseHeaderCodec.encode({ error, seq }), body);
+export function packRpcResponse(seq: RpcSequenceNumber, error: string, body?: unknown): Uint8Array {
+  return packRpcMessage(responseHeaderCodec.encode({ error, seq }), body);
 }
 
-export function packMessage(header: unknown, body: unknown): Uint8Array {
-  return body === undefined ? packValues(header) : packValues(header, body);
+export function packRpcMessage(header: unknown, body: unknown): Uint8Array {
+  return body === undefined ? packMsgpackValues(header) : packMsgpackValues(header, body);
 }
 
 /** Codec for a message that has a header but no body. */
@@ -174,7 +174,7 @@ const coordinate: RpcCodec<RpcCoordinate | undefined> = {
   },
   decode(value) {
     if (!singleFieldCodec("Ok", booleanCodec).decode(value)) return undefined;
-    const point = decodeMap(value).get("Coord");
+    const point = decodeMsgpackMap(value).get("Coord");
     if (!(point instanceof Map)) throwTypeMismatch("a map", "Coord");
     const vec: unknown = point.get("Vec");
     if (!Array.isArray(vec)) throwTypeMismatch("a list", "Vec");
@@ -336,7 +336,7 @@ const replyRecord = structCodec({
 });
 const noPayload = new Uint8Array(0);
 
-export const queryRecordCodec: RpcCodec<QueryRecord> = {
+export const queryRecordCodec: RpcCodec<RpcQueryRecord> = {
   encode: (record) => replyRecord.encode({ from: "", payload: noPayload, ...record }),
   decode(value) {
     const { from, kind, payload } = replyRecord.decode(value);

@@ -4,11 +4,11 @@ import { tryParseJsonObject } from "../base/json-object.js";
 import type { KeyReport } from "../base/key-report.js";
 import type { RpcSequenceNumber } from "./codecs.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";
-import type { RpcHost } from "./host.js";
+import type { RpcSessionHost } from "./host.js";
 import {
   emptyBodyCodec,
   isRpcCommand,
-  packResponse,
+  packRpcResponse,
   type RpcCommand,
   type RpcRequestBody,
   type RpcResponseBody,
@@ -40,7 +40,7 @@ type CommandHandlers = {
  */
 export class RpcSession {
   readonly #socket: Socket;
-  readonly #host: RpcHost;
+  readonly #host: RpcSessionHost;
   readonly #client: string;
   readonly #reader: MsgpackStreamReader;
   readonly #writer: ResponseWriter;
@@ -56,7 +56,7 @@ export class RpcSession {
    */
   #deadline: NodeJS.Timeout | undefined;
 
-  constructor(socket: Socket, client: string, host: RpcHost) {
+  constructor(socket: Socket, client: string, host: RpcSessionHost) {
     this.#socket = socket;
     this.#client = client;
     this.#host = host;
@@ -133,12 +133,12 @@ export class RpcSession {
     }
     const { command, seq } = requestHeaderCodec.decode(value);
     if (!this.#handshakeDone && command !== "handshake") {
-      this.#writer.send(packResponse(seq, rpcErrorMessages.handshakeRequired));
+      this.#writer.send(packRpcResponse(seq, rpcErrorMessages.handshakeRequired));
       return false;
     }
     if (!isRpcCommand(command)) {
       if (!this.#authenticated && command !== "") return await this.#rejectUnauthenticated(seq);
-      this.#writer.send(packResponse(seq, rpcErrorMessages.command));
+      this.#writer.send(packRpcResponse(seq, rpcErrorMessages.command));
       return false;
     }
     if (rpcCommandCodecs[command].request === emptyBodyCodec)
@@ -156,7 +156,7 @@ export class RpcSession {
     }
     this.#host.counters.requests += 1;
     const { error = "", body, after } = await this.#runHandler(command, seq, value);
-    this.#writer.send(packResponse(seq, error, body));
+    this.#writer.send(packRpcResponse(seq, error, body));
     after?.();
     if (this.isAdmitted) this.#clearDeadline();
     await this.#writer.ready();
@@ -172,7 +172,7 @@ export class RpcSession {
   }
 
   async #rejectUnauthenticated(seq: RpcSequenceNumber): Promise<boolean> {
-    this.#writer.send(packResponse(seq, rpcErrorMessages.authRequired));
+    this.#writer.send(packRpcResponse(seq, rpcErrorMessages.authRequired));
     await this.#writer.ready();
     return true;
   }
@@ -203,7 +203,7 @@ export class RpcSession {
     }
   }
 
-  #createHandlers({ api, verifyToken, limits, onLeft }: RpcHost): CommandHandlers {
+  #createHandlers({ api, verifyToken, limits, onLeft }: RpcSessionHost): CommandHandlers {
     const subscriptions = this.#subscriptions;
     const openAfterResponse = (queue: RecordQueue) => ({ after: () => queue.open() });
     const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });

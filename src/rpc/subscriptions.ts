@@ -1,15 +1,15 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { RpcEvent, RpcQueryParams, StreamRecord, Unsubscribe } from "./api.js";
+import type { AgentStreamEvent, RpcEvent, RpcQueryParams, Unsubscribe } from "./api.js";
 import type { RpcSequenceNumber } from "./codecs.js";
-import type { RpcHost } from "./host.js";
+import type { RpcSessionHost } from "./host.js";
 import {
-  checkRelayFactor,
   eventRecordCodec,
   logRecordCodec,
-  packResponse,
+  packRpcResponse,
   queryRecordCodec,
   rpcErrorMessages,
+  validateRelayFactor,
 } from "./messages.js";
 import { RecordQueue, type ResponseWriter } from "./response-writer.js";
 
@@ -26,7 +26,7 @@ type SubscriptionMap = Map<
 export class RpcSubscriptions {
   readonly #writer: ResponseWriter;
   readonly #client: string;
-  readonly #host: RpcHost;
+  readonly #host: RpcSessionHost;
   /** Holds at most `limits.streams` entries. */
   readonly #streams: SubscriptionMap = new Map();
   /** Holds at most one entry. */
@@ -40,7 +40,7 @@ export class RpcSubscriptions {
   readonly #pendingQueries = new Map<number, { readonly id: number; readonly until: Instant }>();
   #lastId = 0;
 
-  constructor(writer: ResponseWriter, client: string, host: RpcHost) {
+  constructor(writer: ResponseWriter, client: string, host: RpcSessionHost) {
     this.#writer = writer;
     this.#client = client;
     this.#host = host;
@@ -58,7 +58,7 @@ export class RpcSubscriptions {
     const end = api.subscribe(filter, (event) => {
       const now = performance.now();
       queue.push(() =>
-        packResponse(seq, "", eventRecordCodec.encode(this.#assignQueryId(event, now))),
+        packRpcResponse(seq, "", eventRecordCodec.encode(this.#assignQueryId(event, now))),
       );
     });
     this.#streams.set(queue, { seq, end });
@@ -69,7 +69,7 @@ export class RpcSubscriptions {
     if (this.#monitors.size > 0) throw new OperatorError(rpcErrorMessages.monitorExists);
     const queue = this.#createQueue(seq);
     const end = this.#host.api.monitor(level, (line) => {
-      queue.push(() => packResponse(seq, "", logRecordCodec.encode(line)));
+      queue.push(() => packRpcResponse(seq, "", logRecordCodec.encode(line)));
     });
     this.#monitors.set(queue, { seq, end });
     return queue;
@@ -77,7 +77,7 @@ export class RpcSubscriptions {
 
   query(seq: RpcSequenceNumber, params: RpcQueryParams): RecordQueue {
     const { api, limits } = this.#host;
-    checkRelayFactor(params.relayFactor);
+    validateRelayFactor(params.relayFactor);
     if (this.#queries.size >= limits.runningQueries) {
       throw new OperatorError(
         `too many concurrent queries on this connection (limit ${limits.runningQueries})`,
@@ -86,7 +86,7 @@ export class RpcSubscriptions {
     const queue = this.#createQueue(seq);
     let isDone = false;
     const end = api.query(params, (record) => {
-      const encode = (): Uint8Array => packResponse(seq, "", queryRecordCodec.encode(record));
+      const encode = (): Uint8Array => packRpcResponse(seq, "", queryRecordCodec.encode(record));
       if (record.kind !== "done") return queue.push(encode);
       isDone = true;
       this.#queries.delete(queue);
@@ -137,7 +137,7 @@ export class RpcSubscriptions {
   }
 
   /** Replaces the ID of a query event with a per-connection ID, starting at 1. */
-  #assignQueryId(event: StreamRecord, receivedAt: Instant): RpcEvent {
+  #assignQueryId(event: AgentStreamEvent, receivedAt: Instant): RpcEvent {
     if (event.kind !== "query") return event;
     for (const [oldest, { until }] of this.#pendingQueries) {
       const isFull = this.#pendingQueries.size >= this.#host.limits.pendingQueries;

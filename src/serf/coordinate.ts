@@ -1,4 +1,4 @@
-import { computeRawDistance, estimateRttNanos } from "../base/coordinate-distance.js";
+import { computeRawVivaldiDistance, estimateRttNanos } from "../base/coordinate-distance.js";
 import type { RandomSource } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CoordinateMessage } from "../wire/serf-codec.js";
@@ -42,12 +42,12 @@ const maxRtt: Millis = 10_000;
  * Creates the initial coordinate. Each call returns a new object, because the library exposes it to
  * programs that may mutate it.
  */
-export function createCoordinate(): Coordinate {
+export function createInitialCoordinate(): Coordinate {
   const vec = new Array<number>(vivaldi.dimensions).fill(0);
   return { vec, error: vivaldi.errorMax, adjustment: 0, height: vivaldi.heightMin };
 }
 
-const origin = createCoordinate();
+const origin = createInitialCoordinate();
 
 export interface CoordinateCounters {
   /** Observations that were rejected because of an invalid coordinate or RTT. */
@@ -78,7 +78,7 @@ export class CoordinateClient {
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
 
-  constructor(self: string, random: RandomSource, start = createCoordinate()) {
+  constructor(self: string, random: RandomSource, start = createInitialCoordinate()) {
     this.#self = self;
     this.#random = random;
     this.#coordinate = start;
@@ -167,7 +167,7 @@ export class CoordinateClient {
    */
   #updateAdjustment(remote: Coordinate, measured: number): void {
     this.#adjustments[this.#adjustmentIndex] =
-      measured - computeRawDistance(this.#coordinate, remote);
+      measured - computeRawVivaldiDistance(this.#coordinate, remote);
     this.#adjustmentIndex = (this.#adjustmentIndex + 1) % vivaldi.adjustmentWindow;
     let sum = 0;
     for (const sample of this.#adjustments) sum += sample;
@@ -188,7 +188,7 @@ export class CoordinateClient {
 
   #reset(): void {
     this.counters.resets += 1;
-    this.#coordinate = createCoordinate();
+    this.#coordinate = createInitialCoordinate();
     this.#adjustments.fill(0);
     this.#adjustmentIndex = 0;
   }

@@ -29,7 +29,7 @@ export interface MembershipRecord {
 }
 
 /** Converts a SWIM member to the user-facing representation. */
-export function toMember(peer: SwimMember, status: MemberStatus): Member {
+export function toSerfMember(peer: SwimMember, status: MemberStatus): Member {
   const { address, meta, name, versions } = peer;
   const { delegate, protocol } = toVersionRanges(versions);
   return { name, address, tags: decodeTags(meta), status, protocol, delegate };

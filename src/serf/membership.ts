@@ -6,7 +6,7 @@ import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intent-buffer.js";
 import type { MemberEventCoalescer } from "./member-event-coalescer.js";
-import { type MembershipRecord, type PendingLeave, toMember } from "./membership-record.js";
+import { type MembershipRecord, type PendingLeave, toSerfMember } from "./membership-record.js";
 
 type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };
 
@@ -14,7 +14,7 @@ type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoal
  * How to handle a leave intent: rebroadcast it (`rebroadcast`), `ignore` it, or `refute` it because it
  * is about the local node, which is not leaving.
  */
-export type LeaveVerdict = "rebroadcast" | "ignore" | "refute";
+export type LeaveIntentVerdict = "rebroadcast" | "ignore" | "refute";
 
 /**
  * Default maximum number of members in any status. A push/pull lists all of them, so this stays at
@@ -133,13 +133,13 @@ export class Membership {
     const record = this.#getMutable(peer.name);
     if (record === undefined) return;
     const before = record.member;
-    const member = toMember(peer, before.status);
+    const member = toSerfMember(peer, before.status);
     record.member = member;
     this.#ctx.memberEvents.handle(now, { kind: "member-update", member, before });
   }
 
   /** Applies a leave intent. `isActive` is true unless the local node is leaving. */
-  handleLeaveIntent(now: Instant, intent: LeaveIntent, isActive: boolean): LeaveVerdict {
+  handleLeaveIntent(now: Instant, intent: LeaveIntent, isActive: boolean): LeaveIntentVerdict {
     this.#ctx.clocks.member.witness(intent.ltime);
     const existing = this.#records.get(intent.node);
     if (existing === undefined) {
@@ -212,7 +212,7 @@ export class Membership {
     const intent = this.intents.take(now, peer.name);
     const status = intent?.kind === "leave" ? "leaving" : "alive";
     const record: MembershipRecord = {
-      member: toMember(peer, status),
+      member: toSerfMember(peer, status),
       statusLtime: intent?.ltime ?? 0,
       departedAt: undefined,
       pendingLeave: undefined,
@@ -230,7 +230,7 @@ export class Membership {
     }
     record.departedAt = undefined;
     record.pendingLeave = undefined;
-    record.member = toMember(peer, status);
+    record.member = toSerfMember(peer, status);
     this.#setStatus(record, "alive");
     return record;
   }

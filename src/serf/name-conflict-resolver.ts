@@ -106,10 +106,10 @@ export class NameConflictResolver {
   #handleVotes(now: Instant, resolution: Resolution, votes: readonly ConflictVote[]): void {
     const { claimants, conflict } = resolution;
     const { log, isActive, swim } = this.#ctx;
-    const counts = countVotes(votes, claimants);
+    const counts = countConflictVotes(votes, claimants);
     let verdict = decideNameConflict(counts, conflict.isNewcomer);
     if (verdict === "tie" && resolution.isSecondVote)
-      verdict = winsTieBreak(claimants) ? "stay" : "stop";
+      verdict = winsNameConflictTie(claimants) ? "stay" : "stop";
     const count = `[${counts.ours} / ${counts.responses}]`;
     log.debug(
       { ...counts, needed: majority(counts.responses), verdict },
@@ -250,7 +250,7 @@ function decodeVote(log: StructuredLogger, from: string, payload: Bytes): Confli
   return { from, address: member && { ip: member.ip, port: member.port } };
 }
 
-export function countVotes(
+export function countConflictVotes(
   votes: readonly ConflictVote[],
   { ours, theirs }: Claimants,
 ): VoteCounts {
@@ -283,6 +283,6 @@ function majority(responses: number): number {
  * Returns true if the local node keeps its name when repeated votes end in a tie. The rule is
  * arbitrary, but both nodes agree on the winner.
  */
-export function winsTieBreak({ ours, theirs }: Claimants): boolean {
+export function winsNameConflictTie({ ours, theirs }: Claimants): boolean {
   return formatAddress(ours) <= formatAddress(theirs);
 }

@@ -52,14 +52,14 @@ const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
  * Compiles an RE2 expression, and throws if it is invalid. Simple expressions, such as a plain name
  * or role, use the native RegExp, because loading RE2 adds about 2 MB of memory to the agent.
  */
-export function compilePattern(expression: string): CompiledPattern {
+export function compileRe2Pattern(expression: string): CompiledPattern {
   if (!plainExpression.test(expression)) return RE2JS.compile(expression);
   return new RegExp(expression.replaceAll(".", "[^\\n]"), "u");
 }
 
 function tryCompile(expression: string): CompiledPattern | undefined {
   try {
-    return compilePattern(expression);
+    return compileRe2Pattern(expression);
   } catch {
     // Treat any RE2 error as an invalid expression.
     return undefined;

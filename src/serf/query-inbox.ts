@@ -8,8 +8,8 @@ import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
 import { estimateRegexCost, PatternCache } from "./pattern-cache.js";
 import {
-  type QueryOrigin,
   type QueryReplyDeps,
+  type QueryReplyTarget,
   sendQueryAck,
   sendQueryResponse,
 } from "./query-replies.js";
@@ -28,7 +28,7 @@ const maxQueryCost = 4_096;
 
 /** A query that has been delivered and may still be responded to. */
 interface PendingQuery {
-  readonly origin: QueryOrigin;
+  readonly origin: QueryReplyTarget;
   readonly deadline: Instant;
   responded: boolean;
 }
@@ -144,6 +144,13 @@ export function matchesFilters(
 }
 
 /** Copies the fields needed to respond, so that they outlive the packet. */
-function copyOrigin({ ltime, id, ip, port, sourceNode, relayFactor }: QueryMessage): QueryOrigin {
+function copyOrigin({
+  ltime,
+  id,
+  ip,
+  port,
+  sourceNode,
+  relayFactor,
+}: QueryMessage): QueryReplyTarget {
   return { ltime, id, ip: Uint8Array.from(ip), port, sourceNode, relayFactor };
 }

@@ -16,7 +16,7 @@ import type { Membership } from "./membership.js";
 export type QueryReplyDeps = SerfBaseContext & { readonly membership: Membership };
 
 /** The fields of a query that are needed to respond to it. */
-export type QueryOrigin = Pick<
+export type QueryReplyTarget = Pick<
   QueryMessage,
   "ltime" | "id" | "ip" | "port" | "sourceNode" | "relayFactor"
 >;
@@ -27,7 +27,7 @@ const relayProtocolVersion = 5;
 /** Encodes a query response, or an ack if `flags` includes `queryFlagAck`. */
 export function encodeQueryReply(
   ctx: SerfBaseContext,
-  query: QueryOrigin,
+  query: QueryReplyTarget,
   payload?: Bytes,
   flags = 0,
 ) {
@@ -42,7 +42,7 @@ export function encodeQueryReply(
  */
 export function sendQueryResponse(
   ctx: QueryReplyDeps,
-  query: QueryOrigin,
+  query: QueryReplyTarget,
   payload: Bytes,
   blockingError?: string,
 ): string | undefined {
@@ -57,7 +57,7 @@ export function sendQueryResponse(
   return undefined;
 }
 
-export function sendQueryAck(ctx: QueryReplyDeps, query: QueryOrigin): void {
+export function sendQueryAck(ctx: QueryReplyDeps, query: QueryReplyTarget): void {
   sendReply(ctx, query, encodeQueryReply(ctx, query, undefined, queryFlagAck));
   ctx.counters.acksSent += 1;
 }
@@ -67,7 +67,7 @@ export function forwardRelayedReply(ctx: SerfBaseContext, relay: RelayMessage): 
   sendIfValidAddress(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
-function sendReply(ctx: QueryReplyDeps, query: QueryOrigin, message: Bytes): void {
+function sendReply(ctx: QueryReplyDeps, query: QueryReplyTarget, message: Bytes): void {
   const { config, log, membership } = ctx;
   const { ip, port, relayFactor, sourceNode } = query;
   if (!sendIfValidAddress(ctx, { ip, port }, message)) return;

@@ -25,7 +25,12 @@ import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
 import { SeedJoiner, type SeedOptions } from "./seed-joiner.js";
 import { SerfDelegate } from "./serf-delegate.js";
-import { collectSerfStats, countResources, type ResourceCounts, type SerfStats } from "./stats.js";
+import {
+  collectSerfStats,
+  countSerfResources,
+  type SerfResourceCounts,
+  type SerfStats,
+} from "./stats.js";
 import { encodeLocalTags } from "./tags.js";
 import { validateUserEventSizeLimit } from "./user-events.js";
 
@@ -322,8 +327,8 @@ export class Serf {
     return this.#swim.countByState();
   }
 
-  resourceCounts(): ResourceCounts {
-    return countResources(this.#ctx);
+  resourceCounts(): SerfResourceCounts {
+    return countSerfResources(this.#ctx);
   }
 
   stats(): SerfStats {

@@ -82,7 +82,7 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Snapsho
 }
 
 /** Serializes `state` as a compacted snapshot file: the alive members followed by the clocks. */
-export function compactSnapshot(state: SnapshotState): string {
+export function formatCompactedSnapshot(state: SnapshotState): string {
   const records: SnapshotRecord[] = [];
   for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
   for (const kind of clockKinds) records.push({ kind, ltime: state[clockFields[kind]] });

@@ -25,9 +25,9 @@ export function collectSerfStats(ctx: SerfContext) {
  * The current size of each of the node's data structures. Each one's limit is documented at its
  * declaration.
  */
-export type ResourceCounts = Readonly<ReturnType<typeof countResources>>;
+export type SerfResourceCounts = Readonly<ReturnType<typeof countSerfResources>>;
 
-export function countResources(ctx: SerfContext) {
+export function countSerfResources(ctx: SerfContext) {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = ctx;
   const { inquiries, openStreams, pendingAcks, questions } = swim.resourceCounts();
   // List the fields explicitly. The simulator calls this after every step, and object spread is

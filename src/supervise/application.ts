@@ -15,7 +15,7 @@ import { readOwnProcessEntry } from "../system/processes.js";
 import type { Watchdog } from "./watchdog.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
-export interface LaunchSpec {
+export interface ApplicationLaunchSpec {
   readonly program: string;
   readonly args: readonly string[];
   readonly environment: Environment;
@@ -30,7 +30,7 @@ export type ApplicationExit =
   | { readonly kind: "not started"; readonly status: 126 | 127; readonly reason: string };
 
 /** The application interface that the supervisor depends on. */
-export type Application = Pick<ProcessApplication, keyof ProcessApplication>;
+export type SupervisedApplication = Pick<ProcessApplication, keyof ProcessApplication>;
 
 /** Grace period for processes that remain in the group after the application has exited. */
 const orphanGrace: Millis = seconds(2);
@@ -97,7 +97,7 @@ export class ProcessApplication {
   #isStopping = false;
   #killedAt = Number.POSITIVE_INFINITY;
 
-  constructor(launch: LaunchSpec, watchdog: Watchdog) {
+  constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog) {
     this.#watchdog = watchdog;
     this.#isForeground = shouldRunInForeground(launch);
     this.#start(launch);
@@ -148,7 +148,7 @@ export class ProcessApplication {
     else void this.started.then(() => this.#group !== undefined && run(this.#group));
   }
 
-  #start(launch: LaunchSpec): void {
+  #start(launch: ApplicationLaunchSpec): void {
     const { args, environment, program } = launch;
     const env = this.#watchdog.prepareSpawn(environment);
     const fail = (error: unknown): void =>
@@ -223,7 +223,7 @@ export class ProcessApplication {
  * the foreground and that /bin/sh exists. In a pipeline the application stays in the background,
  * because other commands may need the terminal.
  */
-function shouldRunInForeground({ environment, program }: LaunchSpec): boolean {
+function shouldRunInForeground({ environment, program }: ApplicationLaunchSpec): boolean {
   if (!isatty(0) || !isatty(1)) return false;
   // Spawn a missing program directly, so that the error is reported by us and not by the wrapper
   // shell.
@@ -239,7 +239,7 @@ function shouldRunInForeground({ environment, program }: LaunchSpec): boolean {
  * ID.
  */
 export function spawnInForeground(
-  { args, environment, program }: LaunchSpec,
+  { args, environment, program }: ApplicationLaunchSpec,
   onGroup: (group: number) => void,
 ): ChildProcess {
   const shellArgs = [

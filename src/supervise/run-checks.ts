@@ -1,6 +1,6 @@
 import { redactUrl } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
-import { OutputTail } from "../base/output-tail.js";
+import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
 import { tryConnect } from "../system/listening-sockets.js";
@@ -88,7 +88,7 @@ async function checkCommand(
   timeout: Millis,
   environment: Environment,
 ): Promise<CheckFailure> {
-  const tail = new OutputTail(maxOutputBytes);
+  const tail = new OutputTailBuffer(maxOutputBytes);
   const child = new Subprocess(["/bin/sh", "-c", command], {
     env: environment,
     onOutput: (chunk) => tail.write(chunk),

@@ -2,7 +2,7 @@ import { constants as system } from "node:os";
 import { formatExitStatus } from "../base/application-exit.js";
 import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Application, ApplicationExit } from "./application.js";
+import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 
 /** The supervisor's dependencies and callbacks. */
@@ -11,7 +11,7 @@ export interface SupervisorHost {
   now(): Instant;
   /** Calls `run` after `delay`. Returns a function that cancels the timer. */
   after(delay: Millis, run: () => void): () => void;
-  start(): Application;
+  start(): SupervisedApplication;
   /**
    * Runs the readiness checks. Resolves with the failure reason, or undefined if all pass. Never
    * rejects.
@@ -67,7 +67,7 @@ export class Supervisor {
   readonly #host: SupervisorHost;
   readonly #config: SupervisorConfig;
   readonly #backoff: RestartBackoff;
-  #application: Application | undefined;
+  #application: SupervisedApplication | undefined;
   /** Whether the main process has exited and the rest of its group is still being terminated. */
   #hasOrphans = false;
   /** The readiness last reported to the host. */
@@ -148,7 +148,7 @@ export class Supervisor {
     this.#application?.kill();
   }
 
-  #onStarted(application: Application): void {
+  #onStarted(application: SupervisedApplication): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#host.log.info({}, "application started");
     if (this.#config.hasChecks) void this.#check(application);
@@ -160,7 +160,7 @@ export class Supervisor {
    * Runs the checks and schedules the next run. `streak` is the number of consecutive earlier
    * results that disagree with the reported readiness.
    */
-  async #check(application: Application, streak = 0): Promise<void> {
+  async #check(application: SupervisedApplication, streak = 0): Promise<void> {
     const failure = await this.#host.check();
     if (this.#application !== application || this.#hasOrphans || this.#isStopping) return;
     const { fall, interval, rise } = this.#config;
@@ -207,7 +207,7 @@ export class Supervisor {
    * Called when the main process exits and leaves workers behind. The application is not ready
    * while they are terminated.
    */
-  #onOrphaned(application: Application): void {
+  #onOrphaned(application: SupervisedApplication): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#cancelTimer();
     this.#hasOrphans = true;

@@ -7,9 +7,9 @@ import type { SwimHost } from "./host.js";
 import {
   createMemberRecord,
   isDeadOrLeft,
+  type MembershipUpdateContext,
   type ReadonlyMemberRecord,
   type SwimMember,
-  type UpdateContext,
   validateNodeName,
 } from "./member.js";
 
@@ -30,7 +30,7 @@ import {
  */
 type AliveVerdict = "ignore" | "add" | "accept" | "verify" | "conflict" | "refute";
 
-interface AliveContext extends UpdateContext {
+interface AliveContext extends MembershipUpdateContext {
   /**
    * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist
    * would have reaped it by then, so any alive message for it counts as new.

@@ -49,7 +49,7 @@ export interface SwimHost {
   readonly observe?: ((observation: SwimObservation) => void) | undefined;
 }
 
-export type UpdateSource = "gossip" | "exchange" | "join";
+export type MembershipUpdateSource = "gossip" | "exchange" | "join";
 
 /** A peer's record that associates the local node's name with a different address. */
 export interface LocalNameConflict extends Omit<SwimMember, "changedAt" | "name"> {
@@ -57,7 +57,7 @@ export interface LocalNameConflict extends Omit<SwimMember, "changedAt" | "name"
    * How the record arrived: by gossip, in a periodic push/pull, or in the push/pull of our own
    * join.
    */
-  readonly source: UpdateSource;
+  readonly source: MembershipUpdateSource;
 }
 
 /** Receives membership changes, like memberlist's EventDelegate. */

@@ -11,7 +11,7 @@ import { emptyBytes } from "../wire/bytes.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { UpdateSource } from "./host.js";
+import type { MembershipUpdateSource } from "./host.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
 import type { PacketSender } from "./packet-sender.js";
 
@@ -68,7 +68,7 @@ export class LocalMember {
    */
   adoptIpEncoding(
     { incarnation, ip, node, port }: Omit<AliveMessage, "kind">,
-    source: UpdateSource,
+    source: MembershipUpdateSource,
   ): void {
     const { local } = this.#ctx;
     if (node !== local.name || bytesEqual(local.address.ip, ip)) return;
@@ -94,7 +94,7 @@ export class LocalMember {
   }
 
   /** Notifies the delegate that a member has the local name on record at another address. */
-  reportNameConflict(now: Instant, record: PushNodeState, source: UpdateSource): void {
+  reportNameConflict(now: Instant, record: PushNodeState, source: MembershipUpdateSource): void {
     const { delegate } = this.#ctx;
     const { incarnation, ip, meta = emptyBytes, port, state, versions } = record;
     const address = { ip, port };

@@ -60,7 +60,7 @@ export interface MemberRecord extends Mutable<SwimMember> {
 export type ReadonlyMemberRecord = Readonly<MemberRecord>;
 
 /** The local state against which a membership update is evaluated. */
-export interface UpdateContext {
+export interface MembershipUpdateContext {
   /** The current record of the member that the update is about, if any. */
   readonly member: SwimMember | undefined;
   /** Whether the update is about the local node. */

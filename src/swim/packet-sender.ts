@@ -1,6 +1,10 @@
 import type { Address } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
-import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
+import {
+  compoundOverheadBytes,
+  compoundPartOverheadBytes,
+  packCompound,
+} from "../wire/compound.js";
 import { getEnvelopeOverheadBytes, type PacketSealOptions, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type {
@@ -23,7 +27,7 @@ const checksumProtocolVersion = 5;
 const udpBufferBytes = 1_400;
 
 /** Overhead of a user message in a compound message: the length prefix and the type byte. */
-export const userMessageOverheadBytes = compoundPartBytes + 1;
+export const userMessageOverheadBytes = compoundPartOverheadBytes + 1;
 
 /**
  * Packs messages into datagrams.
@@ -121,7 +125,7 @@ export class PacketSender {
    */
   broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
     const message = encodePacketMessage(update);
-    if (message.length + compoundPartBytes > getPacketBudgetBytes(this.#ctx.config)) {
+    if (message.length + compoundPartOverheadBytes > getPacketBudgetBytes(this.#ctx.config)) {
       // Drop an update that can never fit in a packet, because it would stay queued forever. Only a
       // forged accuser name makes an update this large.
       onFinished?.();
@@ -134,9 +138,9 @@ export class PacketSender {
   #takeBroadcasts(budget: number): readonly Bytes[] {
     const { delegate, queue } = this.#ctx;
     if (queue.length === 0 && !delegate.broadcasts.hasPending) return noBroadcasts;
-    const frames = queue.take(compoundPartBytes, budget);
+    const frames = queue.take(compoundPartOverheadBytes, budget);
     let remaining = budget;
-    for (const frame of frames) remaining -= frame.length + compoundPartBytes;
+    for (const frame of frames) remaining -= frame.length + compoundPartOverheadBytes;
     if (remaining <= userMessageOverheadBytes) return frames;
     for (const payload of delegate.broadcasts.take(userMessageOverheadBytes, remaining)) {
       frames.push(encodePacketMessage({ kind: "user", payload }));

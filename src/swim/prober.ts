@@ -6,7 +6,7 @@ import { supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
 import { recordTimerLag, reportProbe } from "./probe-report.js";
 import type { RefusalDetector } from "./refusal-detector.js";
-import { createSuspectMessage, handleSuspect } from "./suspect-dead.js";
+import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";
 
 /**
  * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if
@@ -262,7 +262,12 @@ export class Prober {
     const isIsolated = config.isolation === true && isolation.isSilentSince(probe.sentAt);
     const source = isIsolated ? "isolation" : "claim";
     reportProbe(this.#ctx, now, probe, "lost");
-    handleSuspect(this.#ctx, now, createSuspectMessage(this.#ctx, name, probe.incarnation), source);
+    handleSuspectMessage(
+      this.#ctx,
+      now,
+      createSuspectMessage(this.#ctx, name, probe.incarnation),
+      source,
+    );
     // Missing nacks suggest that our own network or host is at fault (Lifeguard, LHA-Probe).
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const healthPenalty = probe.expectedNacks > 0 ? missingNacks : 1;

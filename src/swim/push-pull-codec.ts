@@ -1,9 +1,9 @@
 import type { Bytes } from "../base/units.js";
 import {
+  encodeStreamMessage,
   type MemberListReader,
   readPushNodeStates,
   type StreamSealOptions,
-  sealStream,
 } from "../wire/stream.js";
 import type { PushNodeState } from "../wire/swim-messages.js";
 import { type ReadonlyMemberRecord, toPushNodeState } from "./member.js";
@@ -33,7 +33,7 @@ export const defaultPushPullCodec: PushPullCodec = {
     for (const member of members) {
       if (include === undefined || include(member)) pushed.push(toPushNodeState(member));
     }
-    return sealStream({ kind, join, members: pushed, userState }, sealOptions);
+    return encodeStreamMessage({ kind, join, members: pushed, userState }, sealOptions);
   },
   readMembers: readPushNodeStates,
 };

@@ -4,12 +4,12 @@ import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
 import { handleAlive, isValidAliveMessage } from "./alive.js";
 import { pickRandomAlivePeers, recordDecodeError } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import type { UpdateSource } from "./host.js";
+import type { MembershipUpdateSource } from "./host.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { scalePushPullInterval } from "./scaling.js";
 import type { StreamOutcome, StreamReplyCallback } from "./stream-manager.js";
-import { createSuspectMessage, handleDead, handleSuspect } from "./suspect-dead.js";
+import { createSuspectMessage, handleDeadMessage, handleSuspectMessage } from "./suspect-dead.js";
 
 /*
  * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically
@@ -167,7 +167,7 @@ function mergeMember(
   ctx: SwimContext,
   now: Instant,
   entry: PushNodeState,
-  source: UpdateSource,
+  source: MembershipUpdateSource,
 ): void {
   const { local, self } = ctx;
   const { incarnation, node, state } = entry;
@@ -182,11 +182,11 @@ function mergeMember(
   if (state === "alive") {
     handleAlive(ctx, now, { ...entry, kind: "alive" });
   } else if (state === "left") {
-    handleDead(ctx, now, { kind: "dead", node, incarnation, from: node });
+    handleDeadMessage(ctx, now, { kind: "dead", node, incarnation, from: node });
   } else {
     // Treat a remote "dead" as a suspicion, so that the member has the same chance to refute as it
     // would with gossip.
-    handleSuspect(ctx, now, createSuspectMessage(ctx, node, incarnation), "exchange");
+    handleSuspectMessage(ctx, now, createSuspectMessage(ctx, node, incarnation), "exchange");
   }
 }
 

@@ -8,7 +8,7 @@ import {
   createDeadMessage,
   createSuspectMessage,
   declareDead,
-  handleSuspect,
+  handleSuspectMessage,
 } from "./suspect-dead.js";
 import { isCrashConfirmed, type Suspicion } from "./suspicion.js";
 
@@ -116,7 +116,7 @@ export class RefusalDetector {
     }
     host.log.info({ member: name }, `Suspect ${name} has failed, connection refused`);
     const message = createSuspectMessage(this.#ctx, name, incarnation);
-    handleSuspect(this.#ctx, now, message);
+    handleSuspectMessage(this.#ctx, now, message);
     const { suspicion } = suspect;
     if (suspicion === undefined) return;
     const check = existing ?? this.#createCheck(suspect, suspicion);
@@ -306,7 +306,7 @@ export class RefusalDetector {
     const { incarnation, name } = suspect;
     host.log.debug({ member: name }, "suspect refuses connections");
     const message = createSuspectMessage(this.#ctx, name, incarnation);
-    handleSuspect(this.#ctx, now, message);
+    handleSuspectMessage(this.#ctx, now, message);
     const accusers = [...suspicion.accusers]
       .flatMap((accuser) => members.get(accuser) ?? [])
       .filter((member) => member !== local && member !== suspect);

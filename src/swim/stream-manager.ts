@@ -1,6 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { StreamReader, sealStream } from "../wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../wire/stream.js";
 import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
 import { recordDecodeError, type SwimBaseContext } from "./base-context.js";
 import { recordTraffic } from "./counters.js";
@@ -250,7 +250,7 @@ export class StreamManager {
     const bytes =
       message.kind === "push-pull"
         ? pushPullCodec.seal(message, sealOptions)
-        : sealStream(message, sealOptions);
+        : encodeStreamMessage(message, sealOptions);
     counters.streamBytesSent += bytes.length;
     recordTraffic(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);

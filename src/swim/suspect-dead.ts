@@ -5,9 +5,9 @@ import { isolationThresholdIntervals } from "./isolation.js";
 import {
   isDeadOrLeft,
   type MemberRecord,
+  type MembershipUpdateContext,
   type ReadonlyMemberRecord,
   type SwimMember,
-  type UpdateContext,
 } from "./member.js";
 import type { MemberDepartedObservation } from "./observation.js";
 import { computeMinSuspicionTimeout } from "./scaling.js";
@@ -37,7 +37,7 @@ type SuspicionSource = "claim" | "exchange" | "isolation";
 /** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
 export function evaluateSuspectMessage(
   message: SuspectMessage,
-  { member, local }: UpdateContext,
+  { member, local }: MembershipUpdateContext,
 ): SuspectVerdict {
   if (member === undefined || message.incarnation < member.incarnation) return "ignore";
   if (member.state === "suspect") return "confirm";
@@ -51,7 +51,7 @@ export function evaluateSuspectMessage(
  */
 export function evaluateDeadMessage(
   message: DeadMessage,
-  { member, local, leaving }: UpdateContext,
+  { member, local, leaving }: MembershipUpdateContext,
 ): DeadVerdict {
   if (member === undefined || message.incarnation < member.incarnation) return "ignore";
   if (isDeadOrLeft(member)) return "ignore";
@@ -86,7 +86,7 @@ export function createDeadMessage(
   return { kind: "dead", node: name, incarnation, from: local.name };
 }
 
-export function handleSuspect(
+export function handleSuspectMessage(
   ctx: SwimContext,
   now: Instant,
   message: SuspectMessage,
@@ -105,7 +105,7 @@ export function handleSuspect(
  * Handles a dead message. If the message is accepted, `onFinished` is passed to {@link
  * PacketSender.broadcast}.
  */
-export function handleDead(
+export function handleDeadMessage(
   ctx: SwimContext,
   now: Instant,
   message: DeadMessage,
@@ -179,7 +179,7 @@ export function declareDead(
     { member: member.name, confirmations },
     `Marking ${member.name} as failed, ${description} (${confirmations} peer confirmations)`,
   );
-  handleDead(ctx, now, createDeadMessage(ctx, member), reason);
+  handleDeadMessage(ctx, now, createDeadMessage(ctx, member), reason);
 }
 
 /**
@@ -194,7 +194,7 @@ function isIsolated({ config, isolation }: SwimContext, now: Instant): boolean {
 function createUpdateContext(
   { local, self }: SwimContext,
   member: ReadonlyMemberRecord,
-): UpdateContext {
+): MembershipUpdateContext {
   return { member, local: member.name === local.name, leaving: self.leaving };
 }
 

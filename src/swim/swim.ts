@@ -31,7 +31,12 @@ import {
 } from "./push-pull.js";
 import { RefusalDetector } from "./refusal-detector.js";
 import type { StreamManager, StreamReplyCallback } from "./stream-manager.js";
-import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./suspect-dead.js";
+import {
+  createDeadMessage,
+  handleDeadMessage,
+  handlePeerContact,
+  handleSuspectMessage,
+} from "./suspect-dead.js";
 
 /** A suspicion that has not been refuted yet. */
 export interface ActiveSuspicion {
@@ -204,7 +209,7 @@ export class Swim {
     this.self.leaving = true;
     const message = createDeadMessage(this.#ctx, this.local);
     this.#awaitBroadcast(now, timeout, done, (onFinished) =>
-      handleDead(this.#ctx, now, message, "told", onFinished),
+      handleDeadMessage(this.#ctx, now, message, "told", onFinished),
     );
   }
 
@@ -292,11 +297,11 @@ export class Swim {
           handleAlive(ctx, now, message);
           return;
         case "suspect":
-          handleSuspect(ctx, now, message);
+          handleSuspectMessage(ctx, now, message);
           this.#refusalDetector.handleSuspicion(now, message, from);
           return;
         case "dead":
-          handleDead(ctx, now, message);
+          handleDeadMessage(ctx, now, message);
           return;
         case "user":
           if (message.payload.length > 0) ctx.delegate.handleUserMessage(now, message.payload);

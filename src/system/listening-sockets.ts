@@ -126,7 +126,7 @@ export async function listProcessTreeListeners(
  * Whether the process has a listening TCP socket. Returns undefined if this user cannot inspect the
  * process.
  */
-export async function isListening(pid: number): Promise<boolean | undefined> {
+export async function hasListeningSocket(pid: number): Promise<boolean | undefined> {
   const [listeners, sockets] = await Promise.all([
     readListeningSockets(pid),
     readSocketInodes(pid),

@@ -2,7 +2,7 @@ import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { decodeFileText, decodeLossless } from "./text-encoding.js";
+import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
 
 /**
  * Default maximum size of an input file. Hand-written files are far smaller, and a synchronous read
@@ -35,7 +35,7 @@ export function readTextFileIfExists(path: string, maxBytes = defaultMaxBytes): 
 
 /** Reads another program's text file in any encoding. Throws the underlying system error. */
 export async function readTextAnyEncoding(path: string): Promise<string> {
-  return decodeLossless(await readFile(path)).text;
+  return decodeFileLossless(await readFile(path)).text;
 }
 
 /** Calls `use` with the file descriptor and closes it afterwards, even if `use` throws. */

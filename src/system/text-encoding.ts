@@ -21,7 +21,7 @@ const utf16beBom = Buffer.of(0xfe, 0xff);
  * Decodes a file in any encoding without loss, so that {@link encodeFileText} reproduces every
  * unedited byte.
  */
-export function decodeLossless(bytes: Buffer): DecodedFile {
+export function decodeFileLossless(bytes: Buffer): DecodedFile {
   if (startsWith(bytes, utf8Bom) && isUtf8(bytes)) {
     return { text: bytes.toString("utf8", utf8Bom.length), encoding: "utf8 bom" };
   }
@@ -61,7 +61,7 @@ export function encodeFileText({ text, encoding }: DecodedFile): Buffer {
  * content.
  */
 export function decodeFileText(bytes: Buffer): string {
-  const { text, encoding } = decodeLossless(bytes);
+  const { text, encoding } = decodeFileLossless(bytes);
   if (text.includes("\0")) throw new OperatorError(`${describeNulBytes(bytes)}; save it as UTF-8`);
   if (encoding !== "bytes") return text;
   throw new OperatorError(
@@ -77,7 +77,7 @@ export function decodeFileText(bytes: Buffer): string {
 export function stripBom(bytes: Buffer): Buffer {
   // Fast path for large snapshots: every BOM starts with a byte of at least 0xef.
   if ((bytes[0] ?? 0) < 0xef) return bytes;
-  const { text, encoding } = decodeLossless(bytes);
+  const { text, encoding } = decodeFileLossless(bytes);
   return encoding.endsWith("bom") ? Buffer.from(text) : bytes;
 }
 

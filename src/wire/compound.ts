@@ -8,7 +8,7 @@ import { messageTypes } from "./swim-messages.js";
 export const compoundOverheadBytes = 2;
 
 /** Overhead per part of a compound message: its length prefix. */
-export const compoundPartBytes = 2;
+export const compoundPartOverheadBytes = 2;
 
 /**
  * Packs `frames` into a compound message. A single frame is returned as is, and more than {@link
@@ -28,12 +28,12 @@ export function packCompound(frames: readonly Bytes[]): Bytes {
 
 function encodeCompound(frames: readonly Bytes[]): Bytes {
   let length = compoundOverheadBytes;
-  for (const frame of frames) length += compoundPartBytes + frame.length;
+  for (const frame of frames) length += compoundPartOverheadBytes + frame.length;
   const compound = new Uint8Array(length);
   compound[0] = messageTypes.compound;
   compound[1] = frames.length;
   let lengthOffset = compoundOverheadBytes;
-  let partOffset = lengthOffset + compoundPartBytes * frames.length;
+  let partOffset = lengthOffset + compoundPartOverheadBytes * frames.length;
   for (const frame of frames) {
     assert(
       frame.length > 0 && frame.length <= 0xffff,
@@ -42,7 +42,7 @@ function encodeCompound(frames: readonly Bytes[]): Bytes {
     compound[lengthOffset] = frame.length >> 8;
     compound[lengthOffset + 1] = frame.length & 0xff;
     compound.set(frame, partOffset);
-    lengthOffset += compoundPartBytes;
+    lengthOffset += compoundPartOverheadBytes;
     partOffset += frame.length;
   }
   return compound;
@@ -63,12 +63,12 @@ export function unpackCompound(frame: Bytes): { parts: CompoundPart[]; truncated
   const count = frame[1];
   if (count === undefined)
     throw new DecodeError("truncated", "compound message is missing its part count");
-  let start = compoundOverheadBytes + compoundPartBytes * count;
+  let start = compoundOverheadBytes + compoundPartOverheadBytes * count;
   if (frame.length < start)
     throw new DecodeError("truncated", "compound message is missing its part lengths");
   const parts: CompoundPart[] = [];
   for (let index = 0; index < count; index += 1) {
-    const offset = compoundOverheadBytes + compoundPartBytes * index;
+    const offset = compoundOverheadBytes + compoundPartOverheadBytes * index;
     const end = start + (((frame[offset] as number) << 8) | (frame[offset + 1] as number));
     if (end > frame.length) return { parts, truncated: true };
     parts.push({ start, end });

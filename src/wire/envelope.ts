@@ -36,7 +36,10 @@ const labelPrefixBytes = 2;
 
 /** Returns the number of bytes that the label and encryption add to each packet. */
 export function getEnvelopeOverheadBytes({ keyring, label }: PacketSecurityConfig): number {
-  return addLabel(label, emptyBytes).length + (keyring === undefined ? 0 : encryptionOverheadBytes);
+  return (
+    prependLabelHeader(label, emptyBytes).length +
+    (keyring === undefined ? 0 : encryptionOverheadBytes)
+  );
 }
 
 /**
@@ -74,7 +77,7 @@ export function sealPacket(frame: Bytes, options: PacketSealOptions): Bytes {
   if (options.keyring !== undefined) {
     packet = encryptPayload(options.keyring, options.nonce(), packet, encodeText(options.label));
   }
-  return addLabel(options.label, packet);
+  return prependLabelHeader(options.label, packet);
 }
 
 function addChecksum(frame: Bytes): Bytes {
@@ -88,7 +91,7 @@ function addChecksum(frame: Bytes): Bytes {
 /**
  * Prepends the header for `label` (at most 255 bytes) to `payload`. An empty label adds no header.
  */
-export function addLabel(label: string, payload: Bytes): Bytes {
+export function prependLabelHeader(label: string, payload: Bytes): Bytes {
   if (label === "") return payload;
   const text = encodeText(label);
   assert(text.length <= maxLabelBytes, "a label must be at most 255 bytes long");

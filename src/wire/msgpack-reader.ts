@@ -1,5 +1,5 @@
 import { compareByName } from "../base/compare-strings.js";
-import { getLengthFieldBytes, isStringTag } from "../base/msgpack-tags.js";
+import { getMsgpackLengthFieldBytes, isMsgpackStringTag } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { readUintBE } from "./bytes.js";
 import { DecodeError } from "./errors.js";
@@ -16,7 +16,7 @@ const two32 = 2 ** 32;
 const maxInternedStringBytes = 32;
 
 /** A struct field, identified by its name on the wire. */
-export interface NamedField {
+export interface NamedStructField {
   /** ASCII, at most 31 characters. */
   readonly name: string;
 }
@@ -25,7 +25,7 @@ export interface NamedField {
  * The fields of a Go struct in declaration order, which determines their positions when a peer
  * encodes the struct as an array.
  */
-export class StructFields<Field extends NamedField> {
+export class StructFields<Field extends NamedStructField> {
   readonly declared: readonly Field[];
   /**
    * The fields in encoding order (sorted bytewise by name). `encodedKey` is `name` prefixed with
@@ -117,7 +117,7 @@ export class MsgpackReader {
    * Identifies the `index`-th encoded field of a struct, leaving the reader at its value. Returns
    * undefined for an unknown field, whose value the caller must {@link skip}.
    */
-  field<Field extends NamedField>(
+  field<Field extends NamedStructField>(
     fields: StructFields<Field>,
     struct: number,
     index: number,
@@ -268,15 +268,15 @@ export class MsgpackReader {
     if ((tag & 0xe0) === 0xa0) return tag & 0x1f;
     if (tag === 0xc0) return 0;
     const isBin = tag >= 0xc4 && tag <= 0xc6;
-    if (!isBin && !isStringTag(tag)) throw unexpected("a string", tag);
-    return this.#unsigned(getLengthFieldBytes(tag));
+    if (!isBin && !isMsgpackStringTag(tag)) throw unexpected("a string", tag);
+    return this.#unsigned(getMsgpackLengthFieldBytes(tag));
   }
 
   /** Reads the length of an array, or returns -1 if `tag` is not an array header. */
   #arrayLength(tag: number): number {
     let items = -1;
     if ((tag & 0xf0) === 0x90) items = tag & 0x0f;
-    else if (tag === 0xdc || tag === 0xdd) items = this.#unsigned(getLengthFieldBytes(tag));
+    else if (tag === 0xdc || tag === 0xdd) items = this.#unsigned(getMsgpackLengthFieldBytes(tag));
     if (items > this.#bytes.length - this.position) throw truncated();
     return items;
   }
@@ -284,7 +284,7 @@ export class MsgpackReader {
   #mapLength(tag: number): number {
     let pairs: number;
     if ((tag & 0xf0) === 0x80) pairs = tag & 0x0f;
-    else if (tag === 0xde || tag === 0xdf) pairs = this.#unsigned(getLengthFieldBytes(tag));
+    else if (tag === 0xde || tag === 0xdf) pairs = this.#unsigned(getMsgpackLengthFieldBytes(tag));
     else throw unexpected("a map", tag);
     if (2 * pairs > this.#bytes.length - this.position) throw truncated();
     return pairs;

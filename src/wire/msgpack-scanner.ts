@@ -1,7 +1,7 @@
 import {
-  countNestedValues,
-  getLengthFieldBytes,
-  getValueBodyBytes,
+  countMsgpackNestedValues,
+  getMsgpackBodyBytes,
+  getMsgpackLengthFieldBytes,
   neverUsedMsgpackTag,
 } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
@@ -36,12 +36,12 @@ export class MsgpackScanner {
       const tag = bytes[this.position] as number;
       if (tag === neverUsedMsgpackTag)
         throw new DecodeError("malformed", "invalid msgpack type byte c1");
-      const width = getLengthFieldBytes(tag);
+      const width = getMsgpackLengthFieldBytes(tag);
       const body = this.position + 1 + width;
       if (body > end) return false;
       const length = readUintBE(bytes, body - width, width);
-      this.position = body + getValueBodyBytes(tag, length);
-      this.pending += countNestedValues(tag, length) - 1;
+      this.position = body + getMsgpackBodyBytes(tag, length);
+      this.pending += countMsgpackNestedValues(tag, length) - 1;
     }
     return this.position <= end;
   }

@@ -198,4 +198,4 @@ export class MsgpackWriter {
 }
 
 /** The shared encoder. Each message must be finished before the next one begins. */
-export const sharedWriter = new MsgpackWriter();
+export const sharedMsgpackWriter = new MsgpackWriter();

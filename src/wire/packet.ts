@@ -10,7 +10,7 @@ import {
 } from "./limits.js";
 import { decompressFrame } from "./lzw.js";
 import { MsgpackReader } from "./msgpack-reader.js";
-import { sharedWriter } from "./msgpack-writer.js";
+import { sharedMsgpackWriter } from "./msgpack-writer.js";
 import {
   type AliveMessage,
   messageTypes,
@@ -55,8 +55,8 @@ const maxCachedFrameBytes = 1_500;
  */
 export function encodePacketMessage(message: PacketMessage): Bytes {
   if (message.kind === "user") {
-    sharedWriter.begin(messageTypes.user).raw(message.payload);
-    return sharedWriter.finish();
+    sharedMsgpackWriter.begin(messageTypes.user).raw(message.payload);
+    return sharedMsgpackWriter.finish();
   }
   const frame = packetMessageTable.encode(message);
   // Reuse the cached frame, so that all nodes that rebroadcast an alive message share one copy.

@@ -36,7 +36,7 @@ export class StreamInput {
     const chunk = yield;
     const { length } = this.bytes;
     const needed = length + chunk.length;
-    if (needed > maxStreamBytes) throw createLimitError("bytes on a stream");
+    if (needed > maxStreamBytes) throw createDecodeLimitError("bytes on a stream");
     if (length === 0) this.#buffer = toUint8Array(chunk);
     else {
       if (needed > this.#buffer.length) {
@@ -66,7 +66,7 @@ export class StreamInput {
   hasValue(): boolean {
     const complete = this.#scanner.scan(this.bytes);
     const minBytes = this.#scanner.position + this.#scanner.pending - this.position;
-    if (minBytes > maxStreamValueBytes) throw createLimitError("bytes in a value");
+    if (minBytes > maxStreamValueBytes) throw createDecodeLimitError("bytes in a value");
     return complete;
   }
 
@@ -86,6 +86,6 @@ export class StreamInput {
   }
 }
 
-export function createLimitError(description: string): DecodeError {
+export function createDecodeLimitError(description: string): DecodeError {
   return new DecodeError("limit", `too many ${description}`);
 }

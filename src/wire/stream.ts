@@ -2,10 +2,10 @@ import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
 import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./bytes.js";
 import {
-  addLabel,
   type PacketSealOptions,
   type PacketSecurityConfig,
   parseLabelHeader,
+  prependLabelHeader,
 } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import {
@@ -27,8 +27,8 @@ import {
 } from "./limits.js";
 import { compressFrame, decompressFrame } from "./lzw.js";
 import { MsgpackScanner } from "./msgpack-scanner.js";
-import { sharedWriter } from "./msgpack-writer.js";
-import { createLimitError, StreamInput, type StreamParser } from "./stream-input.js";
+import { sharedMsgpackWriter } from "./msgpack-writer.js";
+import { createDecodeLimitError, StreamInput, type StreamParser } from "./stream-input.js";
 import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
 import {
   ackLayout,
@@ -204,15 +204,18 @@ function* readStreamBody(
   switch (type) {
     case messageTypes.pushPull: {
       const header = pushPullHeaderLayout.read(yield* input.readValue());
-      if (header.members > maxPushPullMembers) throw createLimitError("members in a push/pull");
-      if (header.userStateBytes > maxUserStateBytes) throw createLimitError("bytes of user state");
+      if (header.members > maxPushPullMembers)
+        throw createDecodeLimitError("members in a push/pull");
+      if (header.userStateBytes > maxUserStateBytes)
+        throw createDecodeLimitError("bytes of user state");
       const members = yield* readMembers(input, header.members);
       const userState = yield* input.readBytes(header.userStateBytes);
       return { kind: "push-pull", join: header.join, members, userState };
     }
     case messageTypes.user: {
       const { payloadBytes } = userHeader.read(yield* input.readValue());
-      if (payloadBytes > maxUserMessageBytes) throw createLimitError("bytes in a user message");
+      if (payloadBytes > maxUserMessageBytes)
+        throw createDecodeLimitError("bytes in a user message");
       return { kind: "user", payload: yield* input.readBytes(payloadBytes) };
     }
     case messageTypes.ping:
@@ -260,7 +263,7 @@ function streamAad(size: number, label: string): Bytes {
  * Encodes a message for a stream, including compression, encryption and label. The caller owns the
  * result.
  */
-export function sealStream(message: StreamMessage, options: StreamSealOptions): Bytes {
+export function encodeStreamMessage(message: StreamMessage, options: StreamSealOptions): Bytes {
   return sealStreamFrame(encodeStreamBody(message), options);
 }
 
@@ -277,7 +280,7 @@ export function sealStreamFrame(body: Bytes, options: StreamSealOptions): Bytes 
       encryptPayload(keyring, nonce(), frame, streamAad(size, label)),
     ]);
   }
-  return addLabel(isInitiator ? label : "", frame);
+  return prependLabelHeader(isInitiator ? label : "", frame);
 }
 
 /** Encodes one message as a frame, including the type byte. */
@@ -286,17 +289,17 @@ function encodeStreamBody(message: StreamMessage): Bytes {
     case "push-pull": {
       const { join, members, userState } = message;
       const header = { join, members: members.length, userStateBytes: userState.length };
-      pushPullHeaderLayout.write(sharedWriter.begin(messageTypes.pushPull), header);
-      for (const member of members) pushNodeStateLayout.write(sharedWriter, member);
-      sharedWriter.raw(userState);
-      return sharedWriter.finish();
+      pushPullHeaderLayout.write(sharedMsgpackWriter.begin(messageTypes.pushPull), header);
+      for (const member of members) pushNodeStateLayout.write(sharedMsgpackWriter, member);
+      sharedMsgpackWriter.raw(userState);
+      return sharedMsgpackWriter.finish();
     }
     case "user":
-      userHeader.write(sharedWriter.begin(messageTypes.user), {
+      userHeader.write(sharedMsgpackWriter.begin(messageTypes.user), {
         payloadBytes: message.payload.length,
       });
-      sharedWriter.raw(message.payload);
-      return sharedWriter.finish();
+      sharedMsgpackWriter.raw(message.payload);
+      return sharedMsgpackWriter.finish();
     case "ping":
       return encodeWithLayout(pingLayout, message, messageTypes.ping);
     case "ack":

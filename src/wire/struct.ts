@@ -1,6 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { getStructFieldCount, type MsgpackReader, StructFields } from "./msgpack-reader.js";
-import { type MsgpackWriter, sharedWriter } from "./msgpack-writer.js";
+import { type MsgpackWriter, sharedMsgpackWriter } from "./msgpack-writer.js";
 
 /** Describes how a value is encoded in MessagePack. */
 export interface MsgpackLayout<Value> {
@@ -26,8 +26,8 @@ export function encodeWithLayout<Value>(
   value: Value,
   type?: number,
 ): Bytes {
-  layout.write(sharedWriter.begin(type), value);
-  return sharedWriter.finish();
+  layout.write(sharedMsgpackWriter.begin(type), value);
+  return sharedMsgpackWriter.finish();
 }
 
 export type DecodedValue<Codec> = Codec extends { read(reader: MsgpackReader): infer Value }

@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OutputTail } from "../../src/base/output-tail.js";
+import { OutputTailBuffer } from "../../src/base/output-tail.js";
 
 test("keeps the last bytes of the output for any chunking", () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 20 })), (chunks) => {
-      const tail = new OutputTail(8);
+      const tail = new OutputTailBuffer(8);
       for (const chunk of chunks) tail.write(chunk);
       const all = Buffer.concat(chunks);
       expect(Buffer.from(tail.bytes())).toEqual(all.subarray(Math.max(0, all.length - 8)));

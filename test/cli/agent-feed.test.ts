@@ -4,7 +4,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import {
   type AgentFeedOptions,
   type AgentFeedState,
-  followAgent,
+  watchAgent,
 } from "../../src/cli/live/agent-feed.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
@@ -27,7 +27,7 @@ function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = fa
     stop = resolve;
   });
   onTestFinished(() => stop());
-  return { stop, states, ran: followAgent(feed, stopped) };
+  return { stop, states, ran: watchAgent(feed, stopped) };
 }
 
 const values = (states: readonly AgentFeedState<number>[]) => states.map(({ value }) => value);

@@ -4,7 +4,7 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest, viewQueryName } from "../../src/observe/view/view-query.js";
-import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
+import type { RpcQueryParams, RpcQueryRecord } from "../../src/rpc/api.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -24,7 +24,7 @@ function createReplies(
   from: string,
   view: readonly Member[] | "serf",
   { filterNodes, name, payload }: RpcQueryParams,
-): QueryRecord[] {
+): RpcQueryRecord[] {
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
   if (view === "serf" || name !== viewQueryName) return [{ kind: "ack", from }];
   const digest = new ViewDigest(

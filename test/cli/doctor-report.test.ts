@@ -9,8 +9,8 @@ import {
   type DoctorCheckName,
   type Finding,
   FindingCollector,
-  quoteOperand,
   quotePath,
+  quotePositionalArgument,
 } from "../../src/doctor/finding.js";
 
 function createFailure(check: DoctorCheckName, subject: string): readonly Finding[] {
@@ -117,7 +117,7 @@ test("quotes paths and names with a leading dash so that they are not parsed as 
     "/etc/-x",
     "x-",
   ]);
-  expect(["-prune", "-$(x)", "web-1"].map(quoteOperand)).toEqual([
+  expect(["-prune", "-$(x)", "web-1"].map(quotePositionalArgument)).toEqual([
     "-- -prune",
     "-- '-$(x)'",
     "web-1",

@@ -1,20 +1,20 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { QueryRecord } from "../../src/rpc/api.js";
+import type { RpcQueryRecord } from "../../src/rpc/api.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { failureResult, runCliCommand, startCommand, successResult } from "./run-command.js";
 
-const responseFrom = (from: string, text: string): QueryRecord => {
+const responseFrom = (from: string, text: string): RpcQueryRecord => {
   return { kind: "response", from, payload: Buffer.from(text) };
 };
-const done: QueryRecord = { kind: "done" };
+const done: RpcQueryRecord = { kind: "done" };
 
 const drainStatusLine = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
   `${JSON.stringify({ balancer, node, state, inUse })}\n`;
 
 /** Starts a fake agent web1 in a cluster with balancers. Every query gets the same `replies`. */
-async function startFakeCluster(...replies: readonly QueryRecord[]): Promise<TestRpcServer> {
+async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "web1"]])]]);
   fakeAgent.api.memberList = [

@@ -4,7 +4,7 @@ import { formatTimestamp } from "../../src/cli/output.js";
 import type {
   HandlerRerunResult,
   HandlerRun,
-  HandlerState,
+  HandlerStatus,
 } from "../../src/observe/handler-run.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
@@ -32,7 +32,7 @@ function createRun(overrides: Partial<HandlerRun> = {}): HandlerRun {
   };
 }
 
-function createHandlerState(overrides: Partial<HandlerState> = {}): HandlerState {
+function createHandlerState(overrides: Partial<HandlerStatus> = {}): HandlerStatus {
   return {
     script: "/etc/a.sh -x",
     filters: ["retry:member-join", "member-leave"],

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { QueryRecord } from "../../src/rpc/api.js";
+import type { RpcQueryRecord } from "../../src/rpc/api.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { runCliCommand } from "./run-command.js";
@@ -16,7 +16,7 @@ async function startFakeCluster(
     member("web1"),
     ...Object.keys(responses).map((name) => member(name, { tags: { balancer: "edge" } })),
   ];
-  const replies = Object.entries(responses).flatMap(([from, text]): QueryRecord[] =>
+  const replies = Object.entries(responses).flatMap(([from, text]): RpcQueryRecord[] =>
     text === undefined ? [] : [{ kind: "response", from, payload: Buffer.from(text) }],
   );
   const allRespond = replies.length === Object.keys(responses).length && replies.length > 0;

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { describeStaleness } from "../../src/lb/report/read-status.js";
+import { describeStatusStaleness } from "../../src/lb/report/read-status.js";
 import {
   type BalancerStatus,
   createBalancerCounters,
@@ -172,7 +172,9 @@ test.for([
   "returns the staleness warning $warning for PID $pid (running: $runs) and a status valid until $renewedBy",
   ({ pid, renewedBy, runs, warning }) => {
     const status = createStatus([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
-    expect(describeStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(warning);
+    expect(describeStatusStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(
+      warning,
+    );
   },
 );
 

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  escapeControls,
-  escapeField,
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
   formatColumns,
   formatGoJson,
   toSortedObject,
@@ -32,14 +32,14 @@ test.for([
   ["turned\u202eround\u2066", "turned\\u202eround\\u2066"],
   ["as it is: |,= é日本 \u{1f600} \\n", "as it is: |,= é日本 \u{1f600} \\n"],
 ] as const)("escapeControls renders %j on one line", ([text, expected]) => {
-  expect(escapeControls(text)).toBe(expected);
+  expect(escapeControlCharacters(text)).toBe(expected);
 });
 
 test("escapeWord escapes all whitespace so that a name stays one word", () => {
-  expect(escapeField("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
+  expect(escapeControlsAndWhitespace("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, minLength: 1 }), (name) => {
-      expect(`${escapeField(name)} x`.split(/\s+/u)).toHaveLength(2);
+      expect(`${escapeControlsAndWhitespace(name)} x`.split(/\s+/u)).toHaveLength(2);
     }),
   );
 });

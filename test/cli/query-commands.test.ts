@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { KeyReport } from "../../src/base/key-report.js";
-import type { QueryRecord, RpcCoordinate } from "../../src/rpc/api.js";
+import type { RpcCoordinate, RpcQueryRecord } from "../../src/rpc/api.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { failureResult, runCliCommand, startCommand, successResult } from "./run-command.js";
 
-const ack = (from: string): QueryRecord => ({ kind: "ack", from });
-const response = (from: string, text: string | Uint8Array): QueryRecord => {
+const ack = (from: string): RpcQueryRecord => ({ kind: "ack", from });
+const response = (from: string, text: string | Uint8Array): RpcQueryRecord => {
   return { kind: "response", from, payload: Buffer.from(text) };
 };
-const done: QueryRecord = { kind: "done" };
+const done: RpcQueryRecord = { kind: "done" };
 
-async function startFakeAgent(...replies: readonly QueryRecord[]): Promise<TestRpcServer> {
+async function startFakeAgent(...replies: readonly RpcQueryRecord[]): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.replies = replies;
   return fakeAgent;

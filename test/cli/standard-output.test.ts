@@ -3,15 +3,15 @@ import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { formatSystemError } from "../../src/base/system-errors.js";
-import { StandardOutput } from "../../src/cli/standard-output.js";
+import { StdioWriter } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Creates a `StandardOutput` that writes to `path`, and an array that collects its errors. */
-function createOutput(path: string): { output: StandardOutput; errors: string[] } {
+function createOutput(path: string): { output: StdioWriter; errors: string[] } {
   const stream = Object.assign(new PassThrough(), { fd: openSync(path, "a") });
   const errors: string[] = [];
-  const output = new StandardOutput(
-    stream as unknown as ConstructorParameters<typeof StandardOutput>[0],
+  const output = new StdioWriter(
+    stream as unknown as ConstructorParameters<typeof StdioWriter>[0],
     (error) => {
       errors.push(formatSystemError(error));
     },

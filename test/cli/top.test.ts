@@ -7,7 +7,7 @@ import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { renderMemberTable } from "../../src/cli/top/render.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
-import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
+import type { HandlerRun, HandlerStatus } from "../../src/observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
@@ -74,7 +74,7 @@ const handler = {
   resting: { attempt: 3, until: ago(-5) },
   counts: { runs: 10, failures: 2, timeouts: 0, retries: 2, givenUp: 0 },
   lastRun: failed,
-} as unknown as HandlerState;
+} as unknown as HandlerStatus;
 
 async function startFakeAgent(): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();

@@ -6,11 +6,11 @@ import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { createSettledCondition } from "../../src/cli/wait-conditions.js";
+import { createMembershipSettledCondition } from "../../src/cli/wait-conditions.js";
 import type { LocalAgentInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest } from "../../src/observe/view/view-query.js";
-import type { QueryRecord } from "../../src/rpc/api.js";
+import type { RpcQueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
@@ -195,7 +195,7 @@ describe("wait -settled", () => {
     const agent = await RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
     onTestFinished(() => agent.close());
     let now = 0;
-    const condition = createSettledCondition(() => now);
+    const condition = createMembershipSettledCondition(() => now);
     const isSettledAt = async (at: number) => {
       now = at;
       return (await condition(agent)).isMet;
@@ -214,7 +214,7 @@ function createResponder(
   views: Readonly<Record<string, readonly Member[]>>,
   balancers: Readonly<Record<string, object>> = {},
 ) {
-  return ({ name, payload }: { name: string; payload: Uint8Array }): readonly QueryRecord[] => {
+  return ({ name, payload }: { name: string; payload: Uint8Array }): readonly RpcQueryRecord[] => {
     if (name === "lb-status") {
       return Object.entries(balancers).map(([from, status]) => {
         const line = {

@@ -2,11 +2,11 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { checkApplication, parsePortTag } from "../../src/doctor/application.js";
-import type { ApplicationState } from "../../src/observe/agent-setup.js";
+import type { ApplicationStatus } from "../../src/observe/agent-setup.js";
 import { closedPort } from "../support/ports.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
-const exitedState: ApplicationState = {
+const exitedState: ApplicationStatus = {
   command: ["/bin/sleep"],
   folder: "/",
   phase: "waiting",
@@ -20,7 +20,7 @@ const exitedState: ApplicationState = {
   complaint: null,
 };
 
-async function runCheck(overrides: Partial<ApplicationState>, port?: number) {
+async function runCheck(overrides: Partial<ApplicationStatus>, port?: number) {
   const portTag = port?.toString();
   return await checkApplication({ ...exitedState, ...overrides }, "/usr/bin:/bin", portTag);
 }

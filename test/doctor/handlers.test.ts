@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { getProgramName, parseFirstCommand } from "../../src/base/shell-words.js";
+import { getProgramName, parseFirstShellCommand } from "../../src/base/shell-words.js";
 import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers.js";
-import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
+import type { HandlerRun, HandlerStatus } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
@@ -14,7 +14,7 @@ test.for([
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
 ] as const)("firstCommand parses %j as %j", ([line, expected, isWhole]) => {
-  expect(parseFirstCommand(line)).toEqual({ words: expected, isComplete: isWhole });
+  expect(parseFirstShellCommand(line)).toEqual({ words: expected, isComplete: isWhole });
 });
 
 test.for([
@@ -156,7 +156,7 @@ const run: HandlerRun = {
   exitStatus: 0,
   output: "",
 };
-const state: HandlerState = {
+const state: HandlerStatus = {
   script: "/h.sh",
   filters: ["*"],
   kind: "event",
@@ -171,7 +171,7 @@ const state: HandlerState = {
   seen: null,
 };
 const now = Date.parse("2026-01-01T00:01:00.000Z");
-const withFailedRun = (fields: Partial<HandlerRun>): HandlerState => ({
+const withFailedRun = (fields: Partial<HandlerRun>): HandlerStatus => ({
   ...state,
   lastRun: { ...run, result: "failed", failure: "exit status 1", exitStatus: 1, ...fields },
 });

@@ -7,7 +7,7 @@ import {
   plainTcpTransport,
   runHealthCheck,
 } from "../../src/lb/health-check.js";
-import { detectCheckTransport } from "../../src/lb/nginx/upstreams.js";
+import { detectNginxCheckTransport } from "../../src/lb/nginx/upstreams.js";
 
 const tls = (name?: string): HealthCheckTransport => ({ ...plainTcpTransport, tls: { name } });
 
@@ -39,7 +39,7 @@ test.for([
     manner: { ...plainTcpTransport, proxyHeader: 1 },
   },
 ] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
-  expect(detectCheckTransport(upstream + rest, "web")).toEqual(manner);
+  expect(detectNginxCheckTransport(upstream + rest, "web")).toEqual(manner);
 });
 
 describe("runHealthCheck", () => {

@@ -3,7 +3,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import {
   buildObservationCommands,
   type HaproxyPoolLayout,
-  parseObservation,
+  parseHaproxyObservation,
 } from "../../src/lb/haproxy/observe.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 
@@ -31,7 +31,7 @@ const pool: HaproxyPoolLayout = {
 
 function observe(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
   const responses = [info, [stateHeader, ...states].join("\n"), [statHeader, ...stats].join("\n")];
-  return parseObservation(pools, responses);
+  return parseHaproxyObservation(pools, responses);
 }
 
 test("queries process info once and each distinct backend once", () => {
@@ -107,7 +107,7 @@ describe("parseObservation: servers", () => {
 });
 
 test("returns no servers for a backend that the running process lacks", () => {
-  expect(parseObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
+  expect(parseHaproxyObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
 });
 
 test.for([
@@ -115,5 +115,5 @@ test.for([
   ["an unsupported server state version", [info, "2\n# a b", statHeader]],
   ["a permission error", [info, "Permission denied", "Permission denied"]],
 ] as const)("throws OperatorError for %s", ([, responses]) => {
-  expect(() => parseObservation([pool], responses)).toThrow(OperatorError);
+  expect(() => parseHaproxyObservation([pool], responses)).toThrow(OperatorError);
 });

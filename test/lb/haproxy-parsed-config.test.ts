@@ -4,7 +4,7 @@ import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
 import {
   findEffectiveDirective,
   ParsedHaproxyConfig,
-  tokenizeLine,
+  tokenizeHaproxyLine,
 } from "../../src/lb/haproxy/parsed-config.js";
 
 describe("tokenizeLine", () => {
@@ -28,7 +28,7 @@ describe("tokenizeLine", () => {
     ["bind :80\r", ["bind", ":80"]],
     ['a"b"c ""', ["abc", ""]],
   ] as const)("tokenises %j as %j", ([line, words]) => {
-    expect(tokenizeLine(line, variables)).toEqual(words);
+    expect(tokenizeHaproxyLine(line, variables)).toEqual(words);
   });
 });
 

@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import {
   computeEffectiveBinds,
-  formatBind,
+  formatBindKey,
   parseBindAddresses,
   rejectBindChanges,
   subtractBinds,
@@ -12,7 +12,7 @@ import {
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
-  summarizeAlerts,
+  summarizeHaproxyAlerts,
 } from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 
@@ -46,7 +46,7 @@ describe("bind directives", () => {
 
   test("subtracts duplicate bind directives as a multiset", () => {
     const { binds } = withBinds(":80", ":80", ":81");
-    expect(subtractBinds(binds, withBinds(":80").binds).map(formatBind)).toEqual([
+    expect(subtractBinds(binds, withBinds(":80").binds).map(formatBindKey)).toEqual([
       "bind :80",
       "bind :81",
     ]);
@@ -66,7 +66,7 @@ describe("bind directives", () => {
   test("treats new bind directives as effective if HAProxy already listens on them", () => {
     const effective = (next: ParsedHaproxyConfig, ...ports: number[]): string[] =>
       computeEffectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(
-        formatBind,
+        formatBindKey,
       );
     const next = withBinds(":80", ":82");
     expect(effective(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
@@ -141,11 +141,13 @@ test("summarizeAlerts keeps the alert lines and substitutes the real file name",
 [ALERT]    (17) : config : Error(s) found in configuration file : /etc/haproxy/.staged
 [ALERT]    (17) : config : Fatal errors found in configuration.
 `;
-  expect(summarizeAlerts(output, "/etc/haproxy/.staged", file)).toBe(
+  expect(summarizeHaproxyAlerts(output, "/etc/haproxy/.staged", file)).toBe(
     `parsing [${file}:20] : unknown keyword 'garbage' in 'backend' section`,
   );
-  expect(summarizeAlerts("", "x", file)).toBe("no output");
-  expect(summarizeAlerts("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
+  expect(summarizeHaproxyAlerts("", "x", file)).toBe("no output");
+  expect(summarizeHaproxyAlerts("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
   const many = Array.from({ length: 9 }, (_, index) => `[ALERT] (1) : config : fault ${index}`);
-  expect(summarizeAlerts(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");
+  expect(summarizeHaproxyAlerts(many.join("\n"), "x", file)).toBe(
+    "fault 0; fault 1; fault 2; and 6 more",
+  );
 });

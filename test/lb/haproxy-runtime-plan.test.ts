@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { type DrainStartTimes, planRuntimeUpdates } from "../../src/lb/haproxy/runtime-plan.js";
-import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
+import type { PoolPlanInput } from "../../src/lb/haproxy/runtime-slot.js";
 import {
   buildNamedServerLines,
   parseServerLines,
@@ -62,7 +62,7 @@ function plan({
   drains,
   now = 0,
 }: Scenario) {
-  const pool: PlannedPool = {
+  const pool: PoolPlanInput = {
     ...{
       pool: "web",
       backend: "be",
@@ -543,7 +543,7 @@ describe("planSlots: dynamic servers", () => {
 
   function dynamicPlan(scenario: Scenario, defaults = "") {
     const { members = [], lines = [], served = [] } = scenario;
-    const pool: PlannedPool = {
+    const pool: PoolPlanInput = {
       ...{ pool: "web", backend: "be", lines: parseServerLines(lines), exclusive: false },
       ...{ drainLimit: 10_000, dynamic: { defaults } },
       desired: { name: "web", servers: members.map(member) },

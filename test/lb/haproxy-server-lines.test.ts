@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   buildNamedServerLines,
-  computeSlotShape,
+  computeServerLineShape,
   generatedServerNamePattern,
   parseServerLine,
   parseServerLines,
@@ -91,8 +91,10 @@ test("parseServerLine never throws on arbitrary input", () => {
 
 test("the slot shape ignores address, weight, state and owner, but not options", () => {
   const changed = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
-  expect(computeSlotShape(changed)).toBe(computeSlotShape(web1));
-  expect(computeSlotShape({ ...web1, options: "check" })).not.toBe(computeSlotShape(web1));
+  expect(computeServerLineShape(changed)).toBe(computeServerLineShape(web1));
+  expect(computeServerLineShape({ ...web1, options: "check" })).not.toBe(
+    computeServerLineShape(web1),
+  );
 });
 
 describe("buildNamedLines", () => {

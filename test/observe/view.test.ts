@@ -1,6 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { ViewDigest, type ViewEntry, viewBucketCount } from "../../src/observe/view/view-digest.js";
+import {
+  type MemberViewEntry,
+  ViewDigest,
+  viewBucketCount,
+} from "../../src/observe/view/view-digest.js";
 import {
   diffViews,
   encodeViewRequest,
@@ -11,7 +15,7 @@ import {
 } from "../../src/observe/view/view-query.js";
 import { anyCharacter } from "../support/seed.js";
 
-function entry(name: string, overrides: Partial<ViewEntry> = {}): ViewEntry {
+function entry(name: string, overrides: Partial<MemberViewEntry> = {}): MemberViewEntry {
   return {
     name,
     address: "10.0.0.1:7946",
@@ -188,10 +192,10 @@ describe("view query", () => {
 });
 
 describe("diffViews", () => {
-  const listed = (member: ViewEntry) =>
+  const listed = (member: MemberViewEntry) =>
     fetchAllPages(new ViewDigest([member]), [...Array(64).keys()], 850);
 
-  test.for<[ViewEntry, ViewEntry, object]>([
+  test.for<[MemberViewEntry, MemberViewEntry, object]>([
     [
       entry("a"),
       entry("a", { status: "failed" }),

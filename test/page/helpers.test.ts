@@ -12,10 +12,10 @@ import {
 import { EventStreamReader } from "../../src/page/page-feed.js";
 import {
   findDriftedServers,
-  getLiveState,
+  getServerDisplayState,
   getSyncStatus,
-  type LiveState,
   markDrainedMembers,
+  type ServerDisplayState,
   type SyncStatus,
 } from "../../src/page/server-state.js";
 import { bucketByTime, chooseTimeRange } from "../../src/page/timeline.js";
@@ -65,7 +65,7 @@ test("reports unknown status and no drift when the proxy is unreachable", () => 
   expect(findDriftedServers([pool], true)).toEqual(pool.servers);
 });
 
-test.for<[Partial<ServerStatus>, LiveState]>([
+test.for<[Partial<ServerStatus>, ServerDisplayState]>([
   [{}, "ready"],
   [{ desired: drain, served: { ...ready, state: "drain", inUse: 2 } }, "draining"],
   [{ desired: drain, served: { ...ready, state: "maint", inUse: 2 } }, "draining"],
@@ -75,7 +75,7 @@ test.for<[Partial<ServerStatus>, LiveState]>([
   [{ desired: out, served: { ...ready, state: "maint" } }, "out"],
   [{ served: null }, "absent"],
 ])("a server with %o has live state %s", ([overrides, state]) => {
-  expect(getLiveState({ ...server, ...overrides })).toBe(state);
+  expect(getServerDisplayState({ ...server, ...overrides })).toBe(state);
 });
 
 test("marks a member as drained only when every balancer has confirmed it", () => {

@@ -6,7 +6,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
-import { packValues } from "../../src/rpc/framing.js";
+import { packMsgpackValues } from "../../src/rpc/framing.js";
 import { member } from "./scripted-api.js";
 import { TestRpcServer } from "./test-server.js";
 
@@ -44,7 +44,7 @@ async function fakeAgent(
     if (!answersHandshake) script(socket);
     else {
       socket.once("data", () => {
-        socket.write(packValues({ Error: "", Seq: 1 }));
+        socket.write(packMsgpackValues({ Error: "", Seq: 1 }));
         socket.once("data", () => script(socket));
       });
     }
@@ -189,7 +189,9 @@ describe("RpcClient.query", () => {
   ])(
     "times out if the agent never ends a query with timeout $timeout",
     async ({ timeout, timeouts }) => {
-      const port = await fakeAgent((socket) => socket.write(packValues({ Error: "", Seq: 2 })));
+      const port = await fakeAgent((socket) =>
+        socket.write(packMsgpackValues({ Error: "", Seq: 2 })),
+      );
       const client = await connect(port, { timeouts });
       const { done } = await client.query({ ...queryParams, timeout }, () => {});
       await expect(done).rejects.toThrow("timed out waiting for the agent to finish the query");
@@ -212,7 +214,7 @@ describe("RpcClient.query", () => {
     const header = { Error: "", Seq: 2 };
     const last = { Type: "done", From: "", Payload: null };
     const port = await fakeAgent((socket) => {
-      socket.write(packValues(header, header, record, header, last));
+      socket.write(packMsgpackValues(header, header, record, header, last));
     });
     const replies: RpcQueryReply[] = [];
     const client = await connect(port);
@@ -223,7 +225,7 @@ describe("RpcClient.query", () => {
   test("rejects done on a record of an unknown type", async () => {
     const header = { Error: "", Seq: 2 };
     const port = await fakeAgent((socket) => {
-      socket.write(packValues(header, header, { Type: "nack", From: "a" }));
+      socket.write(packMsgpackValues(header, header, { Type: "nack", From: "a" }));
     });
     const client = await connect(port);
     const { done } = await client.query(queryParams, () => {});
@@ -278,7 +280,7 @@ test.for([
   { Coord: { Adjustment: "x", Error: 0, Height: 0, Vec: [1] }, Ok: true },
 ])("rejects the malformed coordinate %j", async (body) => {
   const port = await fakeAgent((socket) => {
-    socket.write(packValues({ Error: "", Seq: 2 }, body));
+    socket.write(packMsgpackValues({ Error: "", Seq: 2 }, body));
   });
   const client = await connect(port);
   await expect(client.coordinate("a")).rejects.toThrow("invalid response from the agent");
@@ -361,8 +363,10 @@ test("rejects ask for a Serf agent without sending the command", async () => {
 
 test("throws UnknownTopicError if the agent responds to ask with Unsupported command", async () => {
   const port = await fakeAgent((socket) => {
-    socket.write(packValues({ Error: "", Seq: 2 }, { runtime: { version: "v20.19.0" } }));
-    socket.once("data", () => socket.end(packValues({ Error: "Unsupported command", Seq: 3 })));
+    socket.write(packMsgpackValues({ Error: "", Seq: 2 }, { runtime: { version: "v20.19.0" } }));
+    socket.once("data", () =>
+      socket.end(packMsgpackValues({ Error: "Unsupported command", Seq: 3 })),
+    );
   });
   const client = await connect(port);
   await expect(client.ask("self", {})).rejects.toThrow(UnknownTopicError);
@@ -372,11 +376,11 @@ test("closes the connection if the agent stalls in the middle of a record", asyn
   let agentSocket: Socket | undefined;
   const port = await fakeAgent((socket) => {
     agentSocket = socket;
-    socket.write(packValues({ Error: "", Seq: 2 }));
+    socket.write(packMsgpackValues({ Error: "", Seq: 2 }));
   });
   const client = await withoutTimeouts(() => connect(port, { timeouts: shortTimeouts }));
   await withoutTimeouts(() => client.monitor("info", () => {}));
-  agentSocket?.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
+  agentSocket?.write(packMsgpackValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
   expect(await client.closed).toBe("incomplete response from the agent");
   await expect(client.members()).rejects.toThrow("incomplete response from the agent");
 });
@@ -384,10 +388,10 @@ test("closes the connection if the agent stalls in the middle of a record", asyn
 test.for([
   {
     sent: "a response with an unknown sequence number",
-    bytes: packValues({ Error: "", Seq: 9 }),
+    bytes: packMsgpackValues({ Error: "", Seq: 9 }),
     error: "unexpected sequence number 9",
   },
-  { sent: "a header that is not a map", bytes: packValues([1]), error: "expected a map" },
+  { sent: "a header that is not a map", bytes: packMsgpackValues([1]), error: "expected a map" },
   {
     sent: "a MessagePack extension",
     bytes: Buffer.from("d40000", "hex"),
@@ -400,13 +404,13 @@ test.for([
   },
   {
     sent: "a body of the wrong type",
-    bytes: packValues({ Error: "", Seq: 2 }, { Members: 5 }),
+    bytes: packMsgpackValues({ Error: "", Seq: 2 }, { Members: 5 }),
     error: "Members: expected a list",
   },
   { sent: "nothing before closing", bytes: undefined, error: "connection closed by the agent" },
   {
     sent: "an error without a body and then disconnects",
-    bytes: packValues({ Error: "Handshake required", Seq: 2 }),
+    bytes: packMsgpackValues({ Error: "Handshake required", Seq: 2 }),
     error: "Handshake required",
   },
 ])("rejects the request if the agent sends $sent", async ({ bytes, error }) => {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { FramingError, MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
+import { FramingError, MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.js";
 
 function readAll(reader: MsgpackStreamReader): unknown[] {
   const values: unknown[] = [];
@@ -34,7 +34,7 @@ test("round-trips values regardless of chunk boundaries", () => {
       fc.array(value, { minLength: 1, maxLength: 5 }),
       fc.array(fc.integer({ min: 1, max: 700 }), { minLength: 1 }),
       (values, sizes) => {
-        const bytes = packValues(...values);
+        const bytes = packMsgpackValues(...values);
         const reader = new MsgpackStreamReader(1_000_000);
         const decoded: unknown[] = [];
         for (let offset = 0, chunkIndex = 0; offset < bytes.length; chunkIndex += 1) {
@@ -51,7 +51,7 @@ test("round-trips values regardless of chunk boundaries", () => {
 });
 
 test("yields a value only when its last byte arrives", () => {
-  const bytes = packValues({ Command: "members", Seq: 300, Blob: Buffer.alloc(70) });
+  const bytes = packMsgpackValues({ Command: "members", Seq: 300, Blob: Buffer.alloc(70) });
   const reader = new MsgpackStreamReader(1_000);
   for (const [index, byte] of bytes.entries()) {
     reader.feed(Uint8Array.of(byte));
@@ -93,7 +93,7 @@ test.for([
 
 test("decodes a __proto__ key without prototype pollution", () => {
   const reader = new MsgpackStreamReader(1_000);
-  reader.feed(packValues(new Map([["__proto__", new Map([["polluted", 1]])]])));
+  reader.feed(packMsgpackValues(new Map([["__proto__", new Map([["polluted", 1]])]])));
   expect(reader.next()?.value).toEqual(new Map([["__proto__", new Map([["polluted", 1]])]]));
   expect(({} as Record<string, unknown>).polluted).toBeUndefined();
 });

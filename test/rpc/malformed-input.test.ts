@@ -1,22 +1,22 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { packValues } from "../../src/rpc/framing.js";
+import { packMsgpackValues } from "../../src/rpc/framing.js";
 import { ok } from "./raw-client.js";
 import { TestRpcServer } from "./test-server.js";
 
-const handshake = packValues({ Command: "handshake", Seq: 1 }, { Version: 1 });
+const handshake = packMsgpackValues({ Command: "handshake", Seq: 1 }, { Version: 1 });
 
 /** A sequence of valid requests for the tests to corrupt. */
 const validRequests = Buffer.concat([
   handshake,
-  packValues({ Command: "join", Seq: 2 }, { Existing: ["10.0.0.1"], Replay: true }),
-  packValues(
+  packMsgpackValues({ Command: "join", Seq: 2 }, { Existing: ["10.0.0.1"], Replay: true }),
+  packMsgpackValues(
     { Command: "event", Seq: 3 },
     { Coalesce: true, Name: "n", Payload: Buffer.alloc(40) },
   ),
-  packValues({ Command: "stream", Seq: 4 }, { Type: "*" }),
-  packValues({ Command: "tags", Seq: 5 }, { DeleteTags: null, Tags: { a: "b" } }),
-  packValues({ Command: "stats", Seq: 6 }),
+  packMsgpackValues({ Command: "stream", Seq: 4 }, { Type: "*" }),
+  packMsgpackValues({ Command: "tags", Seq: 5 }, { DeleteTags: null, Tags: { a: "b" } }),
+  packMsgpackValues({ Command: "stats", Seq: 6 }),
 ]);
 
 /**

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { QueryRecord } from "../../src/rpc/api.js";
+import type { RpcQueryRecord } from "../../src/rpc/api.js";
 import { ok, type PlainValue, type RawRpcClient } from "./raw-client.js";
 import { TestRpcServer } from "./test-server.js";
 
-const ack = (from: string): QueryRecord => ({ kind: "ack", from });
-const response = (from: string, text: string): QueryRecord => {
+const ack = (from: string): RpcQueryRecord => ({ kind: "ack", from });
+const response = (from: string, text: string): RpcQueryRecord => {
   return { kind: "response", from, payload: Buffer.from(text) };
 };
-const done: QueryRecord = { kind: "done" };
+const done: RpcQueryRecord = { kind: "done" };
 const doneRecord: PlainValue = { From: "", Payload: null, Type: "done" };
 
 async function startQuery(fixture: TestRpcServer, body: object, seq = 2): Promise<RawRpcClient> {

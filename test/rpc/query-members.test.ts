@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
-import type { QueryRecord, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
+import type { RpcQueryParams, RpcQueryRecord, RpcQueryReply } from "../../src/rpc/api.js";
 import {
   collectQueryResponses,
   queryInProcess,
   queryMembers,
 } from "../../src/rpc/query-members.js";
 
-const ack = (from: string): QueryRecord => ({ kind: "ack", from });
-const response = (from: string): QueryRecord => ({
+const ack = (from: string): RpcQueryRecord => ({ kind: "ack", from });
+const response = (from: string): RpcQueryRecord => ({
   kind: "response",
   from,
   payload: Buffer.from("yes"),
@@ -16,7 +16,7 @@ const response = (from: string): QueryRecord => ({
 /**
  * Creates a fake agent that emits `records` immediately for every query and counts calls to `stop`.
  */
-function createFakeAgent(...records: readonly QueryRecord[]) {
+function createFakeAgent(...records: readonly RpcQueryRecord[]) {
   const queries: RpcQueryParams[] = [];
   let stopped = 0;
   return {

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
+import { MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.js";
 
 /**
  * A decoded value in a form that is easy to assert on: maps become objects and bytes become
@@ -61,7 +61,7 @@ export class RawRpcClient {
   }
 
   send(...values: readonly unknown[]): this {
-    return this.write(packValues(...values));
+    return this.write(packMsgpackValues(...values));
   }
 
   /** Sends a request header, followed by `body` if it is defined. */

@@ -2,13 +2,13 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { KeyOperation, KeyReport } from "../../src/base/key-report.js";
 import type { Member, MemberStatus } from "../../src/base/member.js";
 import type {
+  AgentStreamEvent,
   MemberFilter,
-  QueryRecord,
   RpcApi,
   RpcCoordinate,
   RpcQueryParams,
+  RpcQueryRecord,
   RpcStats,
-  StreamRecord,
 } from "../../src/rpc/api.js";
 
 /** A fake agent with scripted responses that records every call. */
@@ -22,15 +22,17 @@ export class ScriptedApi implements RpcApi {
   failure = "";
   /** The buffered log lines that a new monitor receives. */
   backlog: readonly string[] = [];
-  readonly streams = new Map<string, Set<(record: StreamRecord) => void>>();
+  readonly streams = new Map<string, Set<(record: AgentStreamEvent) => void>>();
   readonly monitors = new Set<(line: string) => void>();
   /** The running queries and their listeners. */
-  readonly runningQueries: { params: RpcQueryParams; listener: (record: QueryRecord) => void }[] =
-    [];
+  readonly runningQueries: {
+    params: RpcQueryParams;
+    listener: (record: RpcQueryRecord) => void;
+  }[] = [];
   /** Records emitted immediately for every query. */
-  replies: readonly QueryRecord[] = [];
+  replies: readonly RpcQueryRecord[] = [];
   /** Computes the records for a query, overriding `replies`. */
-  onQuery: ((params: RpcQueryParams) => readonly QueryRecord[]) | undefined;
+  onQuery: ((params: RpcQueryParams) => readonly RpcQueryRecord[]) | undefined;
   /** The response for each topic. Set to undefined to act as a Serf agent, which supports none. */
   topics: ReadonlyMap<string, unknown> | undefined = new Map();
   report: KeyReport = {
@@ -97,7 +99,7 @@ export class ScriptedApi implements RpcApi {
     return new Map([...this.statsSections, ["runtime", new Map([["version", "go1.19.6"]])]]);
   }
 
-  subscribe(filter: string, listener: (record: StreamRecord) => void): () => void {
+  subscribe(filter: string, listener: (record: AgentStreamEvent) => void): () => void {
     if (filter.includes("bogus")) throw new OperatorError("Invalid event filter");
     const listeners = this.streams.get(filter) ?? new Set();
     this.streams.set(filter, listeners.add(listener));
@@ -113,7 +115,7 @@ export class ScriptedApi implements RpcApi {
     return () => this.monitors.delete(listener);
   }
 
-  query(params: RpcQueryParams, listener: (record: QueryRecord) => void): () => void {
+  query(params: RpcQueryParams, listener: (record: RpcQueryRecord) => void): () => void {
     const { filterNodes, filterTags, name, relayFactor, requestAck, timeout } = params;
     const payload = Buffer.from(params.payload).toString("hex");
     const filters = JSON.stringify([filterNodes, [...filterTags]]);
@@ -154,7 +156,7 @@ export class ScriptedApi implements RpcApi {
     return count;
   }
 
-  emit(record: StreamRecord): void {
+  emit(record: AgentStreamEvent): void {
     for (const listeners of this.streams.values())
       for (const listener of listeners) listener(record);
   }

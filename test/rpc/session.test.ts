@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { packValues } from "../../src/rpc/framing.js";
+import { packMsgpackValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { RpcSession } from "../../src/rpc/session.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -234,7 +234,7 @@ test("times out connections without a handshake or with an incomplete request, b
   const half = await (await fixture.client()).handshake();
   const idle = await (await fixture.client()).handshake();
   const bodiless = await (await fixture.client()).handshake();
-  half.write(packValues({ Command: "members", Seq: 2 }).subarray(0, 9));
+  half.write(packMsgpackValues({ Command: "members", Seq: 2 }).subarray(0, 9));
   bodiless.send({ Command: "join", Seq: 2 });
   expect(await silent.readUntilClose()).toEqual([]);
   expect(await half.readUntilClose()).toEqual([]);
@@ -280,9 +280,9 @@ test("applies backpressure to an unauthenticated client that does not read its r
     onLeft: () => {},
   });
   void session.run();
-  socket.push(packValues({ Command: "handshake", Seq: 1 }, { Version: 1 }));
+  socket.push(packMsgpackValues({ Command: "handshake", Seq: 1 }, { Version: 1 }));
   for (let seq = 2; seq < 10_000; seq += 1) {
-    socket.push(packValues({ Command: seq % 2 === 0 ? "members" : "nonsense", Seq: seq }));
+    socket.push(packMsgpackValues({ Command: seq % 2 === 0 ? "members" : "nonsense", Seq: seq }));
   }
   await eventually("the answers fill the socket", () => socket.writableNeedDrain, { interval: 1 });
   await new Promise(setImmediate);

@@ -4,8 +4,8 @@ import { expect, onTestFinished, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import type { QueryRecord, RpcCoordinate, RpcStats } from "../../src/rpc/api.js";
-import { MsgpackStreamReader, packValues } from "../../src/rpc/framing.js";
+import type { RpcCoordinate, RpcQueryRecord, RpcStats } from "../../src/rpc/api.js";
+import { MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };
 import type { ScriptedApi } from "./scripted-api.js";
@@ -123,7 +123,7 @@ function configureApi(
   }
 }
 
-function toQueryRecord(map: ReadonlyMap<string, unknown>): QueryRecord {
+function toQueryRecord(map: ReadonlyMap<string, unknown>): RpcQueryRecord {
   const [kind, from] = [map.get("Type"), map.get("From") as string];
   if (kind === "done") return { kind };
   if (kind === "ack") return { kind, from };
@@ -177,7 +177,7 @@ test.for(allVectors)(
       // msgpackr would encode a whole-number float as an integer, which is why that response is
       // encoded manually.
       if (hex.includes("cb0000000000000000")) continue;
-      expect(packValues(...decodeValues(hex)).toString("hex")).toBe(hex);
+      expect(packMsgpackValues(...decodeValues(hex)).toString("hex")).toBe(hex);
     }
   },
 );

@@ -6,7 +6,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,
   CoordinateClient,
-  createCoordinate,
+  createInitialCoordinate,
   isValidCoordinate,
 } from "../../src/serf/coordinate.js";
 
@@ -51,7 +51,7 @@ test("reproduces the coordinates of a stock Serf client bit for bit", () => {
 });
 
 function remoteCoordinate(overrides: Partial<Coordinate> = {}): Coordinate {
-  return { ...createCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...overrides };
+  return { ...createInitialCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...overrides };
 }
 
 /** Returns a client that has already processed ten RTT samples. */
@@ -109,7 +109,7 @@ test("accepts a zero RTT and counts it", () => {
 
 test("pushes coincident coordinates apart in a random direction", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  client.update("a", createCoordinate(), 10);
+  client.update("a", createInitialCoordinate(), 10);
   expect(Math.hypot(...client.coordinate.vec)).toBeGreaterThan(0);
 });
 
@@ -142,7 +142,7 @@ test("keeps the local coordinate valid for arbitrary peer input", () => {
 
 test("estimates the RTT between two members from their latest coordinates", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  expect(client.getCoordinate("self")).toEqual(createCoordinate());
+  expect(client.getCoordinate("self")).toEqual(createInitialCoordinate());
   client.update("a", remoteCoordinate({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
   client.update("b", remoteCoordinate({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import {
-  countVotes,
+  countConflictVotes,
   decideNameConflict,
-  winsTieBreak,
+  winsNameConflictTie,
 } from "../../src/serf/name-conflict-resolver.js";
 import { address } from "../support/swim-host.js";
 
@@ -39,14 +39,18 @@ describe("name conflict vote", () => {
     const votes = [ours, mappedAddress, theirs, undefined, address("10.0.0.1:7947")].map(
       (reported, index) => ({ from: `m${index}`, address: reported }),
     );
-    expect(countVotes(votes, { ours, theirs })).toEqual({ responses: 5, ours: 2, theirs: 1 });
+    expect(countConflictVotes(votes, { ours, theirs })).toEqual({
+      responses: 5,
+      ours: 2,
+      theirs: 1,
+    });
   });
 
   test("breaks a tie so that exactly one node wins", () => {
     for (const text of ["10.0.0.2:7946", "9.0.0.1:7946", "10.0.0.1:7947", "10.0.0.1:80"]) {
       const other = address(text);
-      expect(winsTieBreak({ ours, theirs: other })).not.toBe(
-        winsTieBreak({ ours: other, theirs: ours }),
+      expect(winsNameConflictTie({ ours, theirs: other })).not.toBe(
+        winsNameConflictTie({ ours: other, theirs: ours }),
       );
     }
   });

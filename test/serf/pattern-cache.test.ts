@@ -1,7 +1,11 @@
 import fc from "fast-check";
 import { RE2JS } from "re2js";
 import { expect, test } from "vitest";
-import { compilePattern, estimateRegexCost, PatternCache } from "../../src/serf/pattern-cache.js";
+import {
+  compileRe2Pattern,
+  estimateRegexCost,
+  PatternCache,
+} from "../../src/serf/pattern-cache.js";
 import "../support/seed.js";
 
 test.for([
@@ -88,7 +92,7 @@ test("compiles a simple expression to a native RegExp that matches like RE2", ()
     .map((parts) => parts.join(""));
   const inputs = stringOf("a", "A", "-", "\n", "\r", "\u2028", "\u{1f600}", "\udc80");
   const matchesLikeRe2 = fc.property(expressions, inputs, (expression, text) => {
-    const pattern = compilePattern(expression);
+    const pattern = compileRe2Pattern(expression);
     expect(pattern).toBeInstanceOf(RegExp);
     expect(pattern.test(text)).toBe(RE2JS.compile(expression).test(text));
   });

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   formatSnapshotRecord,
   getCompactionThresholdBytes,
   parseSnapshotRecord,
@@ -155,7 +155,7 @@ test("replays a compacted snapshot to the same state", () => {
     fc.property(fc.array(record), (records) => {
       const text = records.map((entry) => formatSnapshotRecord(entry)).join("");
       const state = replaySnapshot(text, false);
-      expect(replaySnapshot(compactSnapshot(state), false)).toEqual(state);
+      expect(replaySnapshot(formatCompactedSnapshot(state), false)).toEqual(state);
     }),
   );
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { UserEvent } from "#serf/events.js";
-import type { ResourceCounts } from "#serf/stats.js";
+import type { SerfResourceCounts } from "#serf/stats.js";
 import { SwimCounters } from "#swim/counters.js";
 import type { SwimMember } from "#swim/member.js";
 import { encodeText } from "#wire/text.js";
@@ -35,7 +35,7 @@ const baseStats = {
   coordinateResets: 0,
 };
 
-const baseCounts: ResourceCounts = {
+const baseCounts: SerfResourceCounts = {
   pendingAcks: 1,
   openStreams: 1,
   questions: 0,

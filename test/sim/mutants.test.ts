@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Instant } from "#base/units.js";
 import type { SerfEvent, SerfOutput } from "#serf/events.js";
 import { Serf } from "#serf/serf.js";
-import type { ResourceCounts, SerfStats } from "#serf/stats.js";
+import type { SerfResourceCounts, SerfStats } from "#serf/stats.js";
 import type { SwimMember } from "#swim/member.js";
 import type { TrialPlan } from "./trial/plan.js";
 import { runTrial } from "./trial/trial.js";
@@ -77,7 +77,7 @@ class DecreasingClock extends Serf {
 }
 
 class LeakingTimers extends Serf {
-  override resourceCounts(): ResourceCounts {
+  override resourceCounts(): SerfResourceCounts {
     return { ...super.resourceCounts(), timers: this.swimCounters.packetsReceived };
   }
 }

@@ -5,7 +5,7 @@ import { SharedMemberList } from "../../src/sim/engine/shared-member-list.js";
 import { type MemberRecord, toPushNodeState } from "../../src/swim/member.js";
 import type { MemberStore } from "../../src/swim/member-store.js";
 import { MemberTable } from "../../src/swim/member-table.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { PushPullMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
@@ -136,7 +136,7 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
           { ...message, members: remote.all(), include: undefined },
           sealing,
         );
-        expect(bytes).toEqual(sealStream({ ...message, members: remoteStates }, sealing));
+        expect(bytes).toEqual(encodeStreamMessage({ ...message, members: remoteStates }, sealing));
 
         const reader = new StreamReader(secrets, ourStore.codec.readMembers);
         let read: PushPullMessage | undefined;

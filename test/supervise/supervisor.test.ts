@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
-import type { Application, ApplicationExit } from "../../src/supervise/application.js";
+import type { ApplicationExit, SupervisedApplication } from "../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../src/supervise/restart-policy.js";
 import { Supervisor, type SupervisorConfig } from "../../src/supervise/supervisor.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 /** An application whose exit the test controls. */
-class FakeApplication implements Application {
+class FakeApplication implements SupervisedApplication {
   readonly pid = 7;
   readonly started: Promise<void>;
   readonly orphaned: Promise<void>;

@@ -4,7 +4,7 @@ import { connect, createServer, type Server } from "node:net";
 import { lzwDecompress } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { AliveMessage, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { readMsgpackShape } from "./msgpack-shape.js";
 
@@ -183,7 +183,7 @@ export class Observer {
     const socket = connect(7946, to);
     const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
     socket.write(
-      sealStream(request, {
+      encodeStreamMessage(request, {
         compression: true,
         keyring: undefined,
         label: "",

@@ -6,7 +6,7 @@ import type { SerfConfig } from "../../src/serf/config.js";
 import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.js";
 import { Serf } from "../../src/serf/serf.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   formatSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
@@ -118,7 +118,7 @@ export class ClusterNode {
 
   /** The snapshot state that a restart would recover. */
   get snapshot(): SnapshotState {
-    const before = compactSnapshot(this.#options.snapshot ?? emptySnapshot);
+    const before = formatCompactedSnapshot(this.#options.snapshot ?? emptySnapshot);
     return replaySnapshot(before + this.records.map(formatSnapshotRecord).join(""), false);
   }
 

@@ -5,7 +5,7 @@ import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import type { SerfMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { PacketMessage, PushNodeState, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
@@ -91,7 +91,7 @@ export class SerfHarness {
     const nonce = (): Bytes => new Uint8Array(12);
     const stream = this.serf.acceptStream(this.cluster.now, peerAddress(99));
     assert(stream !== undefined, "the stream is accepted");
-    const request = sealStream(message, { ...secrets, compression: false, nonce });
+    const request = encodeStreamMessage(message, { ...secrets, compression: false, nonce });
     this.serf.receiveStream(this.cluster.now, stream, request);
     const outputs = this.serf.drain();
     this.cluster.perform(this.node, outputs);

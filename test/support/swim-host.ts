@@ -17,7 +17,7 @@ import { Swim } from "../../src/swim/swim.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type {
   AliveMessage,
   PacketMessage,
@@ -267,7 +267,7 @@ export class SwimHarness {
     const nonce = (): Bytes => this.host.nonce();
     const sealing = { compression: false, keyring, label, isInitiator: true, nonce };
     this.takeOutputs();
-    this.swim.receiveStream(this.now, stream, sealStream(message, sealing));
+    this.swim.receiveStream(this.now, stream, encodeStreamMessage(message, sealing));
     const outputs = this.takeOutputs();
     const reader = new StreamReader({ keyring, label, isInitiator: true });
     let reply: StreamMessage | undefined;
@@ -299,7 +299,7 @@ export class SwimHarness {
     const { keyring, label } = this.config;
     const nonce = (): Bytes => this.host.nonce();
     const sealing = { compression: false, keyring, label, isInitiator: false, nonce };
-    this.swim.receiveStream(this.now, stream, sealStream(message, sealing));
+    this.swim.receiveStream(this.now, stream, encodeStreamMessage(message, sealing));
   }
 
   /** Returns the state and incarnation of every known member, by name. */

@@ -5,7 +5,7 @@ import { packCompound } from "../../src/wire/compound.js";
 import { sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { encodePacketMessage } from "../../src/wire/packet.js";
-import { sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { address, SwimHarness, stockVersions, text } from "../support/swim-host.js";
 
@@ -114,7 +114,7 @@ const plain = {
 };
 
 const streamBytes = streamMessage.map((message) =>
-  sealStream(message, { ...plain, isInitiator: true }),
+  encodeStreamMessage(message, { ...plain, isInitiator: true }),
 );
 const stream = fc.oneof(streamBytes, mutated(streamBytes), fc.uint8Array({ maxLength: 300 }));
 

@@ -3,7 +3,7 @@ import { toMappedIp } from "../../src/base/address.js";
 import { handleAlive } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
 import { MemberTable } from "../../src/swim/member-table.js";
-import { handleDead, handleSuspect } from "../../src/swim/suspect-dead.js";
+import { handleDeadMessage, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import {
@@ -217,7 +217,8 @@ class ProbelessNode {
   }
 
   suspect(...accusers: string[]): void {
-    for (const accuser of accusers) handleSuspect(this.ctx, this.now, suspect("m2", accuser));
+    for (const accuser of accusers)
+      handleSuspectMessage(this.ctx, this.now, suspect("m2", accuser));
   }
 
   stateAfter(time: number): string | undefined {
@@ -273,7 +274,7 @@ describe("suspicion timeout", () => {
     const bench = new ProbelessNode(2 + other);
     for (let number = 4; number < 4 + other; number += 1) {
       const name = `m${number}`;
-      handleDead(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
+      handleDeadMessage(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
     }
     bench.now = since;
     bench.suspect("m3");
@@ -303,7 +304,7 @@ describe("suspicion timeout", () => {
     bench.suspect("m3");
     bench.stateAfter(900);
     handleAlive(bench.ctx, bench.now, makeAliveMessage("m2", { incarnation: 2 }));
-    handleSuspect(bench.ctx, bench.now, suspect("m2", "m3", 2));
+    handleSuspectMessage(bench.ctx, bench.now, suspect("m2", "m3", 2));
     expect(bench.stateAfter(3_999)).toBe("suspect");
     expect(bench.stateAfter(1)).toBe("dead");
   });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseIp } from "../../src/base/address.js";
 import { timingProfiles } from "../../src/swim/config.js";
-import type { ProbeReport, SwimObservation } from "../../src/swim/observation.js";
+import type { ProbeReportObservation, SwimObservation } from "../../src/swim/observation.js";
 import type { AliveMessage, DeadMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
@@ -53,10 +53,10 @@ function takeObservations({ host }: SwimHarness, health = false): SwimObservatio
   return observations.filter(({ kind }) => health || kind !== "health");
 }
 
-function takeProbeReport(bench: SwimHarness): ProbeReport {
+function takeProbeReport(bench: SwimHarness): ProbeReportObservation {
   const probes = takeObservations(bench).filter((observation) => observation.kind === "probe");
   expect(probes).toHaveLength(1);
-  return probes[0] as ProbeReport;
+  return probes[0] as ProbeReportObservation;
 }
 
 describe("probe observations", () => {
@@ -158,42 +158,44 @@ describe("probe observations", () => {
     },
   );
 
-  const connections: [string, ProbeReport["tcp"], (bench: SwimHarness, stream: number) => void][] =
+  const connections: [
+    string,
+    ProbeReportObservation["tcp"],
+    (bench: SwimHarness, stream: number) => void,
+  ][] = [
     [
-      [
-        "connects but gets no response",
-        "silent",
-        ({ swim }, stream) => swim.streams.handleConnect(stream),
-      ],
-      [
-        "connects and is reset",
-        "closed",
-        ({ now, swim }, stream) => {
-          swim.streams.handleConnect(stream);
-          swim.streams.handleClose(now, stream, "connection reset by peer");
-        },
-      ],
-      [
-        "connects and is closed by the peer",
-        "closed",
-        ({ now, swim }, stream) => {
-          swim.streams.handleConnect(stream);
-          swim.streams.handleClose(now, stream, undefined);
-        },
-      ],
-      [
-        "is refused",
-        "refused",
-        ({ now, swim }, stream) =>
-          swim.streams.handleClose(now, stream, "connection refused", true),
-      ],
-      [
-        "has no route to the host",
-        "unreachable",
-        ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
-      ],
-      ["never connects", "unreachable", () => {}],
-    ];
+      "connects but gets no response",
+      "silent",
+      ({ swim }, stream) => swim.streams.handleConnect(stream),
+    ],
+    [
+      "connects and is reset",
+      "closed",
+      ({ now, swim }, stream) => {
+        swim.streams.handleConnect(stream);
+        swim.streams.handleClose(now, stream, "connection reset by peer");
+      },
+    ],
+    [
+      "connects and is closed by the peer",
+      "closed",
+      ({ now, swim }, stream) => {
+        swim.streams.handleConnect(stream);
+        swim.streams.handleClose(now, stream, undefined);
+      },
+    ],
+    [
+      "is refused",
+      "refused",
+      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "connection refused", true),
+    ],
+    [
+      "has no route to the host",
+      "unreachable",
+      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
+    ],
+    ["never connects", "unreachable", () => {}],
+  ];
 
   test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, simulate]) => {
     const { bench } = startProbing(1);

@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
 import type { StreamId, SwimOutput } from "../../src/swim/host.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { PingMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
@@ -14,7 +14,7 @@ const ping: PingMessage = { kind: "ping", seq: 5, node: "", ...anonymous };
 
 function encodePlaintext(message: StreamMessage, compression = false): Uint8Array {
   const nonce = (): Uint8Array => noBytes;
-  return sealStream(message, {
+  return encodeStreamMessage(message, {
     compression,
     keyring: undefined,
     label: "",
@@ -111,7 +111,7 @@ describe("stream error replies", () => {
     const nonce = (): Uint8Array => new Uint8Array(12);
     const keyring = new Keyring([key]);
     const sealing = { compression: false, keyring, label: "", isInitiator: true, nonce };
-    expect(readErrorReply(SwimHarness.started(), sealStream(ping, sealing))).toEqual({
+    expect(readErrorReply(SwimHarness.started(), encodeStreamMessage(ping, sealing))).toEqual({
       kind: "error",
       error: "Remote state is encrypted and encryption is not configured",
     });

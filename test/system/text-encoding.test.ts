@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import {
+  decodeFileLossless,
   decodeFileText,
-  decodeLossless,
   encodeFileText,
   stripBom,
 } from "../../src/system/text-encoding.js";
@@ -70,19 +70,19 @@ describe("decodeLossless and encodeFileText", () => {
     fc.assert(
       fc.property(boms, fc.uint8Array({ maxLength: 60 }), (bom, rest) => {
         const bytes = Buffer.from([...bom, ...rest]);
-        expect(encodeFileText(decodeLossless(bytes))).toEqual(bytes);
+        expect(encodeFileText(decodeFileLossless(bytes))).toEqual(bytes);
       }),
     );
   });
 
   test("keeps the original encoding when the text is edited", () => {
-    const file = decodeLossless(Buffer.from("\ufeffold", "utf16le"));
+    const file = decodeFileLossless(Buffer.from("\ufeffold", "utf16le"));
     const changed = encodeFileText({ ...file, text: `${file.text} and new` });
     expect(changed).toEqual(Buffer.from("\ufeffold and new", "utf16le"));
   });
 
   test("switches to UTF-8 when the new text does not fit in Latin-1", () => {
-    const { encoding } = decodeLossless(Buffer.from("Zürich", "latin1"));
+    const { encoding } = decodeFileLossless(Buffer.from("Zürich", "latin1"));
     expect(encodeFileText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
   });
 });

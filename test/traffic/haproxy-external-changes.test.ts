@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import { isListening } from "../../src/system/listening-sockets.js";
+import { hasListeningSocket } from "../../src/system/listening-sockets.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,
@@ -33,7 +33,7 @@ const reloadExternally = async ({ masterSocket }: HaproxyLayout, worker: number)
   // socket.
   await eventually(
     "the old worker has stopped listening",
-    async () => !(await isListening(worker)),
+    async () => !(await hasListeningSocket(worker)),
   );
 };
 

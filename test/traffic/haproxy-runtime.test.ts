@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
-import { isSuccessReply } from "../../src/lb/haproxy/runtime-steps.js";
+import { isRuntimeSuccessReply } from "../../src/lb/haproxy/runtime-steps.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { DesiredServer } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";
@@ -148,7 +148,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     }
     // The commands whose replies count as success.
     const successful = Object.keys(commands).filter((command, index) =>
-      isSuccessReply(command, replies[index] ?? "?"),
+      isRuntimeSuccessReply(command, replies[index] ?? "?"),
     );
     expect(successful).toEqual([
       "set server web/s01 addr 127.0.0.9 port 80",

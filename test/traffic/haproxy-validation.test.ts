@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { estimateFileDescriptors } from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { getInfoField } from "../../src/lb/haproxy/responses.js";
+import { getShowInfoField } from "../../src/lb/haproxy/responses.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,
@@ -200,7 +200,7 @@ testWithHaproxy(
     );
     harness.write(text);
     await harness.converge(desired);
-    const used = Number(getInfoField(await info(), "Ulimit-n"));
+    const used = Number(getShowInfoField(await info(), "Ulimit-n"));
     print(`file descriptors: ${needed} foreseen, ${used} needed`);
     expect(Math.abs((needed ?? 0) - used)).toBeLessThan(20);
   },

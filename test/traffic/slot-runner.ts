@@ -8,7 +8,7 @@ import {
   planRuntimeUpdates,
   type RuntimePlan,
 } from "../../src/lb/haproxy/runtime-plan.js";
-import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
+import type { PoolPlanInput } from "../../src/lb/haproxy/runtime-slot.js";
 import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-steps.js";
 import {
   parseServerLines,
@@ -83,7 +83,7 @@ export class SlotRunner {
     });
     const changed = JSON.stringify(lines) !== JSON.stringify(before);
     if (changed) this.#write(lines);
-    const planned: PlannedPool = { ...this.#pool(), lines, desired, exclusive, drainLimit };
+    const planned: PoolPlanInput = { ...this.#pool(), lines, desired, exclusive, drainLimit };
     if (observed.error !== undefined) {
       const waits = [observed.error];
       return { steps: [], reload: undefined, waits, recheckAfter: undefined, drains: this.#drains };

@@ -1,7 +1,7 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "../../src/wire/aead.js";
-import { addLabel, openPacket, sealPacket } from "../../src/wire/envelope.js";
+import { openPacket, prependLabelHeader, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { StreamReader } from "../../src/wire/stream.js";
@@ -60,7 +60,7 @@ describe("payload encryption", () => {
 
   test.for(packets)("decrypts vector $name as a datagram", (vector) => {
     const label = vectorLabel(vector);
-    const datagram = addLabel(label, unhex(vector.out));
+    const datagram = prependLabelHeader(label, unhex(vector.out));
     expect(hex(openPacket(datagram, { keyring: vectorKeyring(vector), label }))).toBe(vector.plain);
   });
 
@@ -75,7 +75,7 @@ describe("payload encryption", () => {
         label,
         nonce: () => unhex(vector.nonce),
       });
-      expect(hex(datagram)).toBe(hex(addLabel(label, unhex(vector.out))));
+      expect(hex(datagram)).toBe(hex(prependLabelHeader(label, unhex(vector.out))));
     },
   );
 

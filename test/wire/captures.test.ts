@@ -12,7 +12,7 @@ import {
   encodeSerfMessage,
   encodeTags,
 } from "../../src/wire/serf-codec.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type Capture, captureKeyring, hex, loadCaptures, unhex } from "./vectors.js";
 
@@ -149,7 +149,7 @@ describe("streams captured from Serf", () => {
   test.for(streams.filter(({ version, kind }) => version === "0.9.4" || kind !== "pushPull"))(
     "re-encodes and seals stream $name to the same bytes",
     (capture) => {
-      expect(hex(sealStream(readStream(capture), sealOptions(capture)))).toBe(capture.hex);
+      expect(hex(encodeStreamMessage(readStream(capture), sealOptions(capture)))).toBe(capture.hex);
     },
   );
 
@@ -158,7 +158,7 @@ describe("streams captured from Serf", () => {
     (capture) => {
       const message = readStream(capture);
       const plain = { ...sealOptions(capture), compression: false, keyring: undefined };
-      const encoded = hex(sealStream(message, plain));
+      const encoded = hex(encodeStreamMessage(message, plain));
       expect(encoded).toBe(capture.inner.replace("d1024a", "cd024a"));
       expect(encoded).not.toBe(capture.inner);
     },

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import {
   compoundOverheadBytes,
-  compoundPartBytes,
+  compoundPartOverheadBytes,
   packCompound,
   unpackCompound,
 } from "../../src/wire/compound.js";
@@ -20,7 +20,7 @@ describe("compound messages", () => {
   test("encodes the count, then all lengths, then all parts", () => {
     const packed = packCompound([frame(1, 2), frame(2, 300)]);
     expect(hex(packed.subarray(0, 8))).toBe("07020002012c0101");
-    expect(packed.length).toBe(compoundOverheadBytes + 2 * compoundPartBytes + 302);
+    expect(packed.length).toBe(compoundOverheadBytes + 2 * compoundPartOverheadBytes + 302);
     expect(splitParts(packed)).toEqual([frame(1, 2), frame(2, 300)]);
     expect(unpackCompound(packed).truncated).toBe(false);
   });

@@ -15,7 +15,11 @@ import {
   encodeTags,
 } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
-import { StreamReader, type StreamSealOptions, sealStream } from "../../src/wire/stream.js";
+import {
+  encodeStreamMessage,
+  StreamReader,
+  type StreamSealOptions,
+} from "../../src/wire/stream.js";
 import type {
   AliveMessage,
   PacketMessage,
@@ -223,8 +227,8 @@ describe("wire conformance", () => {
     const message = new StreamReader(stream).feed(unhex(captured?.hex ?? ""));
     expect(message?.kind).toBe("ping");
     if (message === undefined) return;
-    expect(sealStream(message, stream).length).toBe(61);
-    expect(sealStream(message, { ...stream, compression: true }).length).toBe(74);
+    expect(encodeStreamMessage(message, stream).length).toBe(61);
+    expect(encodeStreamMessage(message, { ...stream, compression: true }).length).toBe(74);
   });
 
   test("compresses empty input to 00 03 02 and requires the LZW end code", () => {
@@ -255,7 +259,7 @@ describe("wire conformance", () => {
   test("starts encrypted packets with the version, and streams with 0x0a and the length", () => {
     const packet = hex(sealPacket(encodePacketMessage(ping), { ...plain, keyring }));
     expect(packet.startsWith(`01${hex(nonce())}`)).toBe(true);
-    const bytes = sealStream(ping, { ...stream, keyring });
+    const bytes = encodeStreamMessage(ping, { ...stream, keyring });
     const header = concat(Uint8Array.of(0x0a, 0, 0, 0), Uint8Array.of(bytes.length - 5));
     expect(hex(bytes).startsWith(`${hex(header)}01${hex(nonce())}`)).toBe(true);
     // The stream header is authenticated data, so decryption fails without it.
@@ -303,10 +307,10 @@ describe("wire conformance", () => {
     const reader = new StreamReader({ keyring, label: "", isInitiator: false });
     let response: Uint8Array | undefined;
     try {
-      reader.feed(sealStream(pushPull, { ...stream, isInitiator: true }));
+      reader.feed(encodeStreamMessage(pushPull, { ...stream, isInitiator: true }));
     } catch (error) {
       if (!(error instanceof DecodeError) || !error.notifyPeer) throw error;
-      response = sealStream(
+      response = encodeStreamMessage(
         { kind: "error", error: error.message },
         { ...stream, compression: true, keyring },
       );
@@ -320,7 +324,7 @@ describe("wire conformance", () => {
   });
 
   test("accepts a stream ping with an empty node name", () => {
-    const unnamedPing = sealStream({ ...ping, node: "" }, stream);
+    const unnamedPing = encodeStreamMessage({ ...ping, node: "" }, stream);
     expect(new StreamReader(stream).feed(unnamedPing)).toEqual({ ...ping, node: "" });
     expect(new StreamReader(stream).feed(unhex("0080"))).toMatchObject({ kind: "ping", node: "" });
   });
@@ -337,7 +341,10 @@ describe("wire conformance", () => {
         versions,
       }),
     );
-    const bytes = sealStream({ kind: "push-pull", join: false, members, userState: empty }, stream);
+    const bytes = encodeStreamMessage(
+      { kind: "push-pull", join: false, members, userState: empty },
+      stream,
+    );
     const vsn = hex(bytes)
       .split(`a3${ascii("Vsn")}`)
       .slice(1)

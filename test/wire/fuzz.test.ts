@@ -17,7 +17,7 @@ import {
   decodeTags,
   encodeSerfMessage,
 } from "../../src/wire/serf-codec.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import { packetMessage, serfMessage, streamMessage } from "./arbitraries.js";
 import { capturedKey, concat, loadCaptures, unhex } from "./vectors.js";
 
@@ -38,7 +38,7 @@ const valid = fc.oneof(
   packetMessage.map((message) => compressFrame(encodePacketMessage(message))),
   serfMessage.map(encodeSerfMessage),
   streamMessage.map((message) =>
-    sealStream(message, {
+    encodeStreamMessage(message, {
       compression: false,
       keyring: undefined,
       label: "",

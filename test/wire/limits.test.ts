@@ -16,7 +16,7 @@ import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { SerfPushPull } from "../../src/wire/serf-messages.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import { concat, unhex } from "./vectors.js";
 
 const empty = new Uint8Array(0);
@@ -126,7 +126,7 @@ describe("stream limits", () => {
     // The type byte and the header of a user message take 17 bytes.
     const userBytes = 20 * 1_048_576;
     const message = { kind: "user", payload: new Uint8Array(userBytes) } as const;
-    const bytes = sealStream(message, { ...sealing, compression: true });
+    const bytes = encodeStreamMessage(message, { ...sealing, compression: true });
     expect(bytes.length).toBeLessThan(200_000);
     const read = new StreamReader(secrets).feed(bytes);
     expect(read?.kind === "user" && read.payload.length).toBe(userBytes);

@@ -15,7 +15,7 @@ import {
   encodeSerfMessage,
   encodeTags,
 } from "../../src/wire/serf-codec.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import {
   coordinate,
   filter,
@@ -73,7 +73,7 @@ describe("codec round trips", () => {
     fc.assert(
       fc.property(streamMessage, sealing, (input, options) => {
         const reader = new StreamReader({ ...options, isInitiator: !options.isInitiator });
-        expect(reader.feed(sealStream(input, options))).toStrictEqual(input);
+        expect(reader.feed(encodeStreamMessage(input, options))).toStrictEqual(input);
       }),
       { numRuns: 300 },
     );

@@ -1,11 +1,15 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encryptPayload } from "../../src/wire/aead.js";
-import { addLabel } from "../../src/wire/envelope.js";
+import { prependLabelHeader } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { compressFrame } from "../../src/wire/lzw.js";
-import { StreamReader, type StreamSecurityConfig, sealStream } from "../../src/wire/stream.js";
+import {
+  encodeStreamMessage,
+  StreamReader,
+  type StreamSecurityConfig,
+} from "../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
 import "../support/seed.js";
@@ -91,7 +95,7 @@ function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | un
 
 describe("StreamReader", () => {
   test.for(cases)("decodes a message fed in one chunk: $name", ({ sealing, message }) => {
-    const bytes = sealStream(message, sealing);
+    const bytes = encodeStreamMessage(message, sealing);
     expect(createPeerReader(sealing).feed(bytes.slice())).toEqual(message);
     expect(bytes[0] === 0xf4).toBe(sealing.isInitiator && sealing.label !== "");
   });
@@ -99,7 +103,7 @@ describe("StreamReader", () => {
   test.for(cases)(
     "decodes a message fed byte by byte, only at its last byte: $name",
     ({ sealing, message }) => {
-      const bytes = sealStream(message, sealing);
+      const bytes = encodeStreamMessage(message, sealing);
       expect(feedBytes(createPeerReader(sealing), bytes)).toEqual([message, bytes.length]);
     },
   );
@@ -108,7 +112,7 @@ describe("StreamReader", () => {
     const chunkSizes = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(fc.constantFrom(...cases), chunkSizes, ({ sealing, message }, sizes) => {
-        const bytes = concat(sealStream(message, sealing), unhex("ffff00ff"));
+        const bytes = concat(encodeStreamMessage(message, sealing), unhex("ffff00ff"));
         const reader = createPeerReader(sealing);
         let found: StreamMessage | undefined;
         for (let at = 0, step = 0; at < bytes.length; step += 1) {
@@ -124,7 +128,7 @@ describe("StreamReader", () => {
   });
 
   test("skips a push/pull member with an unknown state and keeps the others", () => {
-    const bytes = sealStream(
+    const bytes = encodeStreamMessage(
       { ...pushPull, members: [member("a", empty), member("b", empty)] },
       {
         ...plaintextSecrets,
@@ -336,10 +340,10 @@ describe("invalid streams", () => {
 
   test("fails to decrypt a stream that was encrypted under another label", () => {
     const sealing = { ...plaintextSecrets, keyring, compression: true, nonce };
-    const bytes = sealStream(pushPull, { ...sealing, label: "green" });
+    const bytes = encodeStreamMessage(pushPull, { ...sealing, label: "green" });
     const reader = new StreamReader({ keyring, label: "blue", isInitiator: true });
     expect(() => reader.feed(bytes)).toThrow("No installed keys could decrypt the message");
-    const header = addLabel("blue", bytes);
+    const header = prependLabelHeader("blue", bytes);
     const listener = new StreamReader({ keyring, label: "blue", isInitiator: false });
     expect(() => listener.feed(header)).toThrow(AuthenticationError);
   });

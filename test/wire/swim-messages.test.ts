@@ -6,7 +6,7 @@ import { compressFrame, decompressFrame } from "../../src/wire/lzw.js";
 import { MsgpackReader } from "../../src/wire/msgpack-reader.js";
 import { MsgpackWriter } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { pushPullHeaderLayout, StreamReader, sealStream } from "../../src/wire/stream.js";
+import { encodeStreamMessage, pushPullHeaderLayout, StreamReader } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 
@@ -131,7 +131,7 @@ describe("memberlist messages", () => {
     "encodes and decodes stream message %s like Serf",
     ([name, message]) => {
       const frame = unhex(findVector(name).hex);
-      expect(hex(sealStream(message, plainStream))).toBe(hex(frame));
+      expect(hex(encodeStreamMessage(message, plainStream))).toBe(hex(frame));
       expect(new StreamReader(plainStream).feed(frame)).toEqual(message);
     },
   );

@@ -15,7 +15,7 @@ import { formatIsoTime } from "../../observe/event-history.js";
 import type {
   HandlerRerunResult,
   HandlerRunResult,
-  HandlerState,
+  HandlerStatus,
 } from "../../observe/handler-run.js";
 import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
 import { raceTimeout } from "../../system/timers.js";
@@ -36,9 +36,9 @@ const maxRerunWait: Millis = 60_000;
 export function registerHandlerTopics(
   topics: IntrospectionRouter,
   deps: HandlerTopicDeps,
-): () => HandlerState[] {
+): () => HandlerStatus[] {
   const { journal } = deps.hub;
-  const states = (): HandlerState[] =>
+  const states = (): HandlerStatus[] =>
     deps.hub.scripts().map((script) => getHandlerState(deps, script));
   topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
   topics.on("handlers-log", (params) => ({ runs: selectRuns(journal, params).map(toHandlerRun) }));
@@ -49,7 +49,7 @@ export function registerHandlerTopics(
 function getHandlerState(
   { hub, members }: HandlerTopicDeps,
   configured: ConfiguredScript,
-): HandlerState {
+): HandlerStatus {
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
   const { backoff, waiting } = hub.getQueueStatus(configured);

@@ -4,10 +4,10 @@ import type { KeyOperation } from "../../base/key-report.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import {
+  type AgentStreamEvent,
   createRejectedKeyReport,
   type RpcApi,
   type RpcStats,
-  type StreamRecord,
 } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
@@ -154,7 +154,7 @@ function collectRuntimeStats(): ReadonlyMap<string, string> {
   ]);
 }
 
-function toStreamRecord(event: SerfEvent): StreamRecord {
+function toStreamRecord(event: SerfEvent): AgentStreamEvent {
   switch (event.kind) {
     case "user":
       return event;

@@ -9,7 +9,11 @@ import type { RpcServer } from "../../rpc/server.js";
 import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import { isRpcExposed } from "../config/rpc-exposure.js";
-import { type ListenAddresses, splitRpcAddress, toLocalClientAddress } from "../net/addresses.js";
+import {
+  type ListenAddresses,
+  splitHostAndRequiredPort,
+  toLocalClientAddress,
+} from "../net/addresses.js";
 
 export interface RpcListenerDeps {
   readonly log: StructuredLogger;
@@ -26,7 +30,7 @@ export function createRpcListener(
   const listen = async (): Promise<void> => {
     const { rpcAddr: address } = liveSettings.settings;
     try {
-      const { host, port } = withErrorPrefix("listen tcp", () => splitRpcAddress(address));
+      const { host, port } = withErrorPrefix("listen tcp", () => splitHostAndRequiredPort(address));
       const listening =
         host === "" ? listenOnAllAddresses(server, port) : server.listen(host, port);
       listeners.rpc = toLocalClientAddress(host, await listening);

@@ -11,7 +11,7 @@ import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
 
 /** The initial tags and keyring, which may be loaded from files. */
-export interface AgentFiles {
+export interface InitialTagsAndKeyring {
   readonly tags: ReadonlyMap<string, string>;
   readonly keyring: Keyring | undefined;
 }
@@ -20,7 +20,7 @@ export interface AgentFiles {
  * Reads the tags file and the keyring. Throws {@link OperatorError} if they conflict with the
  * settings.
  */
-export function readAgentFiles(settings: Settings, warn?: WarningCallback): AgentFiles {
+export function readAgentFiles(settings: Settings, warn?: WarningCallback): InitialTagsAndKeyring {
   checkTagsFileConflict(settings);
   return {
     tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,

@@ -84,7 +84,7 @@ export const systemSnapshotDisk = {
  * Whether a snapshot file exists at `path`. Throws {@link OperatorError} if the path exists but is
  * not a regular file.
  */
-export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
+export function snapshotFileExists(disk: SnapshotDisk, path: string): boolean {
   const kind = disk.kindOf(path);
   if (kind === "directory") throw new OperatorError("is a directory");
   if (kind === "other") throw new OperatorError("is not a regular file");

@@ -3,7 +3,7 @@ import type { Meter } from "../../base/meter.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   formatSnapshotRecord,
   getCompactionThresholdBytes,
   type SnapshotAccumulator,
@@ -43,7 +43,7 @@ export interface SnapshotFileDeps {
 }
 
 /** The state of an open snapshot file. */
-export interface OpenSnapshot {
+export interface OpenSnapshotState {
   /** The real path, with symlinks resolved. */
   readonly path: string;
   /** The file mode, which compaction preserves. */
@@ -78,7 +78,7 @@ interface Compaction {
  */
 export class SnapshotFile {
   readonly #deps: SnapshotFileDeps;
-  readonly #open: OpenSnapshot;
+  readonly #open: OpenSnapshotState;
   readonly #writeErrors: DiskErrorTracker;
   readonly #compactionErrors: DiskErrorTracker;
   /** Lines not yet written. Bounded by {@link maxPendingBytes} plus one line. */
@@ -103,7 +103,7 @@ export class SnapshotFile {
   #isClosed = false;
 
   /** Takes ownership of `open`. */
-  constructor(open: OpenSnapshot, deps: SnapshotFileDeps) {
+  constructor(open: OpenSnapshotState, deps: SnapshotFileDeps) {
     this.#deps = deps;
     this.#open = open;
     const createTracker = (action: string): DiskErrorTracker =>
@@ -314,7 +314,9 @@ export class SnapshotFile {
   }
 
   #encodeCompacted(): Bytes {
-    return encodeText(compactSnapshot(this.#open.accumulator) + (this.#hasLeft ? "leave\n" : ""));
+    return encodeText(
+      formatCompactedSnapshot(this.#open.accumulator) + (this.#hasLeft ? "leave\n" : ""),
+    );
   }
 
   /**

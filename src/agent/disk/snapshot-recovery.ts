@@ -4,7 +4,7 @@ import type { Meter } from "../../base/meter.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   replaySnapshot,
   SnapshotAccumulator,
   type SnapshotReplay,
@@ -19,8 +19,8 @@ import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/driver.js";
 import {
-  hasSnapshot,
   type SnapshotDisk,
+  snapshotFileExists,
   systemSnapshotDisk,
   writeAllBytes,
 } from "./snapshot-disk.js";
@@ -142,7 +142,7 @@ export function openSnapshot(
  */
 function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
   try {
-    if (hasSnapshot(disk, path)) return false;
+    if (snapshotFileExists(disk, path)) return false;
     // Serf may have crashed between removing the old file and renaming the compacted one.
     if (disk.kindOf(getCompactionPath(path)) !== "file") return true;
     disk.rename(getCompactionPath(path), path);
@@ -194,7 +194,7 @@ function replaceDamaged(
   const backupPath = findBackupPath(disk, configuredPath);
   const mode = disk.getMode(path);
   disk.duplicate(path, backupPath);
-  const bytes = encodeText(compactSnapshot(replay));
+  const bytes = encodeText(formatCompactedSnapshot(replay));
   writeAndSync(disk, getCompactionPath(path), mode, bytes);
   try {
     disk.rename(getCompactionPath(path), path);

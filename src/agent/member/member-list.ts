@@ -4,7 +4,7 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
 import type { MemberFilter } from "../../rpc/api.js";
-import { compilePattern } from "../../serf/pattern-cache.js";
+import { compileRe2Pattern } from "../../serf/pattern-cache.js";
 import type { Serf } from "../../serf/serf.js";
 
 /**
@@ -83,7 +83,7 @@ function compileAnchored(field: string, text: string): (value: string) => boolea
     );
   }
   try {
-    const pattern = compilePattern(`^${text}$`);
+    const pattern = compileRe2Pattern(`^${text}$`);
     return (value) => pattern.test(value);
   } catch (error) {
     // `compilePattern` only throws for invalid patterns.

@@ -1,5 +1,5 @@
 import type { Instant, Millis } from "../../base/units.js";
-import type { ProcessStalled } from "../../observe/agent-event.js";
+import type { ProcessStalledEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { EventLoopDelays } from "../../observe/member-info.js";
 import { scheduleTimeout } from "../../system/timers.js";
@@ -33,7 +33,7 @@ interface ClockReading {
   readonly cpuTime: Millis;
 }
 
-type StallSink = (stall: Pick<ProcessStalled, "how" | "took">) => void;
+type StallSink = (stall: Pick<ProcessStalledEvent, "how" | "took">) => void;
 
 /** The real clocks and timers. Tests inject fakes. */
 const processClocks = {

@@ -12,7 +12,7 @@ import {
   tryOrReportError,
 } from "../config/config-errors.js";
 import type { Settings } from "../config/settings.js";
-import { splitRpcAddress } from "../net/addresses.js";
+import { splitHostAndRequiredPort } from "../net/addresses.js";
 import { lookupForSocket, lookupPreferIpv4 } from "../net/lookup.js";
 import type { MetricSink } from "./metrics.js";
 
@@ -47,7 +47,7 @@ export function openMetricSinks({ statsd, statsite }: MetricServers, log: Struct
 function parseServer(key: string, text: string): MetricServer | undefined {
   if (text === "") return undefined;
   return withErrorPrefix(`Invalid ${key}`, () => {
-    const { host, port } = splitRpcAddress(text);
+    const { host, port } = splitHostAndRequiredPort(text);
     if (port === 0) throw new OperatorError(`address ${text}: invalid port`);
     // As in Go, an empty host means the local host.
     const name = host === "" ? "localhost" : host;

@@ -6,7 +6,7 @@ import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
+import { chooseAdvertiseIp, getInterfaceBindIp } from "./interfaces.js";
 import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./source-address.js";
 
 /**
@@ -125,7 +125,7 @@ export class AddressMonitor {
   async #followInterface(name: string): Promise<void> {
     const { listen, log, plan } = this.#deps;
     if (this.#hostHasIp(this.#bound.ip)) return;
-    const bound = { ip: findBindAddress(name), port: this.#bound.port };
+    const bound = { ip: getInterfaceBindIp(name), port: this.#bound.port };
     await listen(bound);
     this.#bound = bound;
     log.info({}, `Using interface '${name}' address '${formatIp(bound.ip)}'`);

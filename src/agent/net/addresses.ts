@@ -11,7 +11,7 @@ import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../base
 import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";
 import { parsePortOrService } from "../../system/port-number.js";
-import { chooseAdvertiseIp, findBindAddress, getInterfaceAddresses } from "./interfaces.js";
+import { chooseAdvertiseIp, getInterfaceAddresses, getInterfaceBindIp } from "./interfaces.js";
 import { isUnspecifiedIp } from "./ip-ranges.js";
 import { keepAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 
@@ -52,7 +52,7 @@ function parsePort(text: string | undefined): number | undefined {
  * Splits `host:port`, where the port is mandatory, as in `-rpc-addr` and the metric server
  * addresses. Throws {@link OperatorError} with the same messages as Go.
  */
-export function splitRpcAddress(text: string): { host: string; port: number } {
+export function splitHostAndRequiredPort(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);
   if (port === undefined)
     throw new OperatorError(`address ${text}: missing port in address`, {
@@ -73,7 +73,7 @@ export async function resolveBindAddress(settings: {
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };
   if (isUnspecifiedIp(ip)) {
-    const chosen = findBindAddress(name);
+    const chosen = getInterfaceBindIp(name);
     const notice = `Using interface '${name}' address '${formatIp(chosen)}'`;
     return { address: { ip: chosen, port }, notice, interfaceName: name };
   }

@@ -8,7 +8,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  type DnsClient,
+  type DnsClientInfo,
   type DnsResponse,
   type DnsZone,
   handleDnsQuery,
@@ -41,7 +41,7 @@ const maxQueryBytes = 4_096;
  */
 const maxBufferedBytes = 262_144;
 
-export interface DnsHost {
+export interface DnsServerDeps {
   readonly log: StructuredLogger;
   readonly now: () => Instant;
   readonly schedule: TimeoutScheduler;
@@ -68,7 +68,7 @@ export class DnsServer {
      */
     dropped: { limit: 0, stranger: 0 },
   };
-  readonly #host: DnsHost;
+  readonly #host: DnsServerDeps;
   readonly #listeners: (UdpSocket | Server)[] = [];
   readonly #connections: ConnectionLimiter<Socket>;
   readonly #ipCache = new IpStringCache(false);
@@ -82,7 +82,7 @@ export class DnsServer {
   #windowCount = 0;
   #isFlooded = false;
 
-  constructor(host: DnsHost) {
+  constructor(host: DnsServerDeps) {
     this.#host = host;
     this.#connections = new ConnectionLimiter({
       limit: maxConnections,
@@ -145,7 +145,7 @@ export class DnsServer {
     packet: Bytes,
     address: Bytes,
     ip: string,
-    protocol: DnsClient["protocol"],
+    protocol: DnsClientInfo["protocol"],
     reply: Reply,
   ): void {
     const { allows, schedule, zone } = this.#host;
@@ -155,7 +155,7 @@ export class DnsServer {
       return;
     }
     if (this.#applyRateLimit()) return;
-    const client: DnsClient = { ip, protocol, isLocal };
+    const client: DnsClientInfo = { ip, protocol, isLocal };
     const resolve = (): DnsResponse | undefined => handleDnsQuery(packet, client, zone());
     const response = resolve();
     if (response === undefined) return;

@@ -12,7 +12,7 @@ export function monotonicNow(): Instant {
   return performance.now();
 }
 
-export interface DriverDeps extends GossipSockets {
+export interface SerfDriverDeps extends GossipSockets {
   /** Called for each Serf event. It must not block, and may call back into the driver. */
   readonly onEvent: (event: SerfEvent) => void;
   /** Called for each snapshot record, if a snapshot is configured. */
@@ -40,7 +40,7 @@ const maxReadTurns = 64;
  */
 export class SerfDriver {
   readonly #serf: Serf;
-  readonly #deps: DriverDeps;
+  readonly #deps: SerfDriverDeps;
   #sockets: GossipSockets;
   #timer: NodeJS.Timeout | undefined;
   /** The deadline of the armed timer, or infinity if none is armed. */
@@ -50,7 +50,7 @@ export class SerfDriver {
   #isFlushing = false;
   #stopped: Promise<unknown> | undefined;
 
-  constructor(serf: Serf, deps: DriverDeps) {
+  constructor(serf: Serf, deps: SerfDriverDeps) {
     this.#serf = serf;
     this.#deps = deps;
     this.#sockets = deps;

@@ -21,7 +21,7 @@ export function getInterfaceAddresses(name: string): readonly Bytes[] {
  * Returns the interface's first address that is not link-local. Throws {@link OperatorError} if
  * there is none.
  */
-export function findBindAddress(name: string): Bytes {
+export function getInterfaceBindIp(name: string): Bytes {
   const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocalIp(candidate));
   if (ip !== undefined) return ip;
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);

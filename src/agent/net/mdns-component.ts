@@ -47,11 +47,11 @@ export class MdnsComponent implements Component {
     const { live, logs, serf } = this.#deps;
     const { discover: cluster, nodeName, ...settings } = live.settings;
     if (cluster === "") return;
-    const { startDiscovery } = await import("./mdns.js");
+    const { startMdnsDiscovery } = await import("./mdns.js");
     const name = settings.mdnsInterface || settings.interface;
     if (name !== "")
       logs.forComponent("agent").info({}, `Starting mDNS listener on interface ${name}`);
-    const discovery = await startDiscovery({
+    const discovery = await startMdnsDiscovery({
       log: logs.forComponent("agent.mdns"),
       cluster,
       nodeName,

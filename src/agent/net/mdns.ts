@@ -72,13 +72,13 @@ type RecordsListener = (records: readonly DnsRecord[]) => void;
  */
 type SendQuery = (service: string, onRecords: RecordsListener) => Promise<void>;
 
-export type MdnsDiscovery = Awaited<ReturnType<typeof startDiscovery>>;
+export type MdnsDiscovery = Awaited<ReturnType<typeof startMdnsDiscovery>>;
 
 /**
  * Starts answering mDNS queries. Returns `find`, which discovers the cluster's members, and
  * `close`, which releases the sockets. Throws {@link OperatorError}.
  */
-export async function startDiscovery(options: DiscoveryOptions) {
+export async function startMdnsDiscovery(options: DiscoveryOptions) {
   const { ipv4, ipv6, log } = options;
   const responders = await openResponders(options);
   const querySockets: Socket[] = [];
@@ -108,7 +108,7 @@ export async function startDiscovery(options: DiscoveryOptions) {
   const close = (): void => {
     for (const socket of [...querySockets.splice(0), ...responders]) socket.close();
   };
-  return { find: createPeerFinder(options, sendQuery), close };
+  return { find: createMdnsMemberFinder(options, sendQuery), close };
 }
 
 /**
@@ -116,7 +116,7 @@ export async function startDiscovery(options: DiscoveryOptions) {
  * respond. Serf tries to join each discovered address only once, whereas gossipd retries it like
  * any other seed.
  */
-export function createPeerFinder(
+export function createMdnsMemberFinder(
   { advertised, cluster }: MdnsAnnouncement,
   sendQuery: SendQuery,
 ): MemberFinder {

@@ -48,7 +48,7 @@ interface TcpOnlyStreak {
  * Pings carry the advertised address as the reply address, so these problems show up as probes that
  * succeed only over TCP. Only then is the path probed, so a healthy agent sends no extra traffic.
  */
-export function createPathCheck(context: PathContext, probe = probePathLazily): Component {
+export function createNetworkPathCheck(context: PathContext, probe = probePathLazily): Component {
   const { history, files, log, serf } = context;
   /** Streaks by member name. Holds at most {@link maxTrackedMembers} entries. */
   const streaks = new Map<string, TcpOnlyStreak>();

@@ -11,7 +11,7 @@ import { openPacket, sealPacket } from "../../wire/envelope.js";
 import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
-import { StreamReader, sealStream } from "../../wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../wire/stream.js";
 import type { PingMessage } from "../../wire/swim-messages.js";
 import { generateNonce } from "./nonce.js";
 
@@ -78,7 +78,11 @@ function pingOverTcp({
     socket.once("connect", () => {
       connected = true;
       socket.write(
-        sealStream(createPing(), { ...streamOptions, compression: false, nonce: generateNonce }),
+        encodeStreamMessage(createPing(), {
+          ...streamOptions,
+          compression: false,
+          nonce: generateNonce,
+        }),
       );
     });
     socket.on("data", (chunk: Bytes) => {

@@ -1,7 +1,7 @@
 import type { Address } from "../../base/address.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { OutputTail } from "../../base/output-tail.js";
+import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/seed-joiner.js";
@@ -107,7 +107,10 @@ export async function resolveRetryJoinEntry(text: string, defaultPort: number): 
  * fails.
  */
 async function runSeedCommand(command: string): Promise<string[]> {
-  const [output, errors] = [new OutputTail(maxOutputBytes), new OutputTail(maxStderrBytes)];
+  const [output, errors] = [
+    new OutputTailBuffer(maxOutputBytes),
+    new OutputTailBuffer(maxStderrBytes),
+  ];
   const child = new Subprocess(["/bin/sh", "-c", command], {
     env: getInheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
@@ -127,6 +130,6 @@ async function runSeedCommand(command: string): Promise<string[]> {
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 
-function tailToString(tail: OutputTail): string {
+function tailToString(tail: OutputTailBuffer): string {
   return Buffer.from(tail.bytes()).toString();
 }

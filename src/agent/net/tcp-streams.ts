@@ -25,7 +25,7 @@ export interface BoundAddress {
 }
 
 /** Callbacks that deliver stream events to the protocol core. */
-export interface StreamHandler {
+export interface TcpStreamCallbacks {
   /** Called for an inbound connection. Returning undefined rejects it. */
   accept(from: Address): StreamId | undefined;
   /** Called when an outbound connection is established. */
@@ -61,7 +61,7 @@ export class TcpStreams {
    */
   readonly #limiter: ConnectionLimiter<Socket>;
   readonly bound: BoundAddress;
-  #handler: StreamHandler | undefined;
+  #handler: TcpStreamCallbacks | undefined;
   #outbound = 0;
 
   private constructor(
@@ -118,7 +118,7 @@ export class TcpStreams {
   }
 
   /** Starts accepting streams. Connections that arrive earlier are destroyed. */
-  start(handler: StreamHandler): void {
+  start(handler: TcpStreamCallbacks): void {
     this.#handler = handler;
   }
 

@@ -17,7 +17,7 @@ import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
-import { hasSnapshot, systemSnapshotDisk } from "../disk/snapshot-disk.js";
+import { snapshotFileExists, systemSnapshotDisk } from "../disk/snapshot-disk.js";
 import { parseLogFormat } from "../log/log-format.js";
 import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
 import { parseMetricServers } from "../metrics/metric-servers.js";
@@ -26,7 +26,7 @@ import {
   resolveAdvertisedAddress,
   resolveAdvertiseSpec,
   resolveBindAddress,
-  splitRpcAddress,
+  splitHostAndRequiredPort,
 } from "../net/addresses.js";
 import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
 import { checkNodeName, checkProtocolVersion, getProfileTiming } from "./agent-plan.js";
@@ -59,7 +59,7 @@ const checks: readonly SettingCheck[] = [
   { fields: ["tags", "tagsFile"], run: checkTagsFileConflict },
   { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
   { fields: ["tags", "tagsFile"], run: checkTagsSize },
-  createFieldCheck("rpcAddr", splitRpcAddress),
+  createFieldCheck("rpcAddr", splitHostAndRequiredPort),
   createFieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
   { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsPlan },
   createFieldCheck("statsdAddr", (statsdAddr) =>
@@ -173,7 +173,7 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   wrapSystemError(`failed to open snapshot: open ${path}`, () => {
-    const exists = hasSnapshot(systemSnapshotDisk, path);
+    const exists = snapshotFileExists(systemSnapshotDisk, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
     if (exists) accessSync(path, constants.R_OK | constants.W_OK);
   });

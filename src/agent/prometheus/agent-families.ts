@@ -1,5 +1,5 @@
 import { getProgramName } from "../../base/shell-words.js";
-import type { HandlerState } from "../../observe/handler-run.js";
+import type { HandlerStatus } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
 import {
@@ -119,7 +119,7 @@ export function toScriptLabel(program: string): string {
  * the event and state handlers of one script.
  */
 function createPerScriptReader(
-  getValue: (handler: HandlerState) => number,
+  getValue: (handler: HandlerStatus) => number,
   combine = (a: number, b: number): number => a + b,
 ): MetricFamily["read"] {
   return ({ handlerStates }) => {

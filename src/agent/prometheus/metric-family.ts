@@ -3,7 +3,7 @@ import type { HandlerQueueCounters } from "../../handlers/dispatch/handler-queue
 import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { EventHistory } from "../../observe/event-history.js";
-import type { HandlerState } from "../../observe/handler-run.js";
+import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { EventLoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
@@ -87,7 +87,7 @@ export interface MetricSource {
   readonly driver: { readonly sendErrors: number };
   readonly hub: { readonly counters: HandlerQueueCounters };
   /** Returns the handler states in configuration order. */
-  readonly handlerStates: () => readonly HandlerState[];
+  readonly handlerStates: () => readonly HandlerStatus[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly lbComponent: { readonly status: LbStatus | undefined };
   readonly loop: { delays(): EventLoopDelays };

@@ -1,7 +1,7 @@
 import type { Bytes } from "../../base/units.js";
 import { checkApplication } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { ApplicationProblem, ApplicationState } from "../../observe/agent-setup.js";
+import type { ApplicationProblem, ApplicationStatus } from "../../observe/agent-setup.js";
 import type { ReachabilityResponse } from "../../observe/reachability.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
@@ -18,7 +18,7 @@ const maxRemedies = 4;
  * Runs the doctor's checks on the supervised application. `portTag` is the value of the member's
  * `port` tag.
  */
-export function diagnoseApplication(state: ApplicationState, portTag: string | undefined) {
+export function diagnoseApplication(state: ApplicationStatus, portTag: string | undefined) {
   return checkApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
 }
 

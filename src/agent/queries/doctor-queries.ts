@@ -4,9 +4,9 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { AgentSetup, ApplicationState } from "../../observe/agent-setup.js";
+import type { AgentSetup, ApplicationStatus } from "../../observe/agent-setup.js";
 import {
-  type PortState,
+  type HostPortStatus,
   type Reachability,
   type ReachabilityResponse,
   reachabilityQueryName,
@@ -26,7 +26,7 @@ export interface DoctorQueryDeps extends QueryResponderInfo {
   readonly keyring: Keyring | undefined;
   readonly setup: () => AgentSetup;
   /** Returns the state of the supervised application, if there is one. */
-  readonly application: () => ApplicationState | undefined;
+  readonly application: () => ApplicationStatus | undefined;
 }
 
 /** Maximum number of queries handled concurrently. Any cluster member can send them. */
@@ -115,7 +115,7 @@ export function registerDoctorQueries(
   }
 }
 
-async function checkPort(port: number): Promise<PortState> {
+async function checkPort(port: number): Promise<HostPortStatus> {
   const { getPortListenStatus, readListeningSockets } = await lazyImport(
     () => import("../../system/listening-sockets.js"),
   );

@@ -1,7 +1,7 @@
 import { formatAddress } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import type { Member } from "../../base/member.js";
-import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
+import { type MemberViewEntry, ViewDigest } from "../../observe/view/view-digest.js";
 import {
   handleViewRequest,
   toViewDigestResponse,
@@ -25,7 +25,7 @@ export function registerViewQueries(
   serf: Pick<Serf, "local" | "members">,
   responseSizeLimit: number,
 ): void {
-  const toViewEntry = weakMemoize(({ name, address, status, tags }: Member): ViewEntry => {
+  const toViewEntry = weakMemoize(({ name, address, status, tags }: Member): MemberViewEntry => {
     return { name, address: formatAddress(address), status, tags };
   });
   const view = (): ViewDigest => new ViewDigest(serf.members().map(toViewEntry));

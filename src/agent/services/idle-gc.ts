@@ -115,7 +115,7 @@ const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
-export const processMemory: Pick<IdleGcDeps, "collect" | "committedBytes"> = {
+export const processHeapControl: Pick<IdleGcDeps, "collect" | "committedBytes"> = {
   committedBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
     return total_physical_size + malloced_memory;

@@ -8,7 +8,7 @@ import type { Serf } from "../../serf/serf.js";
 import type { Component } from "../component.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import { isRpcExposed } from "../config/rpc-exposure.js";
-import type { AgentFiles } from "../disk/agent-files.js";
+import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
 import type { JoinState } from "../member/join-state.js";
 import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
@@ -27,7 +27,7 @@ export interface AgentStatusReporterDeps {
   readonly coordinates: boolean;
   readonly plan: Pick<AgentPlan, "config">;
   readonly liveSettings: Pick<LiveSettings, "settings">;
-  readonly files: Pick<AgentFiles, "keyring">;
+  readonly files: Pick<InitialTagsAndKeyring, "keyring">;
   readonly addressMonitor: Pick<AddressMonitor, "advertised" | "bound" | "successor">;
   readonly listeners: Readonly<Pick<ListenAddresses, "rpc">>;
   readonly joinState: Pick<JoinState, "hasJoined" | "isSettled">;

@@ -9,12 +9,17 @@ import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import { type CliCommand, inheritFlags, type Terminal } from "../command.js";
-import { createResultPrinter, escapeControls, formatColumns, outputFormatFlag } from "../output.js";
+import { type CliCommand, markFlagsInherited, type Terminal } from "../command.js";
+import {
+  createResultPrinter,
+  escapeControlCharacters,
+  formatColumns,
+  outputFormatFlag,
+} from "../output.js";
 import { agentFlags, applicationFlags, toConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
-const allFlags = inheritFlags([...agentFlags, ...applicationFlags]);
+const allFlags = markFlagsInherited([...agentFlags, ...applicationFlags]);
 
 const sharedDescription =
   'It reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
@@ -38,7 +43,7 @@ const checkCommand: CliCommand = {
       ...(await collectHandlerWarnings(config, terminal)),
       ...errors,
     ];
-    for (const line of lines) terminal.out(`${escapeControls(line)}\n`);
+    for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
     terminal.out(
       hasTrailingData
@@ -78,7 +83,8 @@ const showCommand: CliCommand = {
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
     const { config, errorLines: errors } = await checkConfig(toConfigInputs(args, terminal));
-    for (const line of [...config.warnings, ...errors]) terminal.err(`${escapeControls(line)}\n`);
+    for (const line of [...config.warnings, ...errors])
+      terminal.err(`${escapeControlCharacters(line)}\n`);
     const settings = settingOptions.map((option) => describeSetting(option, config));
     print(
       Object.fromEntries(settings.map(toSettingJson)),
@@ -129,7 +135,7 @@ function toSettingRows({ name, origin, value }: SettingView): string[][] {
 }
 
 function toRow(name: string, value: unknown, source: ConfigSource = defaultConfigSource): string[] {
-  return [name, JSON.stringify(value), formatConfigSource(source)].map(escapeControls);
+  return [name, JSON.stringify(value), formatConfigSource(source)].map(escapeControlCharacters);
 }
 
 /**

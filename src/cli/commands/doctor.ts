@@ -5,7 +5,7 @@ import { loadKeyring } from "../../agent/disk/keyring-file.js";
 import {
   defaultGossipPort,
   resolveBindAddress,
-  splitRpcAddress,
+  splitHostAndRequiredPort,
 } from "../../agent/net/addresses.js";
 import { parseSeedCommand, resolveJoinTargets } from "../../agent/net/join-targets.js";
 import { keepAliveUntil } from "../../agent/net/lookup.js";
@@ -30,16 +30,21 @@ import {
   defaultRpcAddress,
 } from "../../doctor/options.js";
 import { runDoctorChecks } from "../../doctor/run-checks.js";
-import { getHandlerKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
+import { formatFilterKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import {
   type CliCommand,
   defineFlags,
   type FlagSpec,
-  inheritFlags,
+  markFlagsInherited,
   type ParsedArgs,
   type Terminal,
 } from "../command.js";
-import { escapeControls, formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
+import {
+  escapeControlCharacters,
+  formatGoJson,
+  outputFormatFlag,
+  parseOutputFormat,
+} from "../output.js";
 import { agentFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
 
 const defaultTimeout = seconds(30);
@@ -76,7 +81,9 @@ export const doctorCommand: CliCommand = {
   description: `Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${inheritedAgentFlagsHelp}`,
   options: [
     ...doctorFlags,
-    ...inheritFlags(agentFlags.filter(({ flag }) => !doctorFlags.some((own) => own.flag === flag))),
+    ...markFlagsInherited(
+      agentFlags.filter(({ flag }) => !doctorFlags.some((own) => own.flag === flag)),
+    ),
   ],
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
@@ -119,7 +126,7 @@ async function summarizeAgentConfig(
   const isDefault = origins.rpcAddr.kind === "default";
   const rpc = isDefault
     ? undefined
-    : runIgnoringOperatorError(() => splitRpcAddress(settings.rpcAddr));
+    : runIgnoringOperatorError(() => splitHostAndRequiredPort(settings.rpcAddr));
   const isConfigured = hasAgentConfig(inputs.flags, terminal.env);
   return {
     isConfigured,
@@ -172,7 +179,7 @@ function hasAgentConfig(flags: readonly ParsedFlag[], env: Terminal["env"]): boo
  */
 function getClientRpcAddress(env: Terminal["env"]): typeof defaultRpcAddress {
   const address = stripQuotes(env.SERF_RPC_ADDR ?? "");
-  const { host, port } = address === "" ? defaultRpcAddress : splitRpcAddress(address);
+  const { host, port } = address === "" ? defaultRpcAddress : splitHostAndRequiredPort(address);
   return { host: host || defaultRpcAddress.host, port };
 }
 
@@ -187,7 +194,7 @@ function parseConfiguredHandlers(values: readonly string[]): readonly Configured
     (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
   );
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
-    filters: group.map((spec) => getHandlerKey(spec).replace(/:$/, "")),
+    filters: group.map((spec) => formatFilterKey(spec).replace(/:$/, "")),
     script,
   }));
 }
@@ -261,7 +268,7 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   };
   const counts = `${pluralize(passed, "check")} passed, ${skipped} skipped`;
   lines.push(`${prefixes[getVerdict(report)]}${counts}${verboseHint}.`);
-  return `${lines.map(escapeControls).join("\n")}\n`;
+  return `${lines.map(escapeControlCharacters).join("\n")}\n`;
 }
 
 function formatFinding(

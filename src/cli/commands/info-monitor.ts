@@ -6,7 +6,7 @@ import type { CliCommand, Terminal } from "../command.js";
 import { formatEventInfo } from "../go-syntax.js";
 import {
   createResultPrinter,
-  escapeControls,
+  escapeControlCharacters,
   outputFormatFlag,
   toSortedObject,
 } from "../output.js";
@@ -36,9 +36,9 @@ export const infoCommand: CliCommand = {
 function formatStats(stats: RpcStats): string {
   let text = "";
   for (const [section, pairs] of sortEntriesByKey(stats)) {
-    text += `${escapeControls(section)}:\n`;
+    text += `${escapeControlCharacters(section)}:\n`;
     for (const [key, value] of sortEntriesByKey(pairs)) {
-      text += `\t${escapeControls(key)} = ${escapeControls(value)}\n`;
+      text += `\t${escapeControlCharacters(key)} = ${escapeControlCharacters(value)}\n`;
     }
   }
   return text;

@@ -4,7 +4,7 @@ import type { KeyOperation } from "../../base/key-report.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
-import { escapeControls, escapeField, formatColumns } from "../output.js";
+import { escapeControlCharacters, escapeControlsAndWhitespace, formatColumns } from "../output.js";
 import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
 
 /** Progress, success and failure messages for each keyring operation. */
@@ -86,8 +86,8 @@ function parseKeyOperation(args: ParsedArgs): KeyOperation {
 function formatFailures(messages: ReadonlyMap<string, string>): string {
   const rows = sortEntriesByKey(messages).map(([node, message]) => [
     "failed:",
-    escapeField(node),
-    escapeControls(message),
+    escapeControlsAndWhitespace(node),
+    escapeControlCharacters(message),
   ]);
   return rows.length === 0 ? "\n" : `${formatColumns(rows)}\n\n`;
 }

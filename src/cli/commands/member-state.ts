@@ -15,7 +15,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { escapeControls } from "../output.js";
+import { escapeControlCharacters } from "../output.js";
 import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 import { StatusLine } from "../status-line.js";
@@ -80,7 +80,9 @@ async function changeState(
   if (node === self)
     await withErrorPrefixAsync("Error setting tags", () => setLocalState(agent, state));
   else await setRemoteState(agent, node, state);
-  terminal.out(`${escapeControls(node)} is ${state === "maint" ? "in maintenance" : state}\n`);
+  terminal.out(
+    `${escapeControlCharacters(node)} is ${state === "maint" ? "in maintenance" : state}\n`,
+  );
   if (args.isEnabled("no-wait")) return 0;
   const target = state === "ready" ? "serving" : "out";
   const timeout = args.duration("timeout") ?? defaultTimeout;
@@ -107,7 +109,7 @@ async function changeState(
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
     const traffic = target === "out" ? "no longer receiving" : "receiving";
-    terminal.out(`${escapeControls(node)} is ${traffic} requests\n`);
+    terminal.out(`${escapeControlCharacters(node)} is ${traffic} requests\n`);
     return 0;
   }
   const names = missing.map(formatBalancerName).join(", ");
@@ -124,7 +126,7 @@ async function setLocalState(agent: RpcClient, state: MemberState): Promise<void
 async function setRemoteState(agent: RpcClient, node: string, state: string): Promise<void> {
   const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
   const member = members.find(({ name }) => name === node);
-  const quoted = escapeControls(node);
+  const quoted = escapeControlCharacters(node);
   if (member === undefined)
     throw new OperatorError(
       `Unknown member "${quoted}". Run "gossipd members" to list the members.`,
@@ -152,7 +154,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
     );
   }
   if (response !== state)
-    throw new OperatorError(`${quoted} rejected the request: ${escapeControls(response)}`);
+    throw new OperatorError(`${quoted} rejected the request: ${escapeControlCharacters(response)}`);
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
@@ -168,7 +170,7 @@ function createBalancerCluster(agent: RpcClient): BalancerAckDeps {
 
 /** Formats a balancer's name, such as `edge on lb1`. */
 function formatBalancerName({ balancer, member }: BalancerAck): string {
-  return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
+  return escapeControlCharacters(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
 function describeAcknowledgement(

@@ -1,11 +1,16 @@
 import { OperatorError } from "../../base/errors.js";
 import type { RpcQueryParams, RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { checkRelayFactor } from "../../rpc/messages.js";
+import { validateRelayFactor } from "../../rpc/messages.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
 import { parseTagPairs } from "../argv.js";
 import type { CliCommand, Terminal } from "../command.js";
-import { escapeControls, formatGoJson, outputFormatFlag, toSortedObject } from "../output.js";
+import {
+  escapeControlCharacters,
+  formatGoJson,
+  outputFormatFlag,
+  toSortedObject,
+} from "../output.js";
 import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 import { parseNameAndPayloadArgs } from "./event.js";
@@ -35,7 +40,7 @@ export const queryCommand: CliCommand = {
     const filterTags = parseTagPairs(args.strings("tag"));
     const { name, payload } = await parseNameAndPayloadArgs(queryCommand, args, terminal);
     const relayFactor = args.integer("relay-factor") ?? 0;
-    checkRelayFactor(relayFactor);
+    validateRelayFactor(relayFactor);
     const params: RpcQueryParams = {
       name,
       payload,
@@ -91,7 +96,7 @@ async function runTextQuery(
 
 /** Formats a reply. The payload is printed verbatim, with a newline appended if it has none. */
 function formatReply(reply: RpcQueryReply): string | Buffer {
-  const from = escapeControls(reply.from);
+  const from = escapeControlCharacters(reply.from);
   if (reply.kind === "ack") return `Ack from '${from}'\n`;
   const end = Buffer.from(reply.payload.at(-1) === newline ? "" : "\n");
   return Buffer.concat([Buffer.from(`Response from '${from}': `), reply.payload, end]);

@@ -3,7 +3,7 @@ import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { escapeControls } from "../output.js";
+import { escapeControlCharacters } from "../output.js";
 import { defineClientFlags, waitForInterrupt, withAgentConnection } from "../rpc-options.js";
 import { getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 
@@ -49,8 +49,9 @@ async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): 
     startedAt = performance.now();
   };
   const onAck = ({ from }: RpcQueryReply): void => {
-    if (args.isEnabled("verbose")) terminal.out(`\tAck from '${escapeControls(from)}'\n`);
-    if (acked.has(from)) terminal.out(`Duplicate response from '${escapeControls(from)}'\n`);
+    if (args.isEnabled("verbose")) terminal.out(`\tAck from '${escapeControlCharacters(from)}'\n`);
+    if (acked.has(from))
+      terminal.out(`Duplicate response from '${escapeControlCharacters(from)}'\n`);
     acked.add(from);
     count += 1;
     lastAckAt = performance.now();
@@ -95,6 +96,6 @@ ${missing}Gossip packets may be getting dropped.\n${troubleshootingTips}`;
 function formatNameLines(names: readonly string[]): string {
   return names
     .toSorted(compareStrings)
-    .map((name) => `\t${escapeControls(name)}\n`)
+    .map((name) => `\t${escapeControlCharacters(name)}\n`)
     .join("");
 }

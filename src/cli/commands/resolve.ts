@@ -1,11 +1,11 @@
 import { formatHostPort } from "../../base/address.js";
-import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
+import type { DnsResolution, ResolvedTarget } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import {
   createResultPrinter,
-  escapeControls,
-  escapeField,
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
   formatColumns,
   outputFormatFlag,
 } from "../output.js";
@@ -37,19 +37,20 @@ function formatResolution({
   result,
   servers,
   some: maxRecords,
-}: Resolution): string {
+}: DnsResolution): string {
   const rows =
     members.length === 0 ? records.map((record) => toRecordCells(record, record.target)) : [];
   const excluded: string[][] = [];
   for (const { name: node, place: record, reason } of members) {
-    if (record === null) excluded.push(["-", escapeField(node), "-", escapeControls(reason)]);
+    if (record === null)
+      excluded.push(["-", escapeControlsAndWhitespace(node), "-", escapeControlCharacters(reason)]);
     else
       rows.push([
         ...toRecordCells(record, node),
-        ...(reason === "" ? [] : [escapeControls(reason)]),
+        ...(reason === "" ? [] : [escapeControlCharacters(reason)]),
       ]);
   }
-  const lines = [`${escapeField(name)}: ${resultDescriptions[result]}`];
+  const lines = [`${escapeControlsAndWhitespace(name)}: ${resultDescriptions[result]}`];
   if (rows.length + excluded.length > 0) lines.push(formatColumns([...rows, ...excluded]));
   if (maxRecords !== null && records.length > maxRecords) {
     lines.push(`Each response contains ${maxRecords} of these, chosen at random.`);
@@ -60,13 +61,17 @@ function formatResolution({
   return `${lines.join("\n")}\n`;
 }
 
-const resultDescriptions: Readonly<Record<Resolution["result"], string>> = {
+const resultDescriptions: Readonly<Record<DnsResolution["result"], string>> = {
   found: "found",
   empty: "name exists but currently has no addresses",
   unknown: "name not found",
   foreign: "outside the agent's DNS domain",
 };
 
-function toRecordCells({ ip, port, weight }: ResolvedPlace, name: string): string[] {
-  return [port === null ? ip : formatHostPort(ip, port), escapeField(name), `weight ${weight}`];
+function toRecordCells({ ip, port, weight }: ResolvedTarget, name: string): string[] {
+  return [
+    port === null ? ip : formatHostPort(ip, port),
+    escapeControlsAndWhitespace(name),
+    `weight ${weight}`,
+  ];
 }

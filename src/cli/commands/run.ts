@@ -1,7 +1,7 @@
 import { runAgent } from "../../agent/run-agent.js";
 import { createSupervisedAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
-import { type CliCommand, inheritFlags } from "../command.js";
+import { type CliCommand, markFlagsInherited } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
 import { agentFlags, applicationFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
 
@@ -12,7 +12,7 @@ export const runApplicationCommand: CliCommand = {
     "Runs an application with a sidecar agent, typically as the main process of a container. " +
     "The member is marked ready once the application passes its health checks, and is drained " +
     `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
-  options: [...applicationFlags, ...inheritFlags(agentFlags)],
+  options: [...applicationFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
   epilogue: `Application process:
 

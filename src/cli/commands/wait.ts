@@ -5,8 +5,8 @@ import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { type AgentFeedState, followAgent } from "../live/agent-feed.js";
-import { escapeControls } from "../output.js";
+import { type AgentFeedState, watchAgent } from "../live/agent-feed.js";
+import { escapeControlCharacters } from "../output.js";
 import {
   connectAgentFromFlags,
   defineClientFlags,
@@ -15,10 +15,10 @@ import {
 } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
-  checkBalancersApplied,
+  checkBalancersInSync,
   checkViewsAgree,
   createMemberCountCondition,
-  createSettledCondition,
+  createMembershipSettledCondition,
   type WaitCondition,
   type WaitConditionState,
 } from "../wait-conditions.js";
@@ -82,9 +82,10 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
     const status = filter.status === "" ? "alive" : filter.status;
     conditions.push(createMemberCountCondition({ ...filter, status }, expected ?? 1, exactly));
   }
-  if (args.isEnabled("settled")) conditions.push(createSettledCondition(() => performance.now()));
+  if (args.isEnabled("settled"))
+    conditions.push(createMembershipSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkViewsAgree);
-  if (args.isEnabled("lb-applied")) conditions.push(checkBalancersApplied);
+  if (args.isEnabled("lb-applied")) conditions.push(checkBalancersInSync);
   if (conditions.length === 0)
     throw new UsageError(
       "A condition must be specified: -members, -settled, -agree or -lb-applied.",
@@ -121,7 +122,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
   try {
     const read = (agent: RpcClient) => evaluateConditions(conditions, agent);
     const exitCode = runUntilInterrupted(terminal, () => finished.promise.then(printResult));
-    return await followAgent({ connect, read, interval, waitForAgent: true, onState }, exitCode);
+    return await watchAgent({ connect, read, interval, waitForAgent: true, onState }, exitCode);
   } catch (error) {
     progress.clear();
     throw error;
@@ -156,14 +157,18 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
 
   function showProgress(): void {
     const elapsed = Math.floor((performance.now() - startTime) / 1_000) * 1_000;
-    progress.show(`Waiting ${formatDuration(elapsed)}: ${escapeControls(last.description)}`);
+    progress.show(
+      `Waiting ${formatDuration(elapsed)}: ${escapeControlCharacters(last.description)}`,
+    );
   }
 
   function printResult(): number {
     progress.clear();
     const failure =
       timeout > 0 ? `Timed out after ${formatDuration(timeout)}` : "Condition not met";
-    terminal.out(`${last.isMet ? "" : `${failure}: `}${escapeControls(last.description)}\n`);
+    terminal.out(
+      `${last.isMet ? "" : `${failure}: `}${escapeControlCharacters(last.description)}\n`,
+    );
     if (hint !== "") terminal.err(hint);
     return last.isMet ? 0 : timeoutExitCode;
   }

@@ -5,7 +5,7 @@ import type { MemberReport } from "../../observe/why/member-report.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { suggestClosestName } from "../argv.js";
 import { type CliCommand, defineFlags } from "../command.js";
-import { escapeField, outputFormatFlag, parseOutputFormat } from "../output.js";
+import { escapeControlsAndWhitespace, outputFormatFlag, parseOutputFormat } from "../output.js";
 import { rpcFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 import { collectWhyReports } from "../why/collect-reports.js";
@@ -61,9 +61,10 @@ async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Pr
   const member = members.find(({ name }) => name === node);
   if (member === undefined && !responses.reports.some((report) => mentionsNode(report, node))) {
     const suggestion = await suggestClosestName(node, members);
-    const hint = suggestion === undefined ? "" : ` Did you mean ${escapeField(suggestion)}?`;
+    const hint =
+      suggestion === undefined ? "" : ` Did you mean ${escapeControlsAndWhitespace(suggestion)}?`;
     throw new OperatorError(
-      `Unknown member ${escapeField(node)}: it is not in the member list or in any event history.${hint}`,
+      `Unknown member ${escapeControlsAndWhitespace(node)}: it is not in the member list or in any event history.${hint}`,
     );
   }
   const address = member && formatAddress(member.address);

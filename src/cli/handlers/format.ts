@@ -1,16 +1,16 @@
 import { formatDuration } from "../../base/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
-import type { HandlerRerunResult, HandlerRun, HandlerState } from "../../observe/handler-run.js";
+import type { HandlerRerunResult, HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
 import {
-  escapeControls,
-  escapeField,
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
   formatColumns,
   formatTimestamp,
   sortUnhealthyFirst,
 } from "../output.js";
 
-export function didLastRunSucceed({ lastRun }: HandlerState): boolean {
+export function didLastRunSucceed({ lastRun }: HandlerStatus): boolean {
   return (lastRun?.result ?? "ok") === "ok";
 }
 
@@ -23,13 +23,13 @@ export function formatHandlerStates(
   const blocks = sortUnhealthyFirst(handlers, didLastRunSucceed).map((state) => {
     const rows = toHandlerRows(state, now).map(([label, text]) => [
       `  ${label}`,
-      escapeControls(text),
+      escapeControlCharacters(text),
     ]);
-    return `${escapeControls(`${state.filters.join(",")}=${state.script}`)}\n${formatColumns(rows)}\n`;
+    return `${escapeControlCharacters(`${state.filters.join(",")}=${state.script}`)}\n${formatColumns(rows)}\n`;
   });
   const journalLocation =
     journal ?? "in memory only (start the agent with -handler-journal to persist it)";
-  return `${blocks.join("\n")}\nJournal: ${escapeControls(journalLocation)}\n`;
+  return `${blocks.join("\n")}\nJournal: ${escapeControlCharacters(journalLocation)}\n`;
 }
 
 /** Renders one row per run, each followed by its output if `withOutput` is set. */
@@ -46,7 +46,7 @@ export function formatHandlerLog(
     run.tookMillis === null ? "-" : formatDuration(run.tookMillis),
     formatAttempt(run),
     formatEvent(run),
-    escapeControls(run.script),
+    escapeControlCharacters(run.script),
   ]);
   const lines = formatColumns(rows).split("\n");
   return lines
@@ -60,9 +60,9 @@ export function formatHandlerLog(
 /** Renders the result of `handlers rerun`. */
 export function formatRerunResult(rerun: HandlerRerunResult): string {
   const { leftOut: skippedMembers, run, script } = rerun;
-  let text = `Reran '${escapeControls(script)}' for ${formatEvent(rerun)}\n`;
+  let text = `Reran '${escapeControlCharacters(script)}' for ${formatEvent(rerun)}\n`;
   if (skippedMembers.length > 0) {
-    text += `Skipped members whose status has changed: ${skippedMembers.map(escapeField).join(", ")}\n`;
+    text += `Skipped members whose status has changed: ${skippedMembers.map(escapeControlsAndWhitespace).join(", ")}\n`;
   }
   if (run === null)
     return `${text}The handler is still running. Check the result with "gossipd handlers log".\n`;
@@ -76,10 +76,10 @@ export function formatRerunResult(rerun: HandlerRerunResult): string {
 export function formatScriptOutput(output: string): string {
   if (output === "") return "";
   const lines = output.replace(/\n$/, "").split("\n");
-  return lines.map((line) => `    | ${escapeControls(line)}\n`).join("");
+  return lines.map((line) => `    | ${escapeControlCharacters(line)}\n`).join("");
 }
 
-function toHandlerRows(state: HandlerState, now: number): [string, string][] {
+function toHandlerRows(state: HandlerStatus, now: number): [string, string][] {
   const { counts, lastRun, lastSuccessAt, seen: memberView } = state;
   const { failures, givenUp: dropped, retries, runs, timeouts } = counts;
   const rows: [string, string][] = [["status", formatActivity(state, now)]];
@@ -100,14 +100,14 @@ function toHandlerRows(state: HandlerState, now: number): [string, string][] {
   return rows;
 }
 
-function formatMissedChanges({ gone, unknown }: NonNullable<HandlerState["seen"]>): string {
+function formatMissedChanges({ gone, unknown }: NonNullable<HandlerStatus["seen"]>): string {
   const lost = gone.length === 0 ? "" : `; not notified of departure: ${gone.join(", ")}`;
   const missing = unknown.length === 0 ? "" : `; not notified of join: ${unknown.join(", ")}`;
   return `${lost}${missing}`;
 }
 
 function formatActivity(
-  { resting: backoff, running, waiting: queued }: HandlerState,
+  { resting: backoff, running, waiting: queued }: HandlerStatus,
   now: number,
 ): string {
   const queueNote = queued === 0 ? "" : `; ${queued} queued`;
@@ -124,7 +124,7 @@ function formatActivity(
 
 function formatResult({ failure, result }: HandlerRun): string {
   if (failure === null || result === "interrupted") return result;
-  return `${result} (${escapeControls(failure)})`;
+  return `${result} (${escapeControlCharacters(failure)})`;
 }
 
 function formatAttempt({ attempt, cause }: HandlerRun): string {
@@ -140,10 +140,10 @@ function formatResultWithDuration(run: HandlerRun): string {
 
 /** Formats the event with the first few of its members. */
 function formatEvent({ count, event, nodes }: HandlerRun | HandlerRerunResult): string {
-  if (count === 0) return escapeControls(event);
-  const named = nodes.slice(0, 3).map(escapeField);
+  if (count === 0) return escapeControlCharacters(event);
+  const named = nodes.slice(0, 3).map(escapeControlsAndWhitespace);
   const omitted = count - named.length;
-  return `${escapeControls(event)} ${named.join(",")}${omitted > 0 ? ` and ${omitted} more` : ""}`;
+  return `${escapeControlCharacters(event)} ${named.join(",")}${omitted > 0 ? ` and ${omitted} more` : ""}`;
 }
 
 function formatTimeAgo(at: string, now: number): string {

@@ -4,7 +4,7 @@ import { pluralize } from "../../base/format-text.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
-import { escapeControls } from "../output.js";
+import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
 import { formatScriptOutput } from "./format.js";
 import type { ScriptTrialResult } from "./script-trial.js";
@@ -102,10 +102,10 @@ export async function formatHandlerTestReport(
   }
   if (outsideUnattributed.length > 0) {
     lines.push("Other files named in the script that changed during the run:\n");
-    for (const path of outsideUnattributed) lines.push(`  ${escapeControls(path)}\n`);
+    for (const path of outsideUnattributed) lines.push(`  ${escapeControlCharacters(path)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
-  for (const { text } of warnings) lines.push(`  - ${escapeControls(text)}\n`);
+  for (const { text } of warnings) lines.push(`  - ${escapeControlCharacters(text)}\n`);
   // Changes that the hostile run left in real files are listed for cleanup. They are not flaws in
   // the script, so they do not count as warnings or affect the exit code.
   for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
@@ -114,7 +114,9 @@ export async function formatHandlerTestReport(
       backup === null
         ? "Remove the test data."
         : `Remove the test data, or restore the file from ${backup}.`;
-    lines.push(`${escapeControls(`Action needed: ${path} contains hostile test data. ${fix}`)}\n`);
+    lines.push(
+      `${escapeControlCharacters(`Action needed: ${path} contains hostile test data. ${fix}`)}\n`,
+    );
   }
   return lines.join("");
 }
@@ -128,13 +130,13 @@ function formatHostileChanges({
     lines.push(`not reverted: ${path} (${reason})`);
     if (backup !== null) lines.push(`  previous content: ${backup}`);
   }
-  return lines.map((line) => `  ${escapeControls(line)}\n`).join("");
+  return lines.map((line) => `  ${escapeControlCharacters(line)}\n`).join("");
 }
 
 /** Renders the environment variables and stdin that a script receives. */
 export function formatHandlerInput(environment: Environment, stdin: Bytes): string {
   const variables = sortEntriesByKey(Object.entries(environment)).map(
-    ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
+    ([name, value]) => `  ${escapeControlCharacters(`${name}=${value}`)}\n`,
   );
   const text = Buffer.from(stdin).toString("utf8");
   const input =
@@ -150,7 +152,7 @@ function explainFailure({ exitStatus, isTimedOut }: ScriptTrialResult): string {
 }
 
 async function formatFileChange({ after, before, change, path }: ChangedFile): Promise<string> {
-  const head = `  ${change}: ${escapeControls(path)}\n`;
+  const head = `  ${change}: ${escapeControlCharacters(path)}\n`;
   const isKnown =
     (before !== undefined || change === "created") && (after !== undefined || change === "removed");
   if (!isKnown || change === "mode changed") return head;
@@ -162,5 +164,5 @@ async function formatFileChange({ after, before, change, path }: ChangedFile): P
     headerOptions: FILE_HEADERS_ONLY,
   });
   const lines = patch.replace(/\n$/, "").split("\n");
-  return `${head}${lines.map((line) => `    ${escapeControls(line)}\n`).join("")}`;
+  return `${head}${lines.map((line) => `    ${escapeControlCharacters(line)}\n`).join("")}`;
 }

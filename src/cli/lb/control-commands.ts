@@ -1,7 +1,14 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { escapeControls, escapeField } from "../../base/escape-controls.js";
-import { commandErrorPrefix, isOverrideValue, type WireLbCommand } from "../../lb/queries.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+} from "../../base/escape-controls.js";
+import {
+  isAdminOverrideValue,
+  lbCommandErrorPrefix,
+  type WireLbCommand,
+} from "../../lb/queries.js";
 import { UsageError } from "../argv.js";
 import {
   type CliCommand,
@@ -59,7 +66,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
       if (node === undefined || args.positionals.length !== 2) {
         throw new UsageError("Specify a member and a state: ready, drain, out or none.");
       }
-      if (!isOverrideValue(adminState)) {
+      if (!isAdminOverrideValue(adminState)) {
         throw new UsageError(`Invalid state "${adminState}": expected ready, drain, out or none.`);
       }
       if (duration !== undefined && duration <= 0)
@@ -134,13 +141,16 @@ async function sendControlCommand(
   let code = 0;
   for (const [from, payload] of responses) {
     const text = new TextDecoder().decode(payload);
-    if (text.startsWith(commandErrorPrefix)) code = 1;
-    terminal.out(`${escapeField(from)}: ${escapeControls(text.trimEnd())}\n`);
+    if (text.startsWith(lbCommandErrorPrefix)) code = 1;
+    terminal.out(
+      `${escapeControlsAndWhitespace(from)}: ${escapeControlCharacters(text.trimEnd())}\n`,
+    );
   }
   if (responses.length === 0) throw noBalancerResponseError;
   // With `-balancer`, members that do not run that balancer are not expected to respond.
   if (request.balancer === undefined) {
-    for (const member of unresponsive) terminal.out(`${escapeField(member)} did not respond\n`);
+    for (const member of unresponsive)
+      terminal.out(`${escapeControlsAndWhitespace(member)} did not respond\n`);
     if (unresponsive.length > 0) code = 1;
   }
   return code;

@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { escapeControls } from "../../base/escape-controls.js";
+import { escapeControlCharacters } from "../../base/escape-controls.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
@@ -71,7 +71,7 @@ export function createLineLogger(
     for (const [key, value] of Object.entries(fields)) {
       if (value !== undefined) line += ` ${key}=${formatField(value)}`;
     }
-    write(`${escapeControls(line)}\n`);
+    write(`${escapeControlCharacters(line)}\n`);
   };
   return {
     trace: createMethod("trace"),

@@ -1,6 +1,9 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { escapeControls, escapeField } from "../../base/escape-controls.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+} from "../../base/escape-controls.js";
 import { seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
 import type { PoolHold } from "../../lb/model.js";
@@ -207,5 +210,7 @@ function formatWithUnresolved(
   lines.push(
     ...unresolved.refused.map(({ pool, node, reason }) => `rejected: ${pool}: ${node}: ${reason}`),
   );
-  return lines.map((line) => `${escapeField(name)}: ${escapeControls(line)}\n`).join("");
+  return lines
+    .map((line) => `${escapeControlsAndWhitespace(name)}: ${escapeControlCharacters(line)}\n`)
+    .join("");
 }

@@ -1,6 +1,6 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
-import { escapeControls } from "../../base/escape-controls.js";
+import { escapeControlCharacters } from "../../base/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/format-text.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
@@ -75,7 +75,7 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
       reason,
     }),
   ];
-  return `${lines.map(escapeControls).join("\n")}\n`;
+  return `${lines.map(escapeControlCharacters).join("\n")}\n`;
 }
 
 function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
@@ -110,7 +110,7 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
     totals: formatCounters(balancer),
   });
   const pools = balancer.pools.flatMap((pool) => formatPool(pool, now, width));
-  return `${[title, ...fields, ...pools].map(escapeControls).join("\n")}\n`;
+  return `${[title, ...fields, ...pools].map(escapeControlCharacters).join("\n")}\n`;
 }
 
 /** Renders one labelled line per value, omitting null fields. */
@@ -200,7 +200,7 @@ function formatPool({ name, servers, free }: PoolStatus, now: string, width: num
       defaultText === undefined || sorted.some((server) => render(server, now) !== defaultText),
   );
   const rows = sorted.map((server) =>
-    visibleColumns.map(({ render }) => ({ text: escapeControls(render(server, now)) })),
+    visibleColumns.map(({ render }) => ({ text: escapeControlCharacters(render(server, now)) })),
   );
   const indent = "    ";
   const lines = renderTable(visibleColumns, rows, width - indent.length, (text) => text);

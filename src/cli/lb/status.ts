@@ -1,13 +1,16 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { escapeControls, escapeField } from "../../base/escape-controls.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+} from "../../base/escape-controls.js";
 import {
   type LbStatusResponse,
   parseStatusResponses,
   parseVirtualIpResponse,
 } from "../../lb/queries.js";
 import {
-  describeStaleness,
+  describeStatusStaleness,
   formatStatusAge,
   getStatusFilePath,
   isBalancerHealthy,
@@ -63,7 +66,7 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
   const format = parseOutputFormat(args);
   const status = await loadStatus(args, terminal);
   const now = new Date();
-  const stale = describeStaleness(status, now, isPidRunning);
+  const stale = describeStatusStaleness(status, now, isPidRunning);
   if (format === "json") terminal.out(`${formatGoJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Truncate only on a TTY. Files and pipes get full names.
@@ -170,12 +173,13 @@ function summarizeVirtualIps(responses: BalancerResponses["responses"]): Virtual
 }
 
 function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary): string {
-  const holderNames = holders.length === 0 ? "no member" : holders.map(escapeField).join(" and ");
+  const holderNames =
+    holders.length === 0 ? "no member" : holders.map(escapeControlsAndWhitespace).join(" and ");
   const rest = others.map(
     ({ member, state }) =>
-      `, ${escapeField(member)} is ${escapeField(formatVirtualIpState(state))}`,
+      `, ${escapeControlsAndWhitespace(member)} is ${escapeControlsAndWhitespace(formatVirtualIpState(state))}`,
   );
-  return `${escapeField(address)}: held by ${holderNames}${rest.join("")}\n`;
+  return `${escapeControlsAndWhitespace(address)}: held by ${holderNames}${rest.join("")}\n`;
 }
 
 function formatClusterStatus(
@@ -184,15 +188,17 @@ function formatClusterStatus(
   unresponsive: readonly string[],
 ): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
-    escapeField(member),
-    escapeField(balancer),
-    `wants ${escapeField(version ?? "nothing")}`,
-    `serves ${escapeField(applied ?? "nothing")}`,
+    escapeControlsAndWhitespace(member),
+    escapeControlsAndWhitespace(balancer),
+    `wants ${escapeControlsAndWhitespace(version ?? "nothing")}`,
+    `serves ${escapeControlsAndWhitespace(applied ?? "nothing")}`,
     ok ? "ok" : "failed",
     holds === 0 ? "" : `${holds} held`,
-    escapeControls(reason ?? ""),
+    escapeControlCharacters(reason ?? ""),
   ]);
-  const missing = unresponsive.map((member) => `${escapeField(member)} did not respond\n`).join("");
+  const missing = unresponsive
+    .map((member) => `${escapeControlsAndWhitespace(member)} did not respond\n`)
+    .join("");
   const summaries = groups.map(({ balancer, members, serving, agrees }) => {
     const counts = Object.entries(serving).map(
       ([version, count]) => `${count} of ${members} on ${version}`,
@@ -201,5 +207,5 @@ function formatClusterStatus(
     return `${balancer}: ${verdict}, ${counts.join(", ")}`;
   });
   const lines = formatColumns(table).replace(/ +$/gm, "");
-  return `${lines}\n${missing}${summaries.map((line) => `${escapeControls(line)}\n`).join("")}`;
+  return `${lines}\n${missing}${summaries.map((line) => `${escapeControlCharacters(line)}\n`).join("")}`;
 }

@@ -43,7 +43,7 @@ const reconnectDelay: Millis = 500;
  * when the connection is lost. Resolves with the result of `until`, even if a request is in flight.
  * Rejects with `OperatorError` on a permanent error.
  */
-export async function followAgent<T, Result>(
+export async function watchAgent<T, Result>(
   feed: AgentFeedOptions<T>,
   until: Promise<Result>,
 ): Promise<Result> {

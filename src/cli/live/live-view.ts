@@ -2,8 +2,8 @@ import { countOccurrences } from "../../base/collections.js";
 import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Terminal, TerminalScreen } from "../command.js";
-import { escapeControls } from "../output.js";
-import { type AgentFeedOptions, type AgentFeedState, followAgent } from "./agent-feed.js";
+import { escapeControlCharacters } from "../output.js";
+import { type AgentFeedOptions, type AgentFeedState, watchAgent } from "./agent-feed.js";
 import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
@@ -39,7 +39,7 @@ export async function runLiveView<T>(
   let restore: (() => void) | undefined;
   const { promise: quitRequested, resolve: quit } = createDeferred();
   terminal.onInterrupt(quit);
-  await followAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
+  await watchAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
 
   function onState(next: AgentFeedState<T>): void {
     state = next;
@@ -72,7 +72,10 @@ export async function runLiveView<T>(
     const bottomLine =
       state.kind === "disconnected"
         ? colorize(
-            truncateToWidth(`agent unreachable: ${escapeControls(state.reason)}${range}`, columns),
+            truncateToWidth(
+              `agent unreachable: ${escapeControlCharacters(state.reason)}${range}`,
+              columns,
+            ),
             "red",
           )
         : colorize(truncateToWidth(footer + range, columns), "dim");

@@ -2,7 +2,12 @@ import { asOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
 import type { ViewDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
-import { escapeControls, escapeField, formatColumns, formatGoJson } from "../output.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+  formatColumns,
+  formatGoJson,
+} from "../output.js";
 import { getErrorHint, withAgentConnection } from "../rpc-options.js";
 import { compareMemberViews, type DivergentView, type ViewComparison } from "./agreement.js";
 
@@ -44,12 +49,13 @@ function formatAgreement(agreement: ViewComparison): string {
   } = agreement;
   const responded =
     agreeingMembers.length + divergentViews.reduce((sum, { nodes }) => sum + nodes.length, 0);
-  const summary = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
+  const summary = `${escapeControlsAndWhitespace(node)} knows ${pluralize(members, "member")}, view ${digest}`;
   const verdict = agree ? "views agree" : "views differ";
   const isLargestGroup = divergentViews.every(
     ({ nodes }) => nodes.length <= agreeingMembers.length,
   );
-  const minorityNote = agree || isLargestGroup ? "" : ` (${escapeField(node)} is in the minority)`;
+  const minorityNote =
+    agree || isLargestGroup ? "" : ` (${escapeControlsAndWhitespace(node)} is in the minority)`;
   return [
     `${summary}\n${responded} of ${responded + unresponsive.length} responded; ${verdict}${minorityNote}\n`,
     `same view:  ${formatNames(agreeingMembers)}\n`,
@@ -74,8 +80,8 @@ function formatDivergentView({ nodes, differences, partial }: DivergentView): st
     .slice(0, maxShownDifferences)
     .map((difference) => [
       "",
-      escapeField(difference.member),
-      escapeControls(describeDifference(difference)),
+      escapeControlsAndWhitespace(difference.member),
+      escapeControlCharacters(describeDifference(difference)),
     ]);
   const omitted = differences.length - rows.length;
   const atLeast = partial ? "at least " : "";
@@ -91,5 +97,5 @@ function describeDifference({ what: field, here: local, there: remote }: ViewDif
 }
 
 function formatNames(names: readonly string[]): string {
-  return names.map(escapeField).join(", ");
+  return names.map(escapeControlsAndWhitespace).join(", ");
 }

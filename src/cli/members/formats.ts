@@ -7,7 +7,7 @@ import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
 import type { ParsedArgs } from "../command.js";
-import { escapeControls, escapeJsonCharacter, toSortedObject } from "../output.js";
+import { escapeControlCharacters, escapeJsonCharacter, toSortedObject } from "../output.js";
 
 export interface FormattedMembers {
   readonly text: string;
@@ -36,12 +36,12 @@ const csvColumns = ["name", "ip", "port", "status", "protocol", "tags"] as const
  */
 export function formatMembersCsv(members: readonly Member[]): string {
   const rows = members.map(({ name, address, status, delegate, tags }) => [
-    escapeFormula(escapeControls(name)),
+    escapeFormula(escapeControlCharacters(name)),
     formatIp(address.ip),
     String(address.port),
     status,
     String(delegate.current),
-    escapeControls(JSON.stringify(toSortedObject(tags))),
+    escapeControlCharacters(JSON.stringify(toSortedObject(tags))),
   ]);
   return [csvColumns, ...rows].map((row) => `${row.map(quoteCsvCell).join(",")}\r\n`).join("");
 }
@@ -75,7 +75,8 @@ export function formatMembersHosts(members: readonly Member[], domain?: string):
   for (const { name, address } of members) {
     const problem = findHostNameProblem(name, suffix, counts);
     if (problem === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
-    else warnings.push(`skipping member ${JSON.stringify(escapeControls(name))}: ${problem}`);
+    else
+      warnings.push(`skipping member ${JSON.stringify(escapeControlCharacters(name))}: ${problem}`);
   }
   return { text: lines.join(""), warnings };
 }
@@ -135,9 +136,9 @@ export function formatMembersEnv(members: readonly Member[]): FormattedMembers {
     for (const [key, value] of sortEntriesByKey(tags)) {
       const variable = `TAG_${key.toUpperCase().replace(/[^A-Z0-9_]/g, "_")}`;
       if (values.has(variable)) {
-        const tag = JSON.stringify(escapeControls(key));
+        const tag = JSON.stringify(escapeControlCharacters(key));
         warnings.push(
-          `skipping tag ${tag} of ${escapeControls(name)}: another tag already maps to ${prefix}${variable}`,
+          `skipping tag ${tag} of ${escapeControlCharacters(name)}: another tag already maps to ${prefix}${variable}`,
         );
       } else values.set(variable, value);
     }
@@ -182,7 +183,7 @@ export async function renderMembersTemplate(
     ownPropertyOnly: true,
     // An empty template map prevents includes from reading the file system.
     templates: {},
-    outputEscape: (value) => escapeControls(stringify(value)),
+    outputEscape: (value) => escapeControlCharacters(stringify(value)),
     ...templateLimits,
   });
   engine.registerFilter("json", {
@@ -219,9 +220,9 @@ function stringify(value: unknown): string {
 /** Returns the line number and message of a template error, without Liquid's source excerpt. */
 function describeTemplateError(error: unknown): string {
   if (!(error instanceof Error) || !("token" in error))
-    return escapeControls(getErrorMessage(error));
+    return escapeControlCharacters(getErrorMessage(error));
   const { token, originalError, message } = error as LiquidError;
   const [line] = token.getPosition();
   const reason = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");
-  return `line ${line}: ${escapeControls(reason)}`;
+  return `line ${line}: ${escapeControlCharacters(reason)}`;
 }

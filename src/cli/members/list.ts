@@ -6,8 +6,8 @@ import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import {
-  escapeControls,
-  escapeField,
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
   formatColumns,
   formatGoJson,
   formatTimestamp,
@@ -58,7 +58,7 @@ export function formatMembersText({ members, held }: MemberListing, detailed: bo
       );
     }
     const holds = held.get(member.name);
-    if (holds !== undefined) row.push(escapeControls(formatHolds(holds)));
+    if (holds !== undefined) row.push(escapeControlCharacters(formatHolds(holds)));
     return row;
   });
   return `${formatColumns(rows)}\n`;
@@ -68,10 +68,10 @@ export function formatMembersText({ members, held }: MemberListing, detailed: bo
 export function toMemberRow(member: Member): string[] {
   const tags = sortEntriesByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
-    escapeField(member.name),
+    escapeControlsAndWhitespace(member.name),
     formatAddress(member.address),
     member.status,
-    escapeControls(tags.join(",")),
+    escapeControlCharacters(tags.join(",")),
   ];
 }
 

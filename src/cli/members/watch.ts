@@ -2,7 +2,7 @@ import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";
-import { type AgentFeedOptions, type AgentFeedState, followAgent } from "../live/agent-feed.js";
+import { type AgentFeedOptions, type AgentFeedState, watchAgent } from "../live/agent-feed.js";
 import {
   compareStatusSeverity,
   createStatusCell,
@@ -11,7 +11,11 @@ import {
   type ScreenFrame,
 } from "../live/live-view.js";
 import { createColorizer, renderTable, type TableCell, truncateToWidth } from "../live/table.js";
-import { escapeControls, escapeField, formatTimestamp } from "../output.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+  formatTimestamp,
+} from "../output.js";
 import { connectAgentFromFlags, waitForInterrupt } from "../rpc-options.js";
 import { diffMemberLists } from "./changes.js";
 import {
@@ -53,7 +57,7 @@ export async function watchMembers(
   };
   if (screen === undefined) {
     const onState = createLinePrinter(format, args.isEnabled("detailed"), terminal);
-    await followAgent({ ...feed, onState }, waitForInterrupt(terminal));
+    await watchAgent({ ...feed, onState }, waitForInterrupt(terminal));
   } else await showTable(feed, screen, terminal);
   return 0;
 }
@@ -81,7 +85,7 @@ function formatChanges(format: string, before: MemberListing | undefined, after:
   return diffMemberLists(before?.members ?? [], after.members).map(
     ({ member, kind, description }) => {
       if (format === "text") {
-        return `${formatTimestamp(now, now)}  ${escapeField(member.name)}  ${escapeControls(description)}`;
+        return `${formatTimestamp(now, now)}  ${escapeControlsAndWhitespace(member.name)}  ${escapeControlCharacters(description)}`;
       }
       const change: typeof kind | "known" = before === undefined ? "known" : kind;
       return JSON.stringify({ at: new Date(now), change, member: toMemberJson(member, after) });
@@ -136,7 +140,7 @@ function toMemberCells(member: Member, change: string | undefined): TableCell[] 
     { text: name, styles: change === undefined ? [] : ["bold"] },
     { text: address },
     createStatusCell(status),
-    { text: escapeControls(change ?? ""), styles: ["yellow"] },
+    { text: escapeControlCharacters(change ?? ""), styles: ["yellow"] },
     { text: tags },
   ];
 }

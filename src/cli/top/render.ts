@@ -2,7 +2,7 @@ import { pluralize } from "../../base/format-text.js";
 import type { Millis } from "../../base/units.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
-import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
+import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { didLastRunSucceed } from "../handlers/format.js";
 import {
   compareStatusSeverity,
@@ -17,7 +17,11 @@ import {
   type TableColumn,
   truncateToWidth,
 } from "../live/table.js";
-import { escapeControls, escapeField, sortUnhealthyFirst } from "../output.js";
+import {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+  sortUnhealthyFirst,
+} from "../output.js";
 import type { TopMember, TopSnapshot } from "./snapshot.js";
 
 /** Sort orders of the member table. Ties are broken by name. */
@@ -80,14 +84,14 @@ export function renderMemberTable(
   const rows = members.toSorted(comparators[order]).map((member): TableCell[] => {
     const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
     return [
-      { text: escapeField(member.name) },
+      { text: escapeControlsAndWhitespace(member.name) },
       { text: member.address },
       createStatusCell(getDisplayStatus(member)),
       { text: formatMillis(member.rttMillis) },
       { text: formatMillis(member.lastRttMillis) },
       { text: String(member.lostProbes ?? "-"), styles: member.lostProbes ? ["yellow"] : [] },
       ...(hasSuspects ? [createSuspicionCell(member, now)] : []),
-      { text: escapeControls(tags.join(",")), styles: ["dim"] },
+      { text: escapeControlCharacters(tags.join(",")), styles: ["dim"] },
     ];
   });
   const visibleColumns = hasSuspects
@@ -112,7 +116,7 @@ const columns: readonly TableColumn[] = [
 
 function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Date): TableCell {
   if (suspectedBy.length === 0) return { text: "" };
-  const [first = "", ...rest] = suspectedBy.map(escapeField);
+  const [first = "", ...rest] = suspectedBy.map(escapeControlsAndWhitespace);
   const more = rest.length === 0 ? "" : ` +${rest.length}`;
   const age = suspectedSince === null ? "" : ` ${formatStatusAge(suspectedSince, now)}`;
   return { text: `${first}${more}${age}`, styles: ["yellow"] };
@@ -121,14 +125,16 @@ function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Da
 function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): string {
   const encryption = encrypted ? "encrypted" : "not encrypted";
   if (self === null)
-    return [escapeField(node), encryption, "Serf agent (limited details)"].join("  ");
+    return [escapeControlsAndWhitespace(node), encryption, "Serf agent (limited details)"].join(
+      "  ",
+    );
   const state = self.joined ? (self.settled ? "stable" : "converging") : "not joined";
   return [
-    escapeField(node),
+    escapeControlsAndWhitespace(node),
     self.address,
-    `gossipd ${escapeControls(self.version)}`,
+    `gossipd ${escapeControlCharacters(self.version)}`,
     `up ${formatStatusAge(self.startedAt, now)}`,
-    escapeControls(self.profile),
+    escapeControlCharacters(self.profile),
     encryption,
     self.isolated ? "isolated" : state,
     ...(self.dns ?? []).map((address) => `dns ${address}`),
@@ -156,18 +162,18 @@ function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus)
     condition === "in step" && desiredServers.every(({ served: live }) => live === null);
   const up = desiredServers.filter(({ served: live }) => live?.state === "ready" && live.up).length;
   return [
-    { text: `balancer ${escapeField(name)}` },
+    { text: `balancer ${escapeControlsAndWhitespace(name)}` },
     { text: condition === "in step" ? "in sync" : condition, styles: ok ? ["green"] : ["red"] },
     {
       text: lacksServerState
         ? `${desiredServers.length} in rotation`
         : `${up} of ${desiredServers.length} up`,
     },
-    { text: escapeControls(reason ?? ""), styles: ["red"] },
+    { text: escapeControlCharacters(reason ?? ""), styles: ["red"] },
   ];
 }
 
-function toHandlerCells(state: HandlerState, now: Date): TableCell[] {
+function toHandlerCells(state: HandlerStatus, now: Date): TableCell[] {
   const { counts, lastRun, resting: backoff, running, script, waiting: queued } = state;
   const idleState = backoff === null ? "idle" : `retry ${backoff.attempt}`;
   const activity =
@@ -175,7 +181,7 @@ function toHandlerCells(state: HandlerState, now: Date): TableCell[] {
   const queue = queued === 0 ? "" : `, ${queued} queued`;
   const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
   return [
-    { text: `handler ${escapeControls(script)}` },
+    { text: `handler ${escapeControlCharacters(script)}` },
     { text: `${activity}${queue}`, styles: backoff === null ? [] : ["yellow"] },
     { text: `${pluralize(counts.runs, "run")}${failed}` },
     createLastRunCell(lastRun, now),
@@ -186,7 +192,7 @@ function createLastRunCell(run: HandlerRun | null, now: Date): TableCell {
   if (run === null) return { text: "" };
   const summary = `last run ${formatStatusAge(run.startedAt, now)} ago: ${run.result}`;
   if (run.failure === null) return { text: summary };
-  return { text: `${summary} (${escapeControls(run.failure)})`, styles: ["red"] };
+  return { text: `${summary} (${escapeControlCharacters(run.failure)})`, styles: ["red"] };
 }
 
 function formatMillis(time: Millis | null): string {

@@ -8,9 +8,13 @@ import {
 } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
-import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/report/read-status.js";
+import {
+  describeStatusStaleness,
+  isPidRunning,
+  readAgentLbStatus,
+} from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
-import type { HandlerState } from "../../observe/handler-run.js";
+import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -31,7 +35,7 @@ export interface TopSnapshot {
   readonly encrypted: boolean;
   /** The members, sorted by name. */
   readonly members: readonly (TopMember | MemberInfo)[];
-  readonly handlers: readonly HandlerState[] | null;
+  readonly handlers: readonly HandlerStatus[] | null;
   /**
    * The status of each balancer, or null if the agent has none or their status is stale or cannot
    * be read from this machine.
@@ -135,6 +139,6 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
 function readBalancerStatuses(stats: RpcStats): readonly BalancerStatus[] | null {
   const status = runIgnoringOperatorError(() => readAgentLbStatus(stats));
   const isFresh =
-    status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;
+    status !== undefined && describeStatusStaleness(status, new Date(), isPidRunning) === undefined;
   return isFresh ? status.balancers : null;
 }

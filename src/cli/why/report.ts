@@ -11,8 +11,8 @@ import {
 } from "../../observe/why/explain.js";
 import { formatTimelineRow } from "../../observe/why/timeline.js";
 import {
-  escapeControls,
-  escapeField,
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
   formatColumns,
   formatGoJson,
   formatTimestamp,
@@ -47,7 +47,10 @@ export function formatWhyReport(report: WhyReport, format: "text" | "json", all:
   const formatter =
     format === "json"
       ? new ExplanationFormatter({ name: (name) => name, clock: formatIsoTime })
-      : new ExplanationFormatter({ name: escapeField, clock: (at) => formatTimestamp(at, now) });
+      : new ExplanationFormatter({
+          name: escapeControlsAndWhitespace,
+          clock: (at) => formatTimestamp(at, now),
+        });
   const explanation = explainMemberHistory(node, collected.reports, formatter);
   const [newest] = explanation.incidents;
   const render = format === "json" ? formatJsonReport : formatTextReport;
@@ -115,7 +118,7 @@ function formatHeadline(
 ): string {
   const name = formatter.name(node);
   if (status === undefined) return `${name} is not in the agent's member list.`;
-  return `${name} (${address ?? "an unknown address"}): ${escapeControls(status)}`;
+  return `${name} (${address ?? "an unknown address"}): ${escapeControlCharacters(status)}`;
 }
 
 function formatCauses(
@@ -141,7 +144,7 @@ function formatCauses(
       );
     }
   }
-  return lines.map(escapeControls).join("\n");
+  return lines.map(escapeControlCharacters).join("\n");
 }
 
 function formatNoIncidents({ collected, since, status }: WhyReport): string {
@@ -172,7 +175,7 @@ function formatTimeline(
   const cells = shown.map((row) => [
     `  ${formatter.clock(row.at)}`,
     formatReporters(row.who, formatter),
-    escapeControls(formatTimelineRow(row, formatter)),
+    escapeControlCharacters(formatTimelineRow(row, formatter)),
   ]);
   const heading =
     omitted === 0

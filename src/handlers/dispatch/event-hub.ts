@@ -1,6 +1,6 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { type MemberEventDispatched, maxListedNodes } from "../../observe/agent-event.js";
+import { type MemberEventDispatchedEvent, maxListedNodes } from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
@@ -23,7 +23,7 @@ import { type HandlerWorkerContext, type RetryBackoff, Semaphore } from "./worke
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
-  readonly record?: (event: MemberEventDispatched) => void;
+  readonly record?: (event: MemberEventDispatchedEvent) => void;
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: TimeoutScheduler;
@@ -251,7 +251,7 @@ function addCounts(sum: HandlerQueueCounters, { counts }: HandlerWorker): Handle
   };
 }
 
-function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatched {
+function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatchedEvent {
   const nodes = members.slice(0, maxListedNodes).map(({ name }) => name);
   return { kind: "told", event, nodes, count: members.length };
 }

@@ -1,7 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { memberEventKinds } from "../../base/member.js";
-import type { HandlerState } from "../../observe/handler-run.js";
+import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { TrackedHandler } from "../journal/run-record.js";
 
@@ -147,7 +147,7 @@ export function groupScriptsByFilter(
   const joinScripts = (group: AnyHandlerSpec[]): string =>
     group.map(({ script }) => script).join(", ");
   return new Map(
-    Array.from(groupBy(specs, getHandlerKey), ([key, group]) => [key, joinScripts(group)]),
+    Array.from(groupBy(specs, formatFilterKey), ([key, group]) => [key, joinScripts(group)]),
   );
 }
 
@@ -155,13 +155,13 @@ export function groupScriptsByFilter(
  * Formats the handler's filter as the key under which the agent's stats list it, for example
  * `member-join:`, `user:deploy`, `state:role=web` or `retry:member-join:`.
  */
-export function getHandlerKey(spec: AnyHandlerSpec): string {
+export function formatFilterKey(spec: AnyHandlerSpec): string {
   const isBare = isStateHandlerSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
   return isBare ? `${formatSpecFilter(spec)}:` : formatSpecFilter(spec);
 }
 
 /** A configured script with all of its filters. */
-export type ConfiguredScript = TrackedHandler & Pick<HandlerState, "retries">;
+export type ConfiguredScript = TrackedHandler & Pick<HandlerStatus, "retries">;
 
 /**
  * Returns the distinct scripts in configuration order. A script used as both an event handler and a
@@ -176,14 +176,14 @@ export function listConfiguredScripts(
     kind: group.some(isStateHandlerSpec) ? "state" : "event",
     filters: [...new Set(group.map(formatSpecFilter))],
     retries: group.some((spec) => isStateHandlerSpec(spec) || spec.retry === true),
-    coversAllMemberEvents: coversAllMemberEvents(
+    coversAllMemberEvents: coversJoinLeaveAndFailure(
       group.filter(isEventHandlerSpec).map(({ filter }) => filter),
     ),
   }));
 }
 
 /** Whether the filters match all of `member-join`, `member-leave` and `member-failed`. */
-export function coversAllMemberEvents(filters: readonly EventFilter[]): boolean {
+export function coversJoinLeaveAndFailure(filters: readonly EventFilter[]): boolean {
   const covers = (event: string): boolean => filters.some(({ kind }) => kind === event);
   return covers("*") || ["member-join", "member-leave", "member-failed"].every(covers);
 }

@@ -3,16 +3,16 @@ import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
-import type { RunOrigin } from "../journal/run-record.js";
+import type { HandlerRunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type HandlerQueueCounters } from "./handler-queue.js";
 import {
-  coversAllMemberEvents,
+  coversJoinLeaveAndFailure,
   type EventHandlerSpec,
   matchesEventFilter,
 } from "./handler-spec.js";
 import type { CompletedRun } from "./script-runner.js";
 import {
-  computeRetryDelay,
+  computeHandlerRetryDelay,
   type HandlerWorkerContext,
   type RetryBackoff,
 } from "./worker-context.js";
@@ -194,7 +194,7 @@ export class HandlerWorker {
   async #runWithRetries(
     handler: EventHandlerSpec,
     initialEvent: SerfEvent,
-    cause: RunOrigin["cause"],
+    cause: HandlerRunOrigin["cause"],
   ): Promise<void> {
     const { retry = false, script } = handler;
     let event: SerfEvent | undefined = initialEvent;
@@ -224,7 +224,7 @@ export class HandlerWorker {
     attempts: number,
   ): Promise<boolean> {
     const { log, now, schedule } = this.#context;
-    const delay = computeRetryDelay(attempts);
+    const delay = computeHandlerRetryDelay(attempts);
     const until = now() + delay;
     if (event.kind === "query" && event.deadline <= until) return false;
     log.warn({ script, retryIn: formatDuration(delay) }, "handler failed; retrying");
@@ -246,7 +246,11 @@ export class HandlerWorker {
    * Runs the script once the semaphore grants a permit. Resolves with undefined if the runner has
    * stopped or the event is a query that has expired by then.
    */
-  #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<CompletedRun | undefined> {
+  #run(
+    script: string,
+    event: SerfEvent,
+    origin: HandlerRunOrigin,
+  ): Promise<CompletedRun | undefined> {
     const { now, runner, semaphore } = this.#context;
     return semaphore.run(async () => {
       const isExpired = event.kind === "query" && event.deadline <= now();
@@ -289,7 +293,7 @@ export function groupHandlersByWorker(specs: readonly EventHandlerSpec[]): Event
   const groups = groupBy(specs, ({ script }) => {
     const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
     const isPartial =
-      filters.some(({ kind }) => kind.startsWith("member-")) && !coversAllMemberEvents(filters);
+      filters.some(({ kind }) => kind.startsWith("member-")) && !coversJoinLeaveAndFailure(filters);
     return isPartial ? undefined : script;
   });
   return [...groups.values()];

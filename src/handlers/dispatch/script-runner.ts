@@ -7,7 +7,7 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { raceTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
-import type { RunOrigin } from "../journal/run-record.js";
+import type { HandlerRunOrigin } from "../journal/run-record.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,
@@ -82,7 +82,7 @@ export class ScriptRunner {
   async run(
     script: string,
     event: HandlerEvent,
-    origin: RunOrigin,
+    origin: HandlerRunOrigin,
   ): Promise<CompletedRun | undefined> {
     if (this.#isStopped) return undefined;
     const { environment, journal, log, meter, now, schedule, self } = this.#host;

@@ -6,7 +6,7 @@ import { tagsEqual } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
 import type { HandlerHost } from "./script-runner.js";
 import {
-  computeRetryDelay,
+  computeHandlerRetryDelay,
   type HandlerWorkerContext,
   type RetryBackoff,
 } from "./worker-context.js";
@@ -188,7 +188,7 @@ export class StateHandlers {
     if (worker.failed === undefined || worker.isStopped) return;
     const { log, now, schedule } = this.#context;
     const { filter, script } = worker.spec;
-    const delay = computeRetryDelay(worker.failed.times);
+    const delay = computeHandlerRetryDelay(worker.failed.times);
     log.warn({ filter, script, retryIn: formatDuration(delay) }, "state handler failed; retrying");
     const cancel = schedule(delay, () => {
       worker.lastDelivered = undefined;

@@ -12,7 +12,7 @@ const minBackoff: Millis = seconds(1);
 const maxBackoff: Millis = seconds(60);
 
 /** Returns the exponential backoff delay after the given number of failed attempts. */
-export function computeRetryDelay(attempts: number): Millis {
+export function computeHandlerRetryDelay(attempts: number): Millis {
   return Math.min(minBackoff * 2 ** Math.min(attempts - 1, 16), maxBackoff);
 }
 

@@ -3,7 +3,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type HandlerFinished, maxListedNodes } from "../../observe/agent-event.js";
+import { type HandlerFinishedEvent, maxListedNodes } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import {
   type HandlerCounters,
@@ -24,6 +24,7 @@ import {
 import {
   getHandlerId,
   type HandlerId,
+  type HandlerRunOrigin,
   type HandlerRunOutcome,
   interruptedRunOutcome,
   isDepartureEvent,
@@ -32,7 +33,6 @@ import {
   maxRecordedNames,
   maxRecordedPayloadBytes,
   maxRecordedStateNames,
-  type RunOrigin,
   type RunRecord,
   redactSecrets,
   type TrackedHandler,
@@ -48,7 +48,7 @@ export interface HandlerJournalDeps {
   /** Returns the agent's current keys and tokens, which are redacted from the journal. */
   readonly secrets?: () => readonly string[];
   /** Called for each finished run. */
-  readonly onRunFinished?: (event: HandlerFinished) => void;
+  readonly onRunFinished?: (event: HandlerFinishedEvent) => void;
 }
 
 interface RunOutcome extends ScriptResult {
@@ -67,7 +67,7 @@ class HandlerStats {
   } satisfies RunDurationHistogram;
   lastSuccess: WallTime | undefined;
 
-  add({ cause }: RunOrigin, { result, took: duration }: RunOutcome, at: WallTime): void {
+  add({ cause }: HandlerRunOrigin, { result, took: duration }: RunOutcome, at: WallTime): void {
     const { counts, times } = this;
     counts.runs += 1;
     if (result === "ok") this.lastSuccess = at;
@@ -184,7 +184,11 @@ export class HandlerJournal {
   }
 
   /** Records the start of a run and returns its ID. */
-  recordStart(script: string, input: HandlerEvent, { again, attempt, cause }: RunOrigin): number {
+  recordStart(
+    script: string,
+    input: HandlerEvent,
+    { again, attempt, cause }: HandlerRunOrigin,
+  ): number {
     const name = this.redactScript(script);
     const members = "members" in input ? input.members : [];
     // A rerun of a state handler uses the current member list instead of the recorded one, so only

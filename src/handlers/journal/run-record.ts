@@ -1,7 +1,7 @@
 import type { Member } from "../../base/member.js";
 import { maxListedNodes } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
-import type { HandlerRun, HandlerRunResult, HandlerState } from "../../observe/handler-run.js";
+import type { HandlerRun, HandlerRunResult, HandlerStatus } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Maximum number of member names stored per run. A rerun only covers the stored names. */
@@ -26,7 +26,7 @@ export const maxRecordedDepartures = 64;
 export const maxRecordedPayloadBytes = 4_096;
 
 /** The cause, attempt number and retry policy of a handler run. */
-export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
+export interface HandlerRunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
   /**
    * Whether the run will be retried if it fails. The field name is part of the journal file format.
    */
@@ -37,10 +37,10 @@ export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
  * Identifies a handler. A script used as both an event handler and a state handler counts as two
  * handlers with separate runs.
  */
-export type HandlerId = Pick<HandlerState, "script" | "kind">;
+export type HandlerId = Pick<HandlerStatus, "script" | "kind">;
 
 /** A configured handler, as tracked by the journal. */
-export interface TrackedHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
+export interface TrackedHandler extends Pick<HandlerStatus, "script" | "kind" | "filters"> {
   /**
    * Whether the handler's filters match all of `member-join`, `member-leave` and `member-failed`.
    */
@@ -49,7 +49,7 @@ export interface TrackedHandler extends Pick<HandlerState, "script" | "kind" | "
 
 /** The journal's record of one handler run. */
 export interface RunRecord
-  extends RunOrigin,
+  extends HandlerRunOrigin,
     Pick<HandlerRun, "id" | "script" | "filters" | "event" | "count"> {
   /** Names of the members passed to the script, at most {@link maxRecordedNames}. */
   readonly names: readonly string[];

@@ -1,6 +1,6 @@
 import { constants } from "node:os";
 import { getErrorMessage } from "../../base/errors.js";
-import { OutputTail } from "../../base/output-tail.js";
+import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Environment } from "../../system/process-group.js";
 import { Subprocess } from "../../system/subprocess.js";
@@ -68,7 +68,7 @@ export class ScriptRun {
   readonly child: Subprocess;
   isTimedOut = false;
   readonly #schedule: TimeoutScheduler;
-  readonly #tail = new OutputTail(maxOutputBytes);
+  readonly #tail = new OutputTailBuffer(maxOutputBytes);
   readonly #timerCancels: (() => void)[] = [];
   #isFinished = false;
   /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */

@@ -6,7 +6,7 @@ import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
-import { decodeLossless } from "../../system/text-encoding.js";
+import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerKeys,
@@ -21,7 +21,7 @@ import {
   type DecodeResult,
   type Decoder,
   decodeFields,
-  describeValue,
+  formatValueForError,
   invalidValue,
   type JsonObject,
   listDecoder,
@@ -79,7 +79,7 @@ export function decodeLbConfig(value: unknown, source: string, baseDir = process
 function decodeTopLevel(value: unknown, location: ConfigLocation): DecodeResult<LbConfig> {
   if (!isObject(value))
     return location.reject(
-      `expected an object such as {"balancers": [...]}, got ${describeValue(value)}`,
+      `expected an object such as {"balancers": [...]}, got ${formatValueForError(value)}`,
     );
   rejectUnknownKeys(value, [...listJsonKeyNames(lbTopLevelKeys), "balancers"], location);
   const top = decodeFields(lbTopLevelKeys, value, location);
@@ -113,7 +113,7 @@ function rejectDuplicates<Field extends string>(
     const fieldLocation = location.item(index).key(field === "file" ? "config" : field);
     if (first < index)
       fieldLocation.reject(
-        `${describeValue(item[field])} is already used by ${location.item(first).path}`,
+        `${formatValueForError(item[field])} is already used by ${location.item(first).path}`,
       );
   }
 }
@@ -122,7 +122,8 @@ const balancerDecoder: Decoder<BalancerConfig> = {
   expects:
     'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
   decode: (value, location) => {
-    if (!isObject(value)) return location.reject(`expected an object, got ${describeValue(value)}`);
+    if (!isObject(value))
+      return location.reject(`expected an object, got ${formatValueForError(value)}`);
     const common = decodeFields(balancerKeys, value, location);
     const kind = resolveProxyKind(value, location);
     if (kind === invalidValue) {
@@ -150,7 +151,7 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeRe
   const file = getJsonField(value, "config");
   if (typeof file !== "string") return invalidValue;
   const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
-  const message = `cannot detect the proxy type from the name or content of ${describeValue(file)}; set it to one of ${choice}`;
+  const message = `cannot detect the proxy type from the name or content of ${formatValueForError(file)}; set it to one of ${choice}`;
   return detectProxyKind(resolve(location.baseDir, file)) ?? location.key("kind").reject(message);
 }
 
@@ -209,7 +210,7 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult
   const name =
     pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isIdentifier);
   if (name === undefined) {
-    const message = `cannot derive a pool name from the selector ${describeValue(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
+    const message = `cannot derive a pool name from the selector ${formatValueForError(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
     return location.key("name").reject(message);
   }
   const path = probe?.type === "tcp" ? undefined : probe?.path;
@@ -260,7 +261,7 @@ function readTextOrEmpty(path: string): string {
     const stats = statSync(path);
     // Reading a FIFO would block.
     return stats.isFile() && stats.size <= maxFileBytes
-      ? decodeLossless(readFileSync(path)).text
+      ? decodeFileLossless(readFileSync(path)).text
       : "";
   } catch {
     return "";

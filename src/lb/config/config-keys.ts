@@ -8,8 +8,6 @@ import {
   requiredKey,
 } from "./decode.js";
 import {
-  allowBoolean,
-  allowFalse,
   booleanDecoder,
   commandLineDecoder,
   durationDecoder,
@@ -26,6 +24,8 @@ import {
   serverOptionsDecoder,
   singleLineDecoder,
   urlPathDecoder,
+  withBooleanToggle,
+  withFalseToDisable,
 } from "./decoders.js";
 
 // Defines every config key with its range, default and description. The reference in handlers/lb is
@@ -95,7 +95,10 @@ export const poolKeys = {
   maxServers: keyWithDefault(integerDecoder("a number of servers", 1, serverLimit), 1_000).describe(
     "Maximum number of servers. Members are sorted by name, and those over the limit are rejected.",
   ),
-  exclusive: keyWithDefault(allowBoolean(objectDecoder(exclusivePoolKeys)), undefined).describe(
+  exclusive: keyWithDefault(
+    withBooleanToggle(objectDecoder(exclusivePoolKeys)),
+    undefined,
+  ).describe(
     "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with `epoch_tag` and `no_primary`.",
   ),
   serverOptions: optionalKey(
@@ -109,7 +112,7 @@ export const poolKeys = {
     "Maximum fraction of the pool that can be taken out of rotation on suspicion. At least one server always remains.",
   ),
   probe: keyWithDefault(
-    allowFalse(objectDecoder(healthCheckKeys)),
+    withFalseToDisable(objectDecoder(healthCheckKeys)),
     collectDefaults(healthCheckKeys),
   ).describe(
     "Health check that confirms a suspicion or failure: the server is removed only if the balancer cannot reach its service either. Set to `false` to rely on gossip alone.",
@@ -206,7 +209,7 @@ export const balancerKeys = {
     collectDefaults(poolSafeguardKeys),
   ).describe("Safeguards against removing too many servers."),
   damping: keyWithDefault(
-    allowFalse(objectDecoder(flapDampingKeys)),
+    withFalseToDisable(objectDecoder(flapDampingKeys)),
     collectDefaults(flapDampingKeys),
   ).describe("Flap damping settings, or `false` to disable damping."),
   checkTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(

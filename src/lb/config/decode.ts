@@ -23,7 +23,7 @@ export class ConfigLocation {
   }
 
   key(key: string): ConfigLocation {
-    const segment = /^[\w-]+$/.test(key) ? key : describeValue(key);
+    const segment = /^[\w-]+$/.test(key) ? key : formatValueForError(key);
     return this.#child(this.path === "" ? segment : `${this.path}.${segment}`);
   }
 
@@ -43,7 +43,7 @@ export class ConfigLocation {
 }
 
 /** Formats any JSON value as a short single line for error messages. */
-export function describeValue(value: unknown): string {
+export function formatValueForError(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (isObject(value)) return "an object";
   const formatted = typeof value === "string" ? JSON.stringify(value.slice(0, 100)) : String(value);
@@ -162,7 +162,7 @@ export function objectDecoder<T>(schema: ConfigSchema<T>): Decoder<T> {
     expects: "an object",
     decode: (value, location) => {
       if (!isObject(value))
-        return location.reject(`expected an object, got ${describeValue(value)}`);
+        return location.reject(`expected an object, got ${formatValueForError(value)}`);
       const fields = decodeFields(schema, value, location);
       return rejectUnknownKeys(value, listJsonKeyNames(schema), location) ? invalidValue : fields;
     },
@@ -179,7 +179,7 @@ export function listDecoder<T>(
     expects: `a list of ${min} to ${max} items, each ${decoder.expects}`,
     decode: (value, location) => {
       if (!Array.isArray(value))
-        return location.reject(`expected a list, got ${describeValue(value)}`);
+        return location.reject(`expected a list, got ${formatValueForError(value)}`);
       if (value.length < min || value.length > max) {
         const expected = min === max ? min : `${min} to ${max}`;
         return location.reject(`expected ${expected} items, got ${value.length}`);

@@ -4,10 +4,16 @@ import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { parseIpv4Network } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
-import { type Decoder, describeValue, invalidValue, listDecoder, mapDecoder } from "./decode.js";
+import {
+  type Decoder,
+  formatValueForError,
+  invalidValue,
+  listDecoder,
+  mapDecoder,
+} from "./decode.js";
 
 /** Extends a decoder to accept `false`, which disables the feature. */
-export function allowFalse<T>(decoder: Decoder<T>): Decoder<T | undefined> {
+export function withFalseToDisable<T>(decoder: Decoder<T>): Decoder<T | undefined> {
   return {
     expects: `${decoder.expects}, or false`,
     decode: (value, location) => (value === false ? undefined : decoder.decode(value, location)),
@@ -15,8 +21,8 @@ export function allowFalse<T>(decoder: Decoder<T>): Decoder<T | undefined> {
 }
 
 /** Extends a decoder to accept `true` (enabled with all defaults) and `false` (disabled). */
-export function allowBoolean<T>(decoder: Decoder<T>): Decoder<T | undefined> {
-  return allowFalse({
+export function withBooleanToggle<T>(decoder: Decoder<T>): Decoder<T | undefined> {
+  return withFalseToDisable({
     expects: `true, ${decoder.expects}`,
     decode: (value, location) => decoder.decode(value === true ? {} : value, location),
   });
@@ -42,7 +48,7 @@ export function numberDecoder(
       if (typeof value === "number" && isValid(value)) return value;
       const isQuoted = typeof value === "string" && value !== "" && isValid(Number(value));
       const hint = isQuoted ? "; remove the quotes" : "";
-      return location.reject(`expected ${expects}, got ${describeValue(value)}${hint}`);
+      return location.reject(`expected ${expects}, got ${formatValueForError(value)}${hint}`);
     },
   };
 }
@@ -52,7 +58,7 @@ export const booleanDecoder: Decoder<boolean> = {
   decode: (value, location) =>
     typeof value === "boolean"
       ? value
-      : location.reject(`expected true or false, got ${describeValue(value)}`),
+      : location.reject(`expected true or false, got ${formatValueForError(value)}`),
 };
 
 /** Decodes one of a fixed set of strings. */
@@ -63,7 +69,7 @@ export function enumDecoder<T extends string>(...choices: readonly T[]): Decoder
     expects,
     decode: (value, location) => {
       const match = choices.find((choice) => choice === value);
-      return match ?? location.reject(`expected ${expects}, got ${describeValue(value)}`);
+      return match ?? location.reject(`expected ${expects}, got ${formatValueForError(value)}`);
     },
   };
 }
@@ -77,7 +83,7 @@ export function durationDecoder(min: Millis, max: Millis = maxTimerDelay): Decod
     decode: (value, location) => {
       if (typeof value === "number") {
         return location.reject(
-          `duration ${describeValue(value)} has no unit; use "${describeValue(value)}s" for seconds`,
+          `duration ${formatValueForError(value)} has no unit; use "${formatValueForError(value)}s" for seconds`,
         );
       }
       const millis =
@@ -85,10 +91,12 @@ export function durationDecoder(min: Millis, max: Millis = maxTimerDelay): Decod
           ? runIgnoringOperatorError(() => parseDuration(value))
           : undefined;
       if (millis === undefined)
-        return location.reject(`expected a duration such as "1.5s", got ${describeValue(value)}`);
+        return location.reject(
+          `expected a duration such as "1.5s", got ${formatValueForError(value)}`,
+        );
       return millis >= min && millis <= max
         ? millis
-        : location.reject(`${describeValue(value)} is out of range (expected ${range})`);
+        : location.reject(`${formatValueForError(value)} is out of range (expected ${range})`);
     },
   };
 }
@@ -105,7 +113,7 @@ export function singleLineDecoder(expects: string, { empty = false } = {}): Deco
     expects,
     decode: (value, location) => {
       if (typeof value !== "string")
-        return location.reject(`expected a string (${expects}), got ${describeValue(value)}`);
+        return location.reject(`expected a string (${expects}), got ${formatValueForError(value)}`);
       if (value === "" && !empty) return location.reject(`must not be empty (expected ${expects})`);
       if (value.length > maxStringLength)
         return location.reject(
@@ -113,7 +121,7 @@ export function singleLineDecoder(expects: string, { empty = false } = {}): Deco
         );
       return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(value)
         ? location.reject(
-            `${describeValue(value)} must not contain control characters or line breaks`,
+            `${formatValueForError(value)} must not contain control characters or line breaks`,
           )
         : value;
     },
@@ -130,7 +138,7 @@ function withValidation(
   message: string,
 ) {
   return mapDecoder(decoder, (value, location) =>
-    isValid(value) ? value : location.reject(`${describeValue(value)} ${message}`),
+    isValid(value) ? value : location.reject(`${formatValueForError(value)} ${message}`),
   );
 }
 
@@ -170,7 +178,7 @@ export const commandLineDecoder: Decoder<readonly string[]> = {
   decode: (value, location) => {
     if (typeof value === "string") {
       return location.reject(
-        `expected a list such as ["program", "argument"], got ${describeValue(value)}; commands are not run through a shell`,
+        `expected a list such as ["program", "argument"], got ${formatValueForError(value)}; commands are not run through a shell`,
       );
     }
     const args = listDecoder(singleLineDecoder("an argument", { empty: true }), 1, 100).decode(

@@ -2,7 +2,11 @@ import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
-import { decodeLossless, encodeFileText, type FileEncoding } from "../../system/text-encoding.js";
+import {
+  decodeFileLossless,
+  encodeFileText,
+  type FileEncoding,
+} from "../../system/text-encoding.js";
 import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
@@ -110,7 +114,7 @@ export class ConfigStore {
       }
       this.#lastRead = await readFileIfExists(this.#disk, target);
       if (this.#lastRead === undefined) return undefined;
-      const { text, encoding } = decodeLossless(this.#lastRead);
+      const { text, encoding } = decodeFileLossless(this.#lastRead);
       this.#encoding = encoding;
       this.#cache = { stamp, bytes: this.#lastRead, text };
       return text;
@@ -194,7 +198,7 @@ export class ConfigStore {
   /** Returns the last known good contents, which may come from an earlier run. */
   lastGood(): string | undefined {
     const good = this.#ring.lastGood;
-    return good === undefined ? undefined : decodeLossless(good).text;
+    return good === undefined ? undefined : decodeFileLossless(good).text;
   }
 
   /**
@@ -212,8 +216,8 @@ export class ConfigStore {
     try {
       const target = await this.#resolveTarget();
       const before = await readFileIfExists(this.#disk, target);
-      const good = decodeLossless(bytes);
-      const onDisk = before === undefined ? undefined : decodeLossless(before);
+      const good = decodeFileLossless(bytes);
+      const onDisk = before === undefined ? undefined : decodeFileLossless(before);
       this.#lastRead = before;
       const text = onDisk === undefined ? good.text : merge(onDisk.text, good.text);
       this.#encoding = (text === good.text ? good : (onDisk ?? good)).encoding;

@@ -3,7 +3,7 @@ import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
-import { decodeLossless } from "../../system/text-encoding.js";
+import { decodeFileLossless } from "../../system/text-encoding.js";
 
 /**
  * The file system operations that the load balancer uses, injectable so that tests can make each
@@ -170,7 +170,7 @@ export class CachedFile {
       this.#stamp = stamp;
       // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
-      this.#snapshot = bytes && { text: decodeLossless(bytes).text, modified };
+      this.#snapshot = bytes && { text: decodeFileLossless(bytes).text, modified };
       return this.#snapshot;
     } catch (error) {
       this.#stamp = undefined;

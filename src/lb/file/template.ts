@@ -7,7 +7,7 @@ import { getErrorMessage, InvariantError, OperatorError } from "../../base/error
 import { formatTruncatedList } from "../../base/format-text.js";
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import { decodeLossless } from "../../system/text-encoding.js";
+import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {
   filterTemplateTags,
@@ -94,7 +94,7 @@ function readTemplate(path: string): string {
       throw new OperatorError(`template ${path} is world-writable; fix it with chmod o-w`);
     }
     if (stats.size > parseLimit) throw new OperatorError(`template ${path} is larger than 1 MiB`);
-    const { text } = decodeLossless(readFileSync(path));
+    const { text } = decodeFileLossless(readFileSync(path));
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
     throw new OperatorError(`template ${path} has more than ${maxTags} tags and outputs`);
   } catch (error) {

@@ -47,7 +47,7 @@ export function parseBindAddresses({ words, line }: ConfigDirective): readonly L
  * Returns a position-independent key for a `bind` directive. Directives with equal keys listen
  * identically.
  */
-export function formatBind({ words }: ConfigDirective): string {
+export function formatBindKey({ words }: ConfigDirective): string {
   return words.join(" ");
 }
 
@@ -55,7 +55,7 @@ export function formatBind({ words }: ConfigDirective): string {
  * Converts a key from {@link formatBindKey} back to a directive. The original line number is not
  * preserved.
  */
-export function parseBind(key: string): ConfigDirective {
+export function parseBindKey(key: string): ConfigDirective {
   return { line: 0, words: key.split(" ") };
 }
 
@@ -64,9 +64,9 @@ export function parseBind(key: string): ConfigDirective {
  * duplicate.
  */
 export function subtractBinds(lines: BindDirectives, excluded: BindDirectives): BindDirectives {
-  const remaining = excluded.map(formatBind);
+  const remaining = excluded.map(formatBindKey);
   return lines.filter((line) => {
-    const index = remaining.indexOf(formatBind(line));
+    const index = remaining.indexOf(formatBindKey(line));
     if (index >= 0) remaining.splice(index, 1);
     return index < 0;
   });
@@ -113,7 +113,7 @@ export function rejectBindChanges(next: BindDirectives, live: BindDirectives, fi
 }
 
 function quoteBind(bind: ConfigDirective): string {
-  return JSON.stringify(formatBind(bind).slice(0, 120));
+  return JSON.stringify(formatBindKey(bind).slice(0, 120));
 }
 
 /**

@@ -8,7 +8,7 @@ import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { getValidationErrorCode } from "./replies.js";
-import { getInfoField } from "./responses.js";
+import { getShowInfoField } from "./responses.js";
 
 /**
  * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
@@ -31,7 +31,7 @@ export async function validateHaproxyConfig(
       `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
     );
   }
-  const alerts = summarizeAlerts(result.output, staged, file);
+  const alerts = summarizeHaproxyAlerts(result.output, staged, file);
   if (result.timedOut) {
     throw new OperatorError(
       `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
@@ -54,7 +54,7 @@ const summaryLinePattern =
  * Summarises the alerts in the validator's output, replacing the staging path with the real file
  * name.
  */
-export function summarizeAlerts(output: string, staged: string, file: string): string {
+export function summarizeHaproxyAlerts(output: string, staged: string, file: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const alerts = lines.flatMap((line) => {
     const message = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
@@ -85,8 +85,8 @@ export function estimateFileDescriptors(
   const { maxconn } = next;
   const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
   if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
-  const used = Number(getInfoField(info, "Ulimit-n"));
-  const moreConnections = maxconn - Number(getInfoField(info, "Maxconn"));
+  const used = Number(getShowInfoField(info, "Ulimit-n"));
+  const moreConnections = maxconn - Number(getShowInfoField(info, "Maxconn"));
   const needed =
     used + 2 * moreConnections + countFixedDescriptors(next) - countFixedDescriptors(live);
   return Number.isNaN(needed) ? undefined : needed;

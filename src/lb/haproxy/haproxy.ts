@@ -24,8 +24,8 @@ import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import {
   computeEffectiveBinds,
-  formatBind,
-  parseBind,
+  formatBindKey,
+  parseBindKey,
   rejectBindChanges,
   verifyNewBindsAvailable,
 } from "./binds.js";
@@ -43,9 +43,9 @@ import {
   type ServerLineMode,
 } from "./pool-lines.js";
 import { planReloadOnlyUpdate, reloadHaproxy } from "./reload.js";
-import { createNoSocketError, RunningHaproxy } from "./running-haproxy.js";
+import { createNoRuntimeSocketError, RunningHaproxy } from "./running-haproxy.js";
 import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
-import type { PlannedPool } from "./runtime-slot.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
 import { applyRuntimeSteps } from "./runtime-steps.js";
 import { renderServerLine } from "./server-lines.js";
 import {
@@ -247,7 +247,7 @@ export class HaproxyDriver implements ProxyDriver {
   async perform(steps: readonly RuntimeStep[]): Promise<void> {
     if (steps.length === 0) return;
     const stats = this.#running.runtimeSocket(this.#diskConfig);
-    if (stats === undefined) throw createNoSocketError(this.#config.file);
+    if (stats === undefined) throw createNoRuntimeSocketError(this.#config.file);
     await applyRuntimeSteps(stats, steps, this.#process);
   }
 
@@ -307,7 +307,7 @@ export class HaproxyDriver implements ProxyDriver {
     config: ParsedHaproxyConfig,
     locations: readonly PoolLocation[],
     desired: DesiredState,
-  ): PlannedPool[] {
+  ): PoolPlanInput[] {
     const dynamic = this.#lineMode(config) === "dynamic";
     return locations.flatMap((location) => {
       const pool = desired.pools.find(({ name }) => name === location.pool);
@@ -370,7 +370,11 @@ export class HaproxyDriver implements ProxyDriver {
 
   #recordLoaded(config: ParsedHaproxyConfig, process: string): void {
     const shape = this.#shapeHash(config);
-    this.#deps.stateStore.write(loadedKey, { process, shape, binds: config.binds.map(formatBind) });
+    this.#deps.stateStore.write(loadedKey, {
+      process,
+      shape,
+      binds: config.binds.map(formatBindKey),
+    });
   }
 
   /**
@@ -395,7 +399,8 @@ export class HaproxyDriver implements ProxyDriver {
     if (!this.#validatedShapes.includes(this.#shapeHash(next)))
       await this.#validateSyntax(file, next);
     const binds = this.#getLoaded(this.#process)?.binds;
-    if (binds !== undefined) await verifyNewBindsAvailable(next.binds, binds.map(parseBind), file);
+    if (binds !== undefined)
+      await verifyNewBindsAvailable(next.binds, binds.map(parseBindKey), file);
   }
 
   /**

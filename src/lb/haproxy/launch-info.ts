@@ -13,7 +13,7 @@ import {
 } from "../../system/processes.js";
 import { CachedFile } from "../file/disk.js";
 import { ProcessLocator } from "../process-locator.js";
-import { type HaproxyConfigContext, parseUnixPath } from "./parsed-config.js";
+import { type HaproxyConfigContext, parseUnixSocketPath } from "./parsed-config.js";
 import { isHaproxyProcess } from "./process-table.js";
 
 /**
@@ -173,7 +173,7 @@ export function parseHaproxyArgs(args: readonly string[]) {
   return {
     configurations,
     folder: last.get("-C"),
-    masterSocket: socket && parseUnixPath(socket),
+    masterSocket: socket && parseUnixSocketPath(socket),
     pidFile: last.get("-p"),
   };
 }

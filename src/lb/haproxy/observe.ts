@@ -10,7 +10,7 @@ import { classifyHaproxyReply } from "./replies.js";
 import {
   drainStateMask,
   maintenanceStateMask,
-  parseProcessId,
+  parseHaproxyProcessId,
   parseServerAddresses,
   parseServerStateRows,
   parseStatRows,
@@ -38,7 +38,7 @@ export async function observeHaproxy(
   pools: readonly HaproxyPoolLayout[],
 ): Promise<ProxyObservation> {
   try {
-    return parseObservation(pools, await socket.send(buildObservationCommands(pools)));
+    return parseHaproxyObservation(pools, await socket.send(buildObservationCommands(pools)));
   } catch (error) {
     return createFailedObservation(asOperatorError(error).message);
   }
@@ -54,7 +54,7 @@ export function buildObservationCommands(pools: readonly HaproxyPoolLayout[]): r
 }
 
 /** Builds an observation from runtime API responses. Throws OperatorError if they are malformed. */
-export function parseObservation(
+export function parseHaproxyObservation(
   pools: readonly HaproxyPoolLayout[],
   responses: readonly string[],
 ): ProxyObservation {
@@ -81,7 +81,7 @@ export function parseObservation(
         return { ...server, pool: pool.pool, node };
       });
   });
-  const process = parseProcessId(responses[0] ?? "");
+  const process = parseHaproxyProcessId(responses[0] ?? "");
   return { error: undefined, process, servers: servers.sort(compareByPoolAndName), oldWorkers: 0 };
 }
 

@@ -80,7 +80,7 @@ export class ParsedHaproxyConfig {
     const sockets = this.global("stats")
       .filter(({ words }) => words[1] === "socket")
       .flatMap(({ words }) => {
-        const path = parseUnixPath(words[2] ?? "");
+        const path = parseUnixSocketPath(words[2] ?? "");
         return path === undefined ? [] : [{ path, level: words[words.indexOf("level") + 1] }];
       });
     return (sockets.find(({ level }) => level === "admin") ?? sockets[0])?.path;
@@ -208,7 +208,7 @@ export function formatSectionHeader({ keyword, name }: ConfigSection): string {
 }
 
 /** Returns the file system path of a UNIX socket address, or undefined for other address types. */
-export function parseUnixPath(address: string): string | undefined {
+export function parseUnixSocketPath(address: string): string | undefined {
   const path = address.replace(/^unix@/, "");
   return path.startsWith("/") || path !== address ? path : undefined;
 }
@@ -225,7 +225,7 @@ function parseSections(
     const isInManagedFile = fileIndex === before.length;
     let directives: ConfigDirective[] | undefined;
     for (const [index, line] of text.split("\n").entries()) {
-      const words = tokenizeLine(line, env);
+      const words = tokenizeHaproxyLine(line, env);
       const [keyword, name = "", ...rest] = words;
       if (keyword === undefined) continue;
       if (sectionKeywords.has(keyword)) {
@@ -283,7 +283,7 @@ const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
  * escapes, strips comments, and expands variables only inside double quotes. An unterminated quote
  * ends at the end of the line. `${LIST[*]}` stays a single token.
  */
-export function tokenizeLine(line: string, variables: Environment): readonly string[] {
+export function tokenizeHaproxyLine(line: string, variables: Environment): readonly string[] {
   const expand = (_: string, escaped?: string, bare?: string, braced = "", fallback = ""): string =>
     escaped ?? variables[bare ?? braced] ?? fallback;
   const unquote = (_: string, escaped?: string, single?: string, double = ""): string => {

@@ -11,7 +11,7 @@ import {
 } from "./parsed-config.js";
 import {
   buildNamedServerLines,
-  computeSlotShape,
+  computeServerLineShape,
   parseServerLine,
   type ServerLine,
 } from "./server-lines.js";
@@ -147,7 +147,7 @@ export function computeConfigShape(
       const server = numbers.has(index + 1) ? parseServerLine(line) : undefined;
       if (server === undefined) return [line];
       // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
-      return kind === "slots" ? [computeSlotShape(server)] : [];
+      return kind === "slots" ? [computeServerLineShape(server)] : [];
     })
     .join("\n");
 }

@@ -3,16 +3,16 @@ import { formatDuration } from "../../base/duration.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { isListening } from "../../system/listening-sockets.js";
+import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
 import type { LiveServer, ProxyObservation, ProxyPlan } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
-import { summarizeAlerts } from "./config-validation.js";
+import { summarizeHaproxyAlerts } from "./config-validation.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
 import { classifyHaproxyReply } from "./replies.js";
-import type { PlannedPool } from "./runtime-slot.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
 
@@ -92,7 +92,10 @@ async function reloadViaMasterSocket(
     );
   }
   if (reply === "reload-failed")
-    throw createRejectedError(options, summarizeAlerts(response, options.file, options.file));
+    throw createRejectedError(
+      options,
+      summarizeHaproxyAlerts(response, options.file, options.file),
+    );
   let lastState: HaproxyMasterState | undefined;
   let lastError = "";
   do {
@@ -183,7 +186,7 @@ async function reloadViaSignal(
 
 /** Returns true if no old worker accepts connections any more. */
 async function haveStoppedListening(old: readonly number[], newWorker: number): Promise<boolean> {
-  const listening = await Promise.all(old.map(isListening));
+  const listening = await Promise.all(old.map(hasListeningSocket));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
   // The old workers' sockets cannot be inspected, so fall back to the new worker's age. A worker
@@ -226,7 +229,7 @@ function describeWaitMode(state: Pick<HaproxyMasterState, "master" | "worker" | 
  * `staleReason` can trigger a reload.
  */
 export function planReloadOnlyUpdate(
-  pools: readonly PlannedPool[],
+  pools: readonly PoolPlanInput[],
   observed: ProxyObservation,
   staleReason: string | undefined,
 ): ProxyPlan {

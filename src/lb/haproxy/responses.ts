@@ -2,7 +2,7 @@ import { normalizeIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 
 /** Returns a field from the output of `show info`. */
-export function getInfoField(info: string, name: string): string | undefined {
+export function getShowInfoField(info: string, name: string): string | undefined {
   return new RegExp(`^${name}: (.*)$`, "m").exec(info)?.[1];
 }
 
@@ -10,15 +10,15 @@ export function getInfoField(info: string, name: string): string | undefined {
  * Returns `pid@start` from the output of `show info`. The value changes with every restart and
  * reload. The start time distinguishes processes in containers, where the same low PIDs recur.
  */
-export function parseProcessId(info: string): string {
-  const pid = getInfoField(info, "Pid");
+export function parseHaproxyProcessId(info: string): string {
+  const pid = getShowInfoField(info, "Pid");
   if (pid === undefined) {
     throw new OperatorError(
       `unexpected response from HAProxy to "show info": ${info.slice(0, 80)}`,
     );
   }
   // HAProxy before 2.5 reports no start time, so the PID alone identifies the process.
-  return `${pid}@${getInfoField(info, "Start_time_sec") ?? ""}`;
+  return `${pid}@${getShowInfoField(info, "Start_time_sec") ?? ""}`;
 }
 
 /**

@@ -11,7 +11,7 @@ import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import { addOldWorkerSessions, type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
 import { findDirectives, type ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
 import { findProcessTree, readMasterPid, requireHaproxyMaster } from "./process-table.js";
-import { getInfoField } from "./responses.js";
+import { getShowInfoField } from "./responses.js";
 import { type HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
 
 /**
@@ -97,7 +97,7 @@ export class RunningHaproxy {
   async checkDescriptors(live: ParsedHaproxyConfig, next: ParsedHaproxyConfig): Promise<void> {
     const request = this.runtimeSocket(live)?.send(["show info"]);
     const [info = ""] = (await request?.catch(() => undefined)) ?? [];
-    const tree = await findProcessTree(Number(getInfoField(info, "Pid")));
+    const tree = await findProcessTree(Number(getShowInfoField(info, "Pid")));
     const limit = tree && (await getFileDescriptorLimit(tree.master));
     checkFileDescriptorLimit(
       estimateFileDescriptors(info, live, next),
@@ -126,7 +126,7 @@ export class RunningHaproxy {
       return `${worker ?? ""}@reload ${reloads}`;
     }
     const tree = await findProcessTree(await this.findMasterPid(config));
-    if (tree === undefined) throw createNoSocketError(this.#launchWatcher.file);
+    if (tree === undefined) throw createNoRuntimeSocketError(this.#launchWatcher.file);
     return `${tree.workers[0] ?? ""}@`;
   }
 
@@ -157,7 +157,7 @@ export class RunningHaproxy {
   }
 }
 
-export function createNoSocketError(file: string): OperatorError {
+export function createNoRuntimeSocketError(file: string): OperatorError {
   return new OperatorError(
     `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
   );

@@ -3,10 +3,10 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type LiveServer, type ProxyPlan, receivesTraffic } from "../model.js";
 import {
   buildSlots,
-  findUnsupportedOption,
+  findUnsupportedAddServerOption,
   getSlotDrainTimeout,
   isSlotDraining,
-  type PlannedPool,
+  type PoolPlanInput,
   planNextSlotAction,
   type ServerSlot,
   type SlotAction,
@@ -37,7 +37,7 @@ export interface RuntimePlan extends ProxyPlan {
  */
 export function planRuntimeUpdates(
   now: Instant,
-  pools: readonly PlannedPool[],
+  pools: readonly PoolPlanInput[],
   servers: readonly LiveServer[],
   drains: DrainStartTimes,
 ): RuntimePlan {
@@ -57,7 +57,7 @@ export function planRuntimeUpdates(
 /** Plans one pool. The returned recheck delay is infinite if nothing is pending. */
 function planPool(
   now: Instant,
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   servers: readonly LiveServer[],
   drains: DrainStartTimes,
 ) {
@@ -107,7 +107,7 @@ function planPool(
  * while the desired state has one. Immediate removals are never deferred.
  */
 function findDeferredDrains(
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   slots: readonly ServerSlot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
@@ -124,7 +124,7 @@ function findDeferredDrains(
  * urgent too.
  */
 function orderActions(
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   slots: readonly ServerSlot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
@@ -161,7 +161,10 @@ function orderActions(
  * Returns a reload reason if drains are deferred and no server is about to become ready. No slot
  * could then be freed without an outage.
  */
-function describeDeadlock({ pool }: PlannedPool, slots: readonly ServerSlot[]): string | undefined {
+function describeDeadlock(
+  { pool }: PoolPlanInput,
+  slots: readonly ServerSlot[],
+): string | undefined {
   const isBecomingReady = ({ live, target }: ServerSlot) =>
     target.kind === "ready" && live.state !== "ready";
   if (slots.some(isBecomingReady)) return undefined;
@@ -170,7 +173,7 @@ function describeDeadlock({ pool }: PlannedPool, slots: readonly ServerSlot[]): 
 
 /** Returns a reload reason if the file has slots that the running process lacks. */
 function describeMissingSlots(
-  { pool, lines }: PlannedPool,
+  { pool, lines }: PoolPlanInput,
   missing: readonly ServerLine[],
 ): string | undefined {
   const unassigned = missing.filter((line) => line.node !== undefined && !line.disabled).length;
@@ -183,11 +186,11 @@ function describeMissingSlots(
 
 /** Returns a reload reason if a server has an option that `add server` does not support. */
 function describeUnsupportedOption(
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   missing: readonly ServerLine[],
 ): string | undefined {
   const defaults = pool.dynamic?.defaults ?? "";
-  const [option] = missing.flatMap((line) => findUnsupportedOption(line, defaults) ?? []);
+  const [option] = missing.flatMap((line) => findUnsupportedAddServerOption(line, defaults) ?? []);
   if (option === undefined) return undefined;
   return `${pool.pool}: server option "${option}" cannot be set through the runtime API`;
 }

@@ -11,7 +11,7 @@ import { parseSlotNumber } from "./slots.js";
  * The input for planning one pool: its layout and desired state. `lines` come from the desired file
  * contents.
  */
-export interface PlannedPool extends HaproxyPoolLayout {
+export interface PoolPlanInput extends HaproxyPoolLayout {
   readonly desired: DesiredPool;
   /** Whether at most one server may be ready at a time. */
   readonly exclusive: boolean;
@@ -54,7 +54,7 @@ export interface ServerSlot {
  * scheme, plus dynamic servers that must be added.
  */
 export function buildSlots(
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   liveServers: readonly LiveServer[],
 ): readonly ServerSlot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
@@ -89,7 +89,8 @@ export function buildSlots(
   const additions = pool.lines
     .filter(
       (line) =>
-        !names.has(line.name) && findUnsupportedOption(line, dynamic.defaults) === undefined,
+        !names.has(line.name) &&
+        findUnsupportedAddServerOption(line, dynamic.defaults) === undefined,
     )
     .map((line) =>
       toSlot(
@@ -142,7 +143,10 @@ const poolingOptions = [
 const unsafeInCommand = /[^\x21-\x7e]|[;\\#"']|<</;
 
 /** Returns the first option of a line that `add server` does not support, or undefined. */
-export function findUnsupportedOption(line: ServerLine, defaults: string): string | undefined {
+export function findUnsupportedAddServerOption(
+  line: ServerLine,
+  defaults: string,
+): string | undefined {
   return splitOptions(line, defaults).find(
     (word) => unsupportedKeywords.has(word) || unsafeInCommand.test(word),
   );
@@ -208,7 +212,7 @@ const deleteRetryDelay: Millis = 20;
 export const shutdownRetryDelay: Millis = 1_000;
 
 /** Returns how long in-flight requests may continue on a server that is out of rotation. */
-export function getSlotDrainTimeout(pool: PlannedPool, { target }: ServerSlot): Millis {
+export function getSlotDrainTimeout(pool: PoolPlanInput, { target }: ServerSlot): Millis {
   return target.kind === "out" ? shutdownRetryDelay : pool.drainLimit;
 }
 
@@ -217,7 +221,7 @@ export function getSlotDrainTimeout(pool: PlannedPool, { target }: ServerSlot): 
  * drain started in an earlier plan.
  */
 export function planNextSlotAction(
-  pool: PlannedPool,
+  pool: PoolPlanInput,
   slot: ServerSlot,
   age: Millis,
   wasDraining: boolean,

@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { RuntimeStep } from "../model.js";
 import { classifyHaproxyReply, isNotFoundReply } from "./replies.js";
-import { getInfoField, parseProcessId, parseServerAddresses } from "./responses.js";
+import { getShowInfoField, parseHaproxyProcessId, parseServerAddresses } from "./responses.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "send" | "path">;
@@ -37,7 +37,7 @@ export async function applyRuntimeSteps(
   process?: string,
 ): Promise<void> {
   const [info = ""] = await socket.send(["show info"]);
-  const current = parseProcessId(info);
+  const current = parseHaproxyProcessId(info);
   if (process !== undefined && current !== process) {
     throw new OperatorError(
       `HAProxy was restarted or reloaded externally during the update (process ${current}, previously ${process})`,
@@ -60,12 +60,14 @@ function collectRejections(commands: readonly string[], responses: readonly stri
   return commands.flatMap((command, index) => {
     const response = responses[index] ?? "";
     const [line = ""] = response.split("\n", 1);
-    return isSuccessReply(command, response) ? [] : [`"${command}": ${line.slice(0, 200)}`];
+    return isRuntimeSuccessReply(command, response) ? [] : [`"${command}": ${line.slice(0, 200)}`];
   });
 }
 
 function setsAddressAsync(info: string): boolean {
-  const [major = 0, minor = 0] = (getInfoField(info, "Version") ?? "").split(/[.-]/).map(Number);
+  const [major = 0, minor = 0] = (getShowInfoField(info, "Version") ?? "")
+    .split(/[.-]/)
+    .map(Number);
   return major > 2 || (major === 2 && minor >= 9);
 }
 
@@ -101,7 +103,7 @@ async function applyAddressChanges(
  * Returns true if `response` indicates success. Most commands succeed with an empty response, and a
  * few print a confirmation.
  */
-export function isSuccessReply(command: string, response: string): boolean {
+export function isRuntimeSuccessReply(command: string, response: string): boolean {
   if (response === "") return true;
   if (isSetAddress(command))
     return response.split(", ").every((clause) => addressReplyPattern.test(clause));

@@ -10,7 +10,7 @@ import { type AdminState, getServerKey } from "../model.js";
 import { type DeclaredServer, listDeclaredServers } from "./config-servers.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { drainStateMask, maintenanceStateMask } from "./responses.js";
-import type { PlannedPool } from "./runtime-slot.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
 export interface ServerStateTarget extends DeclaredServer {
@@ -136,7 +136,7 @@ export async function removeServerStateFile(path: string): Promise<void> {
  */
 export function buildServerStateTargets(
   config: ParsedHaproxyConfig,
-  pools: readonly PlannedPool[],
+  pools: readonly PoolPlanInput[],
 ): ServerStateTarget[] {
   const stateByServer = new Map<string, AdminState>();
   for (const { backend, desired, lines } of pools) {

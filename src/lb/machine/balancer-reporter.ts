@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
-import { type BalancerReconciled, maxListedNodes } from "../../observe/agent-event.js";
+import { type BalancerReconciledEvent, maxListedNodes } from "../../observe/agent-event.js";
 import type { MemberRejection, ProxyObservation } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
@@ -188,7 +188,7 @@ export class BalancerReporter {
     );
   }
 
-  #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciled {
+  #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciledEvent {
     const { applied, updater } = this.#reconciler;
     const nodes = this.#collectChangedNodes(updater.observed);
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been

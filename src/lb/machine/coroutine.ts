@@ -65,7 +65,7 @@ type Suspension = (resume: () => void) => void;
 export type Coroutine<T> = Generator<BalancerTask | Suspension, T, unknown>;
 
 /** Yields a task from a {@link Coroutine} and returns its result. Throws if the task fails. */
-export function* runTask<Name extends keyof BalancerTasks>(
+export function* runBalancerTask<Name extends keyof BalancerTasks>(
   name: Name,
   ...args: Parameters<BalancerTasks[Name]>
 ): Coroutine<ReturnType<BalancerTasks[Name]>> {

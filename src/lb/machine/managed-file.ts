@@ -4,7 +4,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, PoolHold, ProxyObservation } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
 import { hashText } from "../text-hash.js";
-import { type Coroutine, runTask } from "./coroutine.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 import { computeRetryBackoff } from "./reload-throttle.js";
 
@@ -61,7 +61,7 @@ export class ManagedFile {
   }
 
   *read(): Coroutine<void> {
-    this.text = yield* runTask("read");
+    this.text = yield* runBalancerTask("read");
   }
 
   /**
@@ -72,7 +72,7 @@ export class ManagedFile {
     if (text !== this.text) {
       yield* this.#stageAndValidate(text);
       yield* this.#backUpManualEdits();
-      yield* runTask("write");
+      yield* runBalancerTask("write");
       run.recordWrite(this.#ctx.config.file);
       this.text = text;
     }
@@ -88,18 +88,18 @@ export class ManagedFile {
     this.#throwIfRejected(text);
     if (this.#validatedShapes.has(this.#hashShape(text))) return;
     yield* this.#stageAndValidate(text);
-    yield* runTask("discard");
+    yield* runBalancerTask("discard");
   }
 
   *#stageAndValidate(text: string): Coroutine<void> {
     const { config, counters } = this.#ctx;
     this.#throwIfRejected(text);
-    const staged = yield* runTask("stage", text);
+    const staged = yield* runBalancerTask("stage", text);
     const shape = this.#hashShape(text);
     if (this.#validatedShapes.has(shape)) return;
     this.isValidating = true;
     try {
-      yield* runTask("check", staged, text, this.text);
+      yield* runBalancerTask("check", staged, text, this.text);
     } catch (error) {
       counters.refusals += 1;
       this.#markRejected(
@@ -108,7 +108,7 @@ export class ManagedFile {
         computeRetryBackoff(config.governor.retry, this.#validationFailures),
       );
       this.#validationFailures += 1;
-      yield* runTask("discard");
+      yield* runBalancerTask("discard");
       throw error;
     } finally {
       this.isValidating = false;
@@ -140,7 +140,7 @@ export class ManagedFile {
     if (config.template === undefined || text === undefined || hashText(text) === this.#managedHash)
       return;
     try {
-      const copy = yield* runTask("keep", text);
+      const copy = yield* runBalancerTask("keep", text);
       host.log.warn(
         { file: config.file, copy },
         "config file was edited externally; saved a backup",
@@ -176,7 +176,7 @@ export class ManagedFile {
    */
   *#saveLastGood(hash: string | undefined): Coroutine<void> {
     try {
-      yield* runTask("confirm");
+      yield* runBalancerTask("confirm");
       this.#confirmedHash = hash;
     } catch (error) {
       const fields = { balancer: this.#ctx.config.name, error: getErrorMessage(error) };
@@ -195,7 +195,7 @@ export class ManagedFile {
    * true if the whole file now equals that version. Throws on I/O errors.
    */
   *restore(): Coroutine<boolean> {
-    const { isWhole, text } = yield* runTask("restore");
+    const { isWhole, text } = yield* runBalancerTask("restore");
     this.text = text;
     this.#recordWritten(text, undefined);
     return isWhole;
@@ -233,7 +233,7 @@ export class ManagedFile {
     observed: ProxyObservation,
   ): Coroutine<string | undefined> {
     try {
-      return yield* runTask("render", text, desired, observed);
+      return yield* runBalancerTask("render", text, desired, observed);
     } catch {
       return undefined;
     }

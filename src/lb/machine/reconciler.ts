@@ -2,11 +2,11 @@ import { OperatorError } from "../../base/errors.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { formatErrorLine } from "../validation.js";
-import { type Coroutine, runTask } from "./coroutine.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedFile } from "./managed-file.js";
 import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 import { Reloader } from "./reloader.js";
-import { type RuntimeUpdate, RuntimeUpdater } from "./runtime-updater.js";
+import { type RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
 /**
  * Maximum number of update cycles per reconciliation. Adding thousands of servers takes several.
@@ -105,7 +105,7 @@ export class Reconciler {
     const observation = yield* this.updater.observe();
     const before = this.file.text;
     const desired = this.file.effectiveDesired();
-    const after = yield* runTask("render", before, desired, observation);
+    const after = yield* runBalancerTask("render", before, desired, observation);
     const plan = this.updater.plan(desired, after, observation);
     return { balancer, file, before, after, desired, plan, observation };
   }
@@ -133,7 +133,7 @@ export class Reconciler {
       version: desired.version,
       process: observed.process,
     });
-    const text = yield* runTask("render", file.text, desired, observed);
+    const text = yield* runBalancerTask("render", file.text, desired, observed);
     if (this.#ctx.config.dryRun) return this.#planDryRun(desired, text, observed);
     yield* file.write(run, desired, text);
     return yield* this.#apply(run, desired, text);
@@ -178,7 +178,7 @@ export class Reconciler {
 
   *#confirm(
     run: ReconcileRun,
-    { observed, plan }: RuntimeUpdate,
+    { observed, plan }: RuntimeUpdateResult,
     isComplete: boolean,
   ): Coroutine<ReconcileResult> {
     const { throttle, counters, host, config } = this.#ctx;

@@ -3,11 +3,11 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
-import { type Coroutine, runTask } from "./coroutine.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ManagedFile } from "./managed-file.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
-import type { RuntimeUpdate, RuntimeUpdater } from "./runtime-updater.js";
+import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
 /** Delay before retrying when another reload is in progress. */
 const busyRetryDelay: Millis = seconds(1);
@@ -33,7 +33,7 @@ export class Reloader {
    */
   *reload(
     run: ReconcileRun,
-    update: RuntimeUpdate,
+    update: RuntimeUpdateResult,
     reason: string,
     text: string,
   ): Coroutine<ReloadDelay | undefined> {
@@ -69,7 +69,10 @@ export class Reloader {
     this.isReloading = true;
     throttle.onReloadStart(host.now());
     try {
-      yield* this.#updater.drainTracker.trackChange(desired, runTask("reload", desired, text));
+      yield* this.#updater.drainTracker.trackChange(
+        desired,
+        runBalancerTask("reload", desired, text),
+      );
       throttle.onReloadEnd(true);
     } catch (error) {
       throttle.onReloadEnd(error instanceof ProxyBusyError);

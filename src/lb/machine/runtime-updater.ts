@@ -9,7 +9,7 @@ import {
   type ProxyPlan,
   type RuntimeStep,
 } from "../model.js";
-import { type Coroutine, Mutex, runTask } from "./coroutine.js";
+import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
 import type { ManagedFile } from "./managed-file.js";
 import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
@@ -23,7 +23,7 @@ const serversPerSecond = 100;
 /**
  * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
  */
-export interface RuntimeUpdate {
+export interface RuntimeUpdateResult {
   readonly goal: DesiredState;
   readonly observed: ProxyObservation;
   readonly plan: ProxyPlan;
@@ -111,7 +111,7 @@ export class RuntimeUpdater {
    * Runs one update cycle towards `planned`, the desired state that the reconciliation started
    * with.
    */
-  *step(run: ReconcileRun, planned: DesiredState): Coroutine<RuntimeUpdate> {
+  *step(run: ReconcileRun, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
     return yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
   }
 
@@ -123,7 +123,7 @@ export class RuntimeUpdater {
     shouldApply: (step: RuntimeStep) => boolean,
     run?: ReconcileRun,
     planned?: DesiredState,
-  ): Coroutine<RuntimeUpdate> {
+  ): Coroutine<RuntimeUpdateResult> {
     const observed = yield* this.observe();
     if (observed.error !== undefined) throw new OperatorError(observed.error);
     const text = this.#file.text;
@@ -134,7 +134,7 @@ export class RuntimeUpdater {
     const steps = plan.steps.filter(shouldApply);
     if (steps.length > 0) {
       const { counters } = this.#ctx;
-      yield* this.drainTracker.trackChange(goal, runTask("perform", steps));
+      yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
       counters.runtimeSteps += steps.length;
       counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
       run?.recordSteps(steps);
@@ -158,7 +158,7 @@ export class RuntimeUpdater {
   *poll(): Coroutine<ProxyObservation> {
     if (this.#needsFullObservation()) return yield* this.observe();
     const seq = this.drainTracker.startObservation();
-    const observation = yield* runTask("observe", "process");
+    const observation = yield* runBalancerTask("observe", "process");
     if (observation.servers.length > 0) return this.#recordObservation(seq, observation);
     const previous = this.observed;
     const merged = { ...observation, servers: previous?.servers ?? [] };
@@ -178,7 +178,7 @@ export class RuntimeUpdater {
 
   *observe(): Coroutine<ProxyObservation> {
     const seq = this.drainTracker.startObservation();
-    return this.#recordObservation(seq, yield* runTask("observe"));
+    return this.#recordObservation(seq, yield* runBalancerTask("observe"));
   }
 
   #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {

@@ -38,7 +38,7 @@ import {
 import { reloadNginx, waitForConfigGeneration } from "./reload.js";
 import {
   computeConfigGeneration,
-  detectCheckTransport,
+  detectNginxCheckTransport,
   extractUpstreamLines,
   parseUpstreamServers,
   renderUpstreamLines,
@@ -110,7 +110,7 @@ export class NginxDriver implements ProxyDriver {
   }
 
   checkTransport(pool: string): HealthCheckTransport {
-    const transport = this.#transports.get(pool) ?? detectCheckTransport(this.#text, pool);
+    const transport = this.#transports.get(pool) ?? detectNginxCheckTransport(this.#text, pool);
     this.#transports.set(pool, transport);
     return transport;
   }

@@ -121,7 +121,7 @@ export function parseUpstreams(
  * scheme of `proxy_pass` or `grpc_pass` or, in a stream server, `proxy_ssl on` and `proxy_protocol
  * on`.
  */
-export function detectCheckTransport(text: string, pool: string): HealthCheckTransport {
+export function detectNginxCheckTransport(text: string, pool: string): HealthCheckTransport {
   const upstream = escapeRegExp(findUpstreamName(text, pool));
   const pass = new RegExp(`^[^#\\n]*\\b(?:proxy|grpc)_pass\\s+(\\w+://)?${upstream}[\\s;/:]`, "m");
   const match = pass.exec(text);

@@ -4,7 +4,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model.js";
 import { sanitizeLine, validateNodeName } from "../validation.js";
 import type { PolicyCommand } from "./decision.js";
-import { parseObjectList, parseSavedDuration } from "./saved-state.js";
+import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
 
 interface Override {
   readonly admission: AdminState;
@@ -68,7 +68,7 @@ export class AdminOverrides {
 
   /** Restores the output of {@link serialize}, skipping invalid entries. */
   restore(now: Instant, elapsed: Millis, saved: unknown): void {
-    for (const item of parseObjectList(saved, maxOverrides)) {
+    for (const item of parseSavedObjectList(saved, maxOverrides)) {
       const node = validateNodeName(String(item.node));
       const adminState = adminStates.find((state) => state === item.admission);
       const remaining = parseSavedDuration(item.left);

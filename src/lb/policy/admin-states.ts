@@ -25,7 +25,7 @@ import { getDrainDeadline } from "./server-failure.js";
  * The servers of a non-exclusive pool, classified for one policy decision. Servers that are leaving
  * gracefully are excluded.
  */
-export interface PoolSnapshot {
+export interface ClassifiedPoolServers {
   /** Servers whose members are alive, sorted by key. */
   readonly alive: readonly PoolEntry[];
   /** Servers whose members are failed according to gossip, but whose health checks pass. */
@@ -52,7 +52,7 @@ const maxAwareness = 3;
 export function assignAdminStates(
   ctx: PoolContext,
   entries: PoolEntries,
-  { alive, disputed }: PoolSnapshot,
+  { alive, disputed }: ClassifiedPoolServers,
 ): boolean {
   const held = entries.held();
   for (const { endpoint } of held) addDesiredServer(ctx, endpoint, "ready", "held");

@@ -49,7 +49,7 @@ interface PrimaryChoice {
  * are inconclusive, nothing changes and a hold is reported. Suspicion and flap damping never move a
  * primary, and `no_primary` takes the place of the panic threshold.
  */
-export class ExclusivePool implements PoolPolicy {
+export class ExclusivePoolPolicy implements PoolPolicy {
   readonly #pool: PoolConfig;
   #current: Primary | undefined;
   /**

@@ -4,7 +4,7 @@ import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { FlapDampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
-import { parseObjectList } from "./saved-state.js";
+import { parseSavedObjectList } from "./saved-state.js";
 
 interface Penalty {
   readonly value: number;
@@ -81,7 +81,7 @@ export class FlapDamping {
   restore(now: Instant, elapsed: Millis, saved: unknown): void {
     const config = this.#config;
     if (config === undefined) return;
-    for (const item of parseObjectList(saved, maxMembers)) {
+    for (const item of parseSavedObjectList(saved, maxMembers)) {
       if (typeof item.node !== "string") continue;
       const value = asNumberInRange(item.penalty, 0, config.ceiling);
       const remaining = asNumberInRange(

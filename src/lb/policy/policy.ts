@@ -23,11 +23,11 @@ import type {
   PolicyCommand,
   PolicyDecision,
 } from "./decision.js";
-import { ExclusivePool } from "./exclusive-pool.js";
+import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { FlapDamping } from "./flap-damping.js";
 import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import { PoolEntries } from "./pool-entries.js";
-import { SharedPool } from "./shared-pool.js";
+import { SharedPoolPolicy } from "./shared-pool.js";
 import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
 
 /** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
@@ -198,8 +198,8 @@ export class BalancerPolicy {
   }
 
   #createPool(pool: PoolConfig, savedAt: Instant, savedState: unknown): PoolPolicy {
-    if (pool.exclusive !== undefined) return new ExclusivePool(pool, savedAt, savedState);
-    return new SharedPool(new PoolEntries(pool, this.#config.guard, savedAt, savedState));
+    if (pool.exclusive !== undefined) return new ExclusivePoolPolicy(pool, savedAt, savedState);
+    return new SharedPoolPolicy(new PoolEntries(pool, this.#config.guard, savedAt, savedState));
   }
 
   #releaseHeld(now: Instant, poolName: string | undefined): string {

@@ -6,9 +6,9 @@ import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import { PanicThreshold } from "./panic-threshold.js";
 import { getEffectiveState, getServerRemovalDelay, type PoolContext } from "./pool-context.js";
 import {
-  parseObjectList,
   parseSavedDuration,
   parseSavedEndpoint,
+  parseSavedObjectList,
   serializeEndpoint,
 } from "./saved-state.js";
 
@@ -99,7 +99,7 @@ export class PoolEntries {
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
   constructor(pool: PoolConfig, guard: PoolSafeguardConfig, savedAt: Instant, saved: unknown) {
     this.#window = guard.window;
-    for (const item of parseObjectList(saved, 2 * pool.maxServers)) {
+    for (const item of parseSavedObjectList(saved, 2 * pool.maxServers)) {
       const endpoint = parseSavedEndpoint(item);
       if (endpoint === undefined) continue;
       const entry = new PoolEntry(pool, endpoint);

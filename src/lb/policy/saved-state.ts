@@ -10,7 +10,7 @@ import type { ServiceEndpoint } from "./candidates.js";
 /**
  * Returns the objects among the first `max` items of an array, or none if `saved` is not an array.
  */
-export function parseObjectList(saved: unknown, max: number) {
+export function parseSavedObjectList(saved: unknown, max: number) {
   return Array.isArray(saved) ? saved.slice(0, max).filter(isObject) : [];
 }
 

@@ -35,7 +35,7 @@ const reconnectGrace: Millis = seconds(3);
  * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
  * servers of the pool.
  */
-export function evaluateDispute(
+export function evaluateFailureDispute(
   ctx: PoolContext,
   entry: DownPoolEntry,
   held: readonly DownPoolEntry[],

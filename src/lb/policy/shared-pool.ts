@@ -1,7 +1,7 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant } from "../../base/units.js";
-import { assignAdminStates, type PoolSnapshot } from "./admin-states.js";
+import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
 import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
 import {
   compareEntriesByKey,
@@ -14,7 +14,11 @@ import {
   type PoolEntries,
   type PoolEntry,
 } from "./pool-entries.js";
-import { evaluateDispute, hasPassedAllHealthChecks, mayBeFalsePositive } from "./server-failure.js";
+import {
+  evaluateFailureDispute,
+  hasPassedAllHealthChecks,
+  mayBeFalsePositive,
+} from "./server-failure.js";
 
 /**
  * The policy for a pool with any number of ready servers.
@@ -24,7 +28,7 @@ import { evaluateDispute, hasPassedAllHealthChecks, mayBeFalsePositive } from ".
  * remain, and a suspect is removed only if its health check fails and not too many servers are
  * suspended already.
  */
-export class SharedPool implements PoolPolicy {
+export class SharedPoolPolicy implements PoolPolicy {
   readonly #entries: PoolEntries;
   /**
    * Set while the pool is back above its panic threshold but still has held servers. They are
@@ -78,7 +82,7 @@ export class SharedPool implements PoolPolicy {
     return this.#entries.serialize(now);
   }
 
-  #takeSnapshot(ctx: PoolContext, departing: ReadonlySet<PoolEntry>): PoolSnapshot {
+  #takeSnapshot(ctx: PoolContext, departing: ReadonlySet<PoolEntry>): ClassifiedPoolServers {
     const held = this.#entries.held();
     const alive: PoolEntry[] = [];
     const disputed: DownPoolEntry[] = [];
@@ -86,7 +90,7 @@ export class SharedPool implements PoolPolicy {
     for (const entry of this.#entries.all()) {
       if (departing.has(entry)) continue;
       if (!isServerDown(entry)) alive.push(entry);
-      else if (evaluateDispute(ctx, entry, held)) {
+      else if (evaluateFailureDispute(ctx, entry, held)) {
         disputed.push(entry);
         // Once the dispute ends, the failure is evaluated like any other.
         entry.downState.phase = "fresh";
@@ -101,7 +105,7 @@ export class SharedPool implements PoolPolicy {
    * Decides which failed servers to take out of rotation and which to hold in it. Returns true if
    * the agent is isolated or the pool is below its panic threshold.
    */
-  #evaluateFailures(ctx: PoolContext, { down, present }: PoolSnapshot): boolean {
+  #evaluateFailures(ctx: PoolContext, { down, present }: ClassifiedPoolServers): boolean {
     const { isolated, now } = ctx;
     const healthy = present + down.filter((entry) => hasPassedAllHealthChecks(ctx, entry)).length;
     const unconfirmed = new Set(down.filter((entry) => mayBeFalsePositive(ctx, entry, healthy)));
@@ -141,7 +145,7 @@ export class SharedPool implements PoolPolicy {
    */
   #releaseWhenStable(
     { now, settleLimit }: PoolContext,
-    { down, present }: PoolSnapshot,
+    { down, present }: ClassifiedPoolServers,
     isPanicking: boolean,
   ): void {
     const held = down.filter(({ downState }) => downState.phase === "held");

@@ -59,7 +59,7 @@ export function readLbStatus(path: string): LbStatus {
 }
 
 /** Returns a one-line reason why the status is stale, or undefined if it is current. */
-export function describeStaleness(
+export function describeStatusStaleness(
   { at, keeper }: LbStatus,
   now: Date,
   isRunning: (pid: number) => boolean,

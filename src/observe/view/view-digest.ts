@@ -3,7 +3,7 @@ import { compareByName, sortEntriesByKey } from "../../base/compare-strings.js";
 import { fmix32 } from "../../base/random.js";
 
 /** The fields of a member on which all agents should agree. */
-export interface ViewEntry {
+export interface MemberViewEntry {
   readonly name: string;
   /** Gossip address, as `ip:port`. */
   readonly address: string;
@@ -13,7 +13,7 @@ export interface ViewEntry {
 }
 
 /** Returns true for alive and leaving members, as opposed to tombstones that wait to be reaped. */
-export function isPresentStatus(status: string): boolean {
+export function isAliveOrLeaving(status: string): boolean {
   return status === "alive" || status === "leaving";
 }
 
@@ -45,9 +45,9 @@ export class ViewDigest {
   /** Number of known members, including failed and left ones. */
   readonly members: number;
   /** The entries of each bucket, sorted by name. */
-  readonly #entries: readonly (readonly ViewEntry[])[];
+  readonly #entries: readonly (readonly MemberViewEntry[])[];
 
-  constructor(entries: Iterable<ViewEntry>) {
+  constructor(entries: Iterable<MemberViewEntry>) {
     const sorted: Fingerprint[][] = Array.from({ length: viewBucketCount }, () => []);
     for (const entry of entries) {
       const fingerprint = getFingerprint(entry);
@@ -55,7 +55,7 @@ export class ViewDigest {
     }
     for (const bucket of sorted) bucket.sort((a, b) => compareByName(a.entry, b.entry));
     const digests = sorted.map((bucket) => hashStrings(bucket.map(({ digest }) => digest)));
-    const present = sorted.flat().filter(({ entry }) => isPresentStatus(entry.status));
+    const present = sorted.flat().filter(({ entry }) => isAliveOrLeaving(entry.status));
     this.#entries = sorted.map((bucket) => bucket.map(({ entry }) => entry));
     this.members = sorted.reduce((sum, bucket) => sum + bucket.length, 0);
     this.digest = hashStrings(digests);
@@ -64,7 +64,7 @@ export class ViewDigest {
   }
 
   /** Returns the members in the given buckets, sorted by name. */
-  entriesIn(buckets: Iterable<number>): ViewEntry[] {
+  entriesIn(buckets: Iterable<number>): MemberViewEntry[] {
     return [...new Set(buckets)]
       .flatMap((bucket) => this.#entries[bucket] ?? [])
       .sort(compareByName);
@@ -79,12 +79,12 @@ export function computeTagsDigest(tags: ReadonlyMap<string, string>): string {
 /** Derived values that are memoised per entry. */
 interface Fingerprint {
   /** The entry after invalid UTF-8 has been normalised by {@link normalizeEntry}. */
-  readonly entry: ViewEntry;
+  readonly entry: MemberViewEntry;
   readonly bucket: number;
   readonly digest: string;
 }
 
-const getFingerprint = weakMemoize((raw: ViewEntry): Fingerprint => {
+const getFingerprint = weakMemoize((raw: MemberViewEntry): Fingerprint => {
   const entry = normalizeEntry(raw);
   const { name, address, status, tags } = entry;
   const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % viewBucketCount;
@@ -92,7 +92,7 @@ const getFingerprint = weakMemoize((raw: ViewEntry): Fingerprint => {
 });
 
 /** Normalises invalid UTF-8, which the gossip and RPC decoders represent differently. */
-function normalizeEntry(entry: ViewEntry): ViewEntry {
+function normalizeEntry(entry: MemberViewEntry): MemberViewEntry {
   const { name, address, status, tags } = entry;
   let isPlain = !mayHaveInvalidUtf8(name);
   for (const [key, value] of tags) {

@@ -2,9 +2,9 @@ import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js"
 import { tryParseJsonObject } from "../../base/json-object.js";
 import {
   computeTagsDigest,
-  isPresentStatus,
+  isAliveOrLeaving,
+  type MemberViewEntry,
   type ViewDigest,
-  type ViewEntry,
   viewBucketCount,
 } from "./view-digest.js";
 
@@ -33,7 +33,7 @@ export type ViewRequest =
 export type ViewDigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
 
 /** A member in a list response. Its tags are omitted if they do not fit. */
-export interface ViewListEntry extends Omit<ViewEntry, "tags"> {
+export interface ViewListEntry extends Omit<MemberViewEntry, "tags"> {
   readonly tags: ReadonlyMap<string, string> | undefined;
   readonly tagsDigest: string;
 }
@@ -109,7 +109,7 @@ function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
 }
 
 /** Encodes as many members as fit in `maxBytes`, but at least one. */
-function encodeListPage(rest: readonly ViewEntry[], maxBytes: number): string {
+function encodeListPage(rest: readonly MemberViewEntry[], maxBytes: number): string {
   const page: string[] = [];
   let remainingBytes = maxBytes - utf8Length('{"entries":[],"more":false}');
   for (const entry of rest) {
@@ -121,7 +121,7 @@ function encodeListPage(rest: readonly ViewEntry[], maxBytes: number): string {
   return `{"entries":[${page.join(",")}],"more":${page.length < rest.length}}`;
 }
 
-function encodeEntry({ name, address, status, tags }: ViewEntry, maxBytes: number): string {
+function encodeEntry({ name, address, status, tags }: MemberViewEntry, maxBytes: number): string {
   const head = [name, address, status, computeTagsDigest(tags)];
   const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
   return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
@@ -161,7 +161,7 @@ export interface ViewDifference {
 
 /** Returns the differences between the local and remote member lists, sorted by member name. */
 export function diffViews(
-  local: readonly ViewEntry[],
+  local: readonly MemberViewEntry[],
   remote: readonly ViewListEntry[],
 ): ViewDifference[] {
   const localByName = new Map(local.map((entry) => [entry.name, entry]));
@@ -172,12 +172,12 @@ export function diffViews(
 
 function diffMember(
   member: string,
-  local: ViewEntry | undefined,
+  local: MemberViewEntry | undefined,
   remote: ViewListEntry | undefined,
 ): ViewDifference[] {
   if (local === undefined || remote === undefined) {
     const statuses = { here: local?.status ?? null, there: remote?.status ?? null };
-    const isTombstoneOnly = !isPresentStatus(statuses.here ?? statuses.there ?? "");
+    const isTombstoneOnly = !isAliveOrLeaving(statuses.here ?? statuses.there ?? "");
     return [{ member, what: "status", ...statuses, remembered: isTombstoneOnly }];
   }
   const differences: ViewDifference[] = [];
@@ -203,7 +203,7 @@ function diffMember(
 }
 
 /** Formats the tags that are missing from `baseline` or have a different value there. */
-function formatTagDiff(tags: ViewEntry["tags"], baseline: ViewEntry["tags"]): string {
+function formatTagDiff(tags: MemberViewEntry["tags"], baseline: MemberViewEntry["tags"]): string {
   const differing = sortEntriesByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
   return differing.map(([key, value]) => `${key}=${value}`).join(",");
 }

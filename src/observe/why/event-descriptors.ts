@@ -3,7 +3,7 @@ import { isNonNegativeInteger as count } from "../../base/json-object.js";
 import { memberEventKinds } from "../../base/member.js";
 import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
 import type { ExplanationFormatter } from "./diagnosis.js";
-import { isValidAge as time } from "./member-report.js";
+import { isValidEventAge as time } from "./member-report.js";
 
 /** Maximum length of a string field. An event with a longer one is rejected. */
 const maxStringLength = 256;

@@ -5,7 +5,7 @@ import {
   countEventOccurrences,
   getReportedEvents,
   type MemberReport,
-  type MergedEvent,
+  type MergedHistoryEntry,
   type ReportedEvent,
 } from "./member-report.js";
 
@@ -89,7 +89,7 @@ export function findIncidents(node: string, reports: readonly MemberReport[]): I
  * Returns the time at which an event began. A stall is recorded when it ends, so its duration is
  * subtracted.
  */
-export function getEventStartTime({ at, deed: event }: MergedEvent): WallTime {
+export function getEventStartTime({ at, deed: event }: MergedHistoryEntry): WallTime {
   return event.kind === "stalled" ? at - event.took : at;
 }
 
@@ -98,11 +98,11 @@ function isSymptom(event: AgentEvent, node: string): boolean {
   return event.kind !== "stalled" || event.took >= minStallDuration;
 }
 
-export function isJoinEvent({ deed: event }: MergedEvent): boolean {
+export function isJoinEvent({ deed: event }: MergedHistoryEntry): boolean {
   return event.kind === "started" || event.kind === "appeared";
 }
 
-function isSignificant(events: readonly MergedEvent[]): boolean {
+function isSignificant(events: readonly MergedHistoryEntry[]): boolean {
   const isOnlyLate = events.every(
     ({ deed: event }) => event.kind === "probe" && event.outcome === "late",
   );

@@ -14,7 +14,7 @@ export const whyQueryName = "gossipd-why";
  */
 const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
 
-export function isValidAge(value: unknown): value is Millis {
+export function isValidEventAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= maxAge;
 }
 
@@ -25,7 +25,7 @@ export function isValidAge(value: unknown): value is Millis {
 export const maxWhyPages = 8;
 
 /** A history entry, or several consecutive equivalent entries merged into one. */
-export interface MergedEvent extends EventHistoryEntry {
+export interface MergedHistoryEntry extends EventHistoryEntry {
   /** Number of entries that were merged. */
   readonly times: number;
   /** Time of the last merged entry. Equals `at` if there is only one. */
@@ -59,7 +59,7 @@ export interface MemberReport {
   /** Start of the reporter's history. */
   readonly historyStart: WallTime;
   /** The reported events, oldest first. */
-  readonly events: readonly MergedEvent[];
+  readonly events: readonly MergedHistoryEntry[];
   /**
    * RTT samples of the subject from around the reported events, plus the most recent ones. Oldest
    * first.
@@ -72,7 +72,7 @@ export interface MemberReport {
 
 /** An event together with the member that reported it. */
 export interface ReportedEvent<Kind extends AgentEvent["kind"] = AgentEvent["kind"]>
-  extends MergedEvent {
+  extends MergedHistoryEntry {
   readonly from: string;
   readonly deed: AgentEventOfKind<Kind>;
 }
@@ -87,6 +87,6 @@ export function getReporterNames(events: readonly { readonly from: string }[]): 
 }
 
 /** Returns the total number of events, counting each merged repetition. */
-export function countEventOccurrences(events: readonly MergedEvent[]): number {
+export function countEventOccurrences(events: readonly MergedHistoryEntry[]): number {
   return events.reduce((count, { times }) => count + times, 0);
 }

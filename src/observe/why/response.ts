@@ -3,9 +3,9 @@ import type { Millis } from "../../base/units.js";
 import type { RttSample, WallTime } from "../event-history.js";
 import { parseAgentEvent } from "./event-descriptors.js";
 import {
-  isValidAge,
+  isValidEventAge,
   type MemberReport,
-  type MergedEvent,
+  type MergedHistoryEntry,
   maxWhyPages,
   type PeerFailure,
 } from "./member-report.js";
@@ -78,7 +78,7 @@ export function parseWhyResponse(
   if (
     !isObject(value) ||
     value.v !== 1 ||
-    !isValidAge(value.reach) ||
+    !isValidEventAge(value.reach) ||
     !Array.isArray(value.items)
   ) {
     return undefined;
@@ -95,11 +95,12 @@ function parseItem(
 ): WhyReportItem | undefined {
   const [kind, first, second, third, fourth, fifth] = item;
   if (kind === "+") {
-    if (!isValidAge(first) || !isValidAge(second)) return undefined;
+    if (!isValidEventAge(first) || !isValidEventAge(second)) return undefined;
     return { kind: "rtt", roundTrip: { at: now - first, rtt: second } };
   }
   if (kind === "-") {
-    if (!isName(first) || !isValidAge(second) || !isPeerFailureOutcome(third)) return undefined;
+    if (!isName(first) || !isValidEventAge(second) || !isPeerFailureOutcome(third))
+      return undefined;
     const failure: PeerFailure = {
       node: first,
       at: now - second,
@@ -108,11 +109,12 @@ function parseItem(
     };
     return { kind: "loss", loss: failure };
   }
-  if (!isNonNegativeInteger(first) || !isValidAge(second) || !isObject(third)) return undefined;
+  if (!isNonNegativeInteger(first) || !isValidEventAge(second) || !isObject(third))
+    return undefined;
   const event = parseAgentEvent({ node, ...third, kind });
   if (event === undefined) return undefined;
   const at = now - second;
-  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isValidAge(fifth);
+  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isValidEventAge(fifth);
   const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
   return { kind: "fact", fact: { seq: first, at, deed: event, times, until } };
 }
@@ -125,7 +127,7 @@ export function parseWhyRequest(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
   if (!isName(node) || !isNonNegativeInteger(page) || page >= maxWhyPages) return undefined;
-  if (!isValidAge(within) || within > maxLookback) return undefined;
+  if (!isValidEventAge(within) || within > maxLookback) return undefined;
   return { node, within, page };
 }
 
@@ -139,7 +141,7 @@ export function buildMemberReport(
   historyStart: WallTime,
   isComplete: boolean,
 ): MemberReport {
-  const events = new Map<number, MergedEvent>();
+  const events = new Map<number, MergedHistoryEntry>();
   const peerFailures = new Map<string, PeerFailure>();
   const roundTrips = new Map<number, RttSample>();
   for (const item of items) {

@@ -9,11 +9,11 @@ import {
   type WallTime,
 } from "../event-history.js";
 import { getEventDescriptor } from "./event-descriptors.js";
-import type { MergedEvent, PeerFailure } from "./member-report.js";
+import type { MergedHistoryEntry, PeerFailure } from "./member-report.js";
 
 /** One item of a why response. A page holds as many items as fit. */
 export type WhyReportItem =
-  | { readonly kind: "fact"; readonly fact: MergedEvent }
+  | { readonly kind: "fact"; readonly fact: MergedHistoryEntry }
   | { readonly kind: "loss"; readonly loss: PeerFailure }
   | { readonly kind: "rtt"; readonly roundTrip: RttSample };
 
@@ -204,8 +204,8 @@ function selectRoundTrips(
  * Merges consecutive equivalent entries about the same member into one event, preserving their
  * order.
  */
-function mergeRepeats(entries: readonly EventHistoryEntry[]): MergedEvent[] {
-  const events: MergedEvent[] = [];
+function mergeRepeats(entries: readonly EventHistoryEntry[]): MergedHistoryEntry[] {
+  const events: MergedHistoryEntry[] = [];
   /**
    * The latest merged event for each repeat key. An event without a repeat key clears the map, so
    * that nothing is merged across it.

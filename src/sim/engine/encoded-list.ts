@@ -31,7 +31,7 @@ export class EncodedList {
    * Returns the encoded list as chunks, with `changes` applied. The changes must be sorted by
    * index.
    */
-  withChanges(changes: readonly ListChange[]): Bytes[] {
+  withChanges(changes: readonly EncodedListChange[]): Bytes[] {
     const chunks: Bytes[] = [];
     let from = 0;
     for (const { bytes, index } of changes) {
@@ -51,7 +51,7 @@ export class EncodedList {
 }
 
 /** Replaces the value at one index of an {@link EncodedList}. Empty `bytes` remove the value. */
-export interface ListChange {
+export interface EncodedListChange {
   readonly index: number;
   readonly bytes: Bytes;
 }

@@ -5,7 +5,7 @@ import type { EmittedMemberState } from "../../serf/events.js";
 import {
   createVersionVector,
   type MembershipRecord,
-  toMember,
+  toSerfMember,
 } from "../../serf/membership-record.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
@@ -15,7 +15,7 @@ import { EncodedList } from "./encoded-list.js";
 import {
   createEncodedMemberStates,
   createSharedPushPullCodec,
-  createSharedStateCodec,
+  createSharedSerfStateCodec,
   encodeMemberState,
   encodeStatusLtime,
 } from "./shared-state-codecs.js";
@@ -104,7 +104,7 @@ export class SharedSerfState {
       members.map(({ name, address }) => ({ name, address, ...common })),
     );
     for (const [index, record] of this.#swim.records.entries()) {
-      const member = toMember(record, "alive");
+      const member = toSerfMember(record, "alive");
       const defaults = { departedAt: undefined, pendingLeave: undefined, pruning: false };
       const joined = Object.freeze({ member, statusLtime: index + 1, ...defaults });
       this.#membership.set(record.name, joined);
@@ -129,7 +129,7 @@ export class SharedSerfState {
     return {
       swim: this.#swim.createStore(),
       membership,
-      codec: createSharedStateCodec(ltimes, membership),
+      codec: createSharedSerfStateCodec(ltimes, membership),
       lastEmitted: new CopyOnWriteMap(this.#lastEmitted),
       time: this.#swim.records.length + 1,
     };

@@ -7,7 +7,7 @@ import { concatBytes, emptyBytes } from "../../wire/bytes.js";
 import { enforceCountLimit } from "../../wire/field-layouts.js";
 import { maxPushPullMembers } from "../../wire/limits.js";
 import { MsgpackReader, maxLamportTime } from "../../wire/msgpack-reader.js";
-import { sharedWriter } from "../../wire/msgpack-writer.js";
+import { sharedMsgpackWriter } from "../../wire/msgpack-writer.js";
 import { decodeSerfMessage } from "../../wire/serf-codec.js";
 import {
   type LamportTime,
@@ -23,7 +23,7 @@ import {
 import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.js";
 import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
 import type { CopyOnWriteMap } from "./copy-on-write-map.js";
-import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
+import { type EncodedList, type EncodedListChange, EncodedListMatcher } from "./encoded-list.js";
 
 /*
  * Push/pull codecs for simulated nodes that share one member list (`SharedMemberList`).
@@ -111,7 +111,7 @@ export function createSharedPushPullCodec(
  * Creates the codec for Serf's push/pull state of one simulated node. `membership` is that node's
  * membership table.
  */
-export function createSharedStateCodec(
+export function createSharedSerfStateCodec(
   ltimes: EncodedMemberStates,
   membership: CopyOnWriteMap<MembershipRecord>,
 ): SerfStateCodec {
@@ -195,8 +195,8 @@ export function createEncodedMemberStates<T>(
   encoding: ListEncoding<T>,
 ): EncodedMemberStates {
   const { encode, isShared, list, indexOf } = encoding;
-  const ownChanges = (): ListChange[] => {
-    const changes: ListChange[] = [];
+  const ownChanges = (): EncodedListChange[] => {
+    const changes: EncodedListChange[] = [];
     for (const [name, record] of records.ownEntries()) {
       const index = indexOf(name);
       if (index === undefined || isShared(record, index)) continue;
@@ -232,6 +232,6 @@ export function encodeMemberState(member: PushNodeState): Bytes {
 
 /** Encodes one entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
-  sharedWriter.begin().key(name).int(ltime);
-  return sharedWriter.finish();
+  sharedMsgpackWriter.begin().key(name).int(ltime);
+  return sharedMsgpackWriter.finish();
 }

@@ -1,7 +1,7 @@
 import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   formatSnapshotRecord,
   getCompactionThresholdBytes,
   replaySnapshot,
@@ -51,7 +51,7 @@ export class VirtualDisk {
     if (this.#text.length < getCompactionThresholdBytes(0)) return;
     const replay = replaySnapshot(this.#text, this.#rejoinsAfterLeave);
     if (this.#text.length < getCompactionThresholdBytes(replay.alive.size)) return;
-    this.#text = compactSnapshot(replay);
+    this.#text = formatCompactedSnapshot(replay);
     this.#lastWriteOffset = this.#text.length;
   }
 

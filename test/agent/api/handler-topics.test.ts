@@ -6,7 +6,7 @@ import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js"
 import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
-import type { HandlerState } from "../../../src/observe/handler-run.js";
+import type { HandlerStatus } from "../../../src/observe/handler-run.js";
 import type {
   IntrospectionTopicName,
   IntrospectionTopics,
@@ -74,7 +74,7 @@ test("reports each handler's script, filters, counters and seen members", async 
   await waitForRuns(3);
   const { handlers, journal } = await request("handlers", {});
   expect(journal).toBeNull();
-  const summarize = (state: HandlerState) => ({
+  const summarize = (state: HandlerStatus) => ({
     ...state,
     times: undefined,
     lastSuccessAt: state.lastSuccessAt !== null,

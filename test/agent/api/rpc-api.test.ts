@@ -12,7 +12,12 @@ import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
-import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
+import type {
+  AgentStreamEvent,
+  RpcApi,
+  RpcQueryParams,
+  RpcQueryRecord,
+} from "../../../src/rpc/api.js";
 import { makeSerfMember } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
@@ -296,7 +301,7 @@ describe("RPC join", () => {
 
 test("streams user events and member events that match the filter", async () => {
   const { api, hub } = await startApi();
-  const seen: StreamRecord[] = [];
+  const seen: AgentStreamEvent[] = [];
   const unsubscribe = api.subscribe("user,member-join", (record) => seen.push(record));
   const payload = Uint8Array.of(1);
   hub.dispatch({ kind: "user", ltime: 3, name: "deploy", payload, coalesce: true });
@@ -315,7 +320,7 @@ test("streams user events and member events that match the filter", async () => 
 
 test("includes the remaining response time in a streamed query", async () => {
   const { api, hub } = await startApi();
-  const seen: StreamRecord[] = [];
+  const seen: AgentStreamEvent[] = [];
   api.subscribe("query", (record) => seen.push(record));
   const query = { id: 7, ltime: 3, name: "load", payload: new Uint8Array(), from: "b" };
   hub.dispatch({ kind: "query", ...query, deadline: monotonicNow() + 60_000 });
@@ -342,7 +347,7 @@ describe("RPC query", () => {
     const { api, member } = await startApi();
     const peer = await startMember("b", "127.0.0.2");
     await member.join(peer.address);
-    const records: QueryRecord[] = [];
+    const records: RpcQueryRecord[] = [];
     const startedAt = monotonicNow();
     let doneAt = 0;
     api.query(request, (record) => {
@@ -369,7 +374,7 @@ describe("RPC query", () => {
 
   test("sends done exactly once when a query is cancelled", async () => {
     const { api } = await startApi();
-    const records: QueryRecord[] = [];
+    const records: RpcQueryRecord[] = [];
     const cancel = api.query({ ...request, timeout: undefined }, (record) => records.push(record));
     cancel();
     cancel();
@@ -390,7 +395,7 @@ describe("RPC query", () => {
   test("allows _serf_ping with a timeout above the maximum timer delay", async () => {
     const { api } = await startApi();
     const timeout = Number.MAX_SAFE_INTEGER / 1e6;
-    const records: QueryRecord[] = [];
+    const records: RpcQueryRecord[] = [];
     const cancel = api.query({ ...request, name: "_serf_ping", timeout }, (record) =>
       records.push(record),
     );

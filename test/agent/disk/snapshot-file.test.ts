@@ -8,7 +8,7 @@ import { formatAddress } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import {
-  compactSnapshot,
+  formatCompactedSnapshot,
   SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../../src/serf/snapshot.js";
@@ -395,14 +395,14 @@ class Scenario {
   constructor(disk: MemoryDisk) {
     this.snapshot = new TestSnapshot(disk);
     this.#tally = new SnapshotAccumulator(false, this.snapshot.recovered.state);
-    this.states = [compactSnapshot(this.#tally)];
+    this.states = [formatCompactedSnapshot(this.#tally)];
   }
 
   async apply(action: Step): Promise<void> {
     switch (action.kind) {
       case "record":
         this.#tally.add(action.record);
-        this.states.push(compactSnapshot(this.#tally));
+        this.states.push(formatCompactedSnapshot(this.#tally));
         this.#times.push(this.#now);
         this.snapshot.add(action.record);
         if (action.record.kind === "leave") {
@@ -432,7 +432,7 @@ class Scenario {
    */
   check(disk: MemoryDisk, minRecords: number): void {
     const { log, recovered } = new TestSnapshot(disk);
-    expect(this.states.slice(minRecords)).toContain(compactSnapshot(recovered.state));
+    expect(this.states.slice(minRecords)).toContain(formatCompactedSnapshot(recovered.state));
     expect(log.messagesAt("warn").filter((line) => line.startsWith("Unrecognized"))).toEqual([]);
   }
 }

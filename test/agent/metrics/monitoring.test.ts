@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { commandRegistry } from "../../../src/cli/registry.js";
-import type { HandlerState } from "../../../src/observe/handler-run.js";
+import type { HandlerStatus } from "../../../src/observe/handler-run.js";
 import { balancerStatus } from "../../support/balancer-status.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 import { ScrapedMember } from "../prometheus-source.js";
@@ -14,7 +14,7 @@ function readMonitoringFile(file: string): string {
   return readFileSync(new URL(`../../../docker/monitoring/${file}`, import.meta.url), "utf8");
 }
 
-const handler: HandlerState = {
+const handler: HandlerStatus = {
   script: "h",
   filters: ["*"],
   kind: "event",

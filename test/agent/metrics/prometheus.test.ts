@@ -7,7 +7,7 @@ import {
 } from "../../../src/lb/report/status.js";
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
-import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
+import type { HandlerRun, HandlerStatus } from "../../../src/observe/handler-run.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
 import type { TrafficCounter } from "../../../src/swim/counters.js";
 import { SwimCounters } from "../../../src/swim/counters.js";
@@ -263,7 +263,7 @@ test("exports handler run times for at most 64 scripts and groups the rest", asy
 });
 
 const lastRun = { result: "failed" } as HandlerRun;
-const handler: HandlerState = {
+const handler: HandlerStatus = {
   script: "/etc/h.sh",
   filters: ["*"],
   kind: "event",

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createPeerFinder } from "../../../src/agent/net/mdns.js";
+import { createMdnsMemberFinder } from "../../../src/agent/net/mdns.js";
 import {
   createMdnsResponder,
   extractMdnsPeers,
@@ -112,7 +112,7 @@ describe("extractPeers", () => {
 
 /** Polls for peers, with each of `ips` responding immediately. */
 function findPeers(...ips: string[]) {
-  const find = createPeerFinder(announcement, async (queried, onRecords) => {
+  const find = createMdnsMemberFinder(announcement, async (queried, onRecords) => {
     expect(queried).toBe(service);
     for (const ip of ips) onRecords([server, { ...address, data: parseTestIp(ip) } as DnsRecord]);
   });
@@ -125,6 +125,8 @@ test("deduplicates discovered peers and excludes the local agent", async () => {
 });
 
 test("rejects with the reason when no mDNS query can be sent", async () => {
-  const find = createPeerFinder(announcement, () => Promise.reject(new Error("no interface")));
+  const find = createMdnsMemberFinder(announcement, () =>
+    Promise.reject(new Error("no interface")),
+  );
   await expect(find()).rejects.toThrow("Failed to poll for new hosts: no interface");
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
-  createPathCheck,
+  createNetworkPathCheck,
   diagnoseNetworkPath,
   type PathProbeFindings,
 } from "../../../src/agent/net/path-check.js";
@@ -10,7 +10,7 @@ import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
 import type { PingOutcome } from "../../../src/observe/reachability.js";
-import type { ProbeReport } from "../../../src/swim/observation.js";
+import type { ProbeReportObservation } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 
 function ip(text: string): Bytes {
@@ -87,13 +87,13 @@ function setUpPathCheck(probed: PathProbeResult) {
   const local = { ...serf.local, address: findings(probed).advertised };
   const member = (name: string) => (name === "gone" ? undefined : peer);
   const files = { tags: new Map(), keyring: undefined };
-  createPathCheck({ history: chronicle, files, log, serf: { local, member } }, async () => {
+  createNetworkPathCheck({ history: chronicle, files, log, serf: { local, member } }, async () => {
     probes.push(now);
     return probed;
   });
   const recordProbe = async (
     node: string,
-    outcome: ProbeReport["outcome"] = "tcp",
+    outcome: ProbeReportObservation["outcome"] = "tcp",
   ): Promise<void> => {
     chronicle.observe({
       kind: "probe",

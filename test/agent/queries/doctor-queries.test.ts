@@ -7,7 +7,7 @@ import { probePath, probeReachability } from "../../../src/agent/net/reachabilit
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospection } from "../../../src/agent/queries/introspection.js";
 import type { Address } from "../../../src/base/address.js";
-import type { AgentSetup, ApplicationState } from "../../../src/observe/agent-setup.js";
+import type { AgentSetup, ApplicationStatus } from "../../../src/observe/agent-setup.js";
 import type { Reachability, ReachabilityResponse } from "../../../src/observe/reachability.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { closedPort } from "../../support/ports.js";
@@ -108,7 +108,7 @@ test("reports UDP as silent and TCP as answering when only UDP is dropped", asyn
  * Registers the doctor queries for an agent that knows `members` and optionally supervises an
  * application.
  */
-function setUpDoctor(members: readonly LoopbackMember[] = [], application?: ApplicationState) {
+function setUpDoctor(members: readonly LoopbackMember[] = [], application?: ApplicationStatus) {
   const introspection = createIntrospection();
   const known = members.map(({ serf, address }) => ({ ...serf.local, address }));
   registerDoctorQueries(introspection, {
@@ -171,7 +171,7 @@ test.for([
   expect(response).toBeUndefined();
 });
 
-const stateWithMissingDirs = (count: number): ApplicationState => ({
+const stateWithMissingDirs = (count: number): ApplicationStatus => ({
   command: [
     "/bin/sleep",
     ...Array.from({ length: count }, (_, index) => `--data-dir=/nowhere/at/all/${index}`),

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { IdleGc, processMemory } from "../../../src/agent/services/idle-gc.js";
+import { IdleGc, processHeapControl } from "../../../src/agent/services/idle-gc.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 
 const megabyte = 2 ** 20;
@@ -109,8 +109,8 @@ test("releases unreachable objects with the real garbage collector", () => {
   const fill = (): void =>
     void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
   fill();
-  const before = processMemory.committedBytes();
+  const before = processHeapControl.committedBytes();
   retained.clear();
-  processMemory.collect();
-  expect(processMemory.committedBytes()).toBeLessThan(before - 2 * megabyte);
+  processHeapControl.collect();
+  expect(processHeapControl.committedBytes()).toBeLessThan(before - 2 * megabyte);
 });

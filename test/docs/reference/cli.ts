@@ -1,4 +1,4 @@
-import { type FlagSpec, getOwnFlags, type Subcommand } from "../../../src/cli/command.js";
+import { type FlagSpec, getNonInheritedFlags, type Subcommand } from "../../../src/cli/command.js";
 import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
 import { getCommandExamples } from "../../../src/cli/examples.js";
 import { commandRegistry } from "../../../src/cli/registry.js";
@@ -28,7 +28,7 @@ function renderIndex(entries: readonly Subcommand[]): string {
 
 function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): string {
   const { description, epilogue, name, subcommands = [], usage } = command;
-  const flags = getOwnFlags(command);
+  const flags = getNonInheritedFlags(command);
   const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
   const examples = getCommandExamples(name).map(
     ({ title, args }) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
 import { parseJournalLine } from "../../../src/handlers/journal/journal-lines.js";
-import type { HandlerFinished } from "../../../src/observe/agent-event.js";
+import type { HandlerFinishedEvent } from "../../../src/observe/agent-event.js";
 import { tempDir } from "../../agent/temp-dir.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestJournal } from "./journal-fixture.js";
@@ -24,7 +24,7 @@ function journalPath(): string {
 }
 
 test("records a run's start, outcome and statistics", () => {
-  const events: HandlerFinished[] = [];
+  const events: HandlerFinishedEvent[] = [];
   const { begin, clock, end, journal, runs } = createTestJournal({
     onRunFinished: (event) => events.push(event),
   });

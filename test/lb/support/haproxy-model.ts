@@ -1,4 +1,4 @@
-import { isSuccessReply } from "../../../src/lb/haproxy/runtime-steps.js";
+import { isRuntimeSuccessReply } from "../../../src/lb/haproxy/runtime-steps.js";
 import { freeSlotAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
 import type { LiveServer } from "../../../src/lb/model.js";
 
@@ -53,7 +53,8 @@ export class HaproxyModel {
   run(commands: readonly string[]): void {
     for (const command of commands) {
       const response = this.#respond(command);
-      if (!isSuccessReply(command, response)) this.violations.push(`${command}: ${response}`);
+      if (!isRuntimeSuccessReply(command, response))
+        this.violations.push(`${command}: ${response}`);
       this.usableCounts.push(this.usable().length);
     }
   }

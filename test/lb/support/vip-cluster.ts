@@ -3,7 +3,7 @@ import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { ClusterView, LbMember } from "../../../src/lb/model.js";
 import type { VirtualIpAddressManager } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIpController } from "../../../src/lb/vip/virtual-ip.js";
-import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
+import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
 import { VirtualHost } from "./virtual-host.js";
 
 const virtualAddress = "192.0.2.100";
@@ -37,7 +37,7 @@ class Machine {
   addError: string | undefined;
   tags = new Map<string, string>();
   virtualIp: VirtualIpController | undefined;
-  readonly moves: BalancerReconciled[] = [];
+  readonly moves: BalancerReconciledEvent[] = [];
   /** Time at which each unreachable peer was lost. */
   readonly unreachableSince = new Map<string, number>();
   /** The peers' tags as known to this machine. */

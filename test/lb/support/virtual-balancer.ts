@@ -6,7 +6,7 @@ import type { LbMember } from "../../../src/lb/model.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import type { AuditEntry } from "../../../src/lb/report/audit-log.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
-import type { BalancerReconciled } from "../../../src/observe/agent-event.js";
+import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
 import { FakeProxy } from "./fake-proxy.js";
 import { MemoryFile } from "./memory-file.js";
 import { sampleBalancer } from "./samples.js";
@@ -23,7 +23,7 @@ export class VirtualBalancer {
   readonly file = new MemoryFile(initialConfig);
   readonly audit: AuditEntry[] = [];
   /** The applied events that the agent's event history would receive. */
-  readonly appliedEvents: BalancerReconciled[] = [];
+  readonly appliedEvents: BalancerReconciledEvent[] = [];
   readonly members = new Map<string, LbMember>();
   /** IP addresses whose health checks fail. */
   readonly unhealthyIps = new Set<string>();
@@ -59,7 +59,7 @@ export class VirtualBalancer {
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
-      onReconciled: (event: BalancerReconciled) => this.appliedEvents.push(event),
+      onReconciled: (event: BalancerReconciledEvent) => this.appliedEvents.push(event),
       probe: async ({ ip }: HealthCheckTarget) => {
         this.checkedIps.push(ip);
         return this.unhealthyIps.has(ip) ? undefined : "";
