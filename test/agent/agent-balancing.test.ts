@@ -200,7 +200,10 @@ test("fails to start with an invalid load balancer config, and config check list
   expect(shown.stdout).toMatch(new RegExp(`^load_balancer +\\{.*\\} +file ${path}$`, "m"));
 });
 
-test("refuses to start a second agent that manages the same files", async ({ proxy, start }) => {
+test("refuses to start a second agent that manages the same load balancer files", async ({
+  proxy,
+  start,
+}) => {
   const path = proxy.write({ load_balancer: proxy.section() });
   const first = await start([`-config-file=${path}`], { name: "lb" });
   const { code, lines } = await runAgentToExit(`-config-file=${path}`);

@@ -59,7 +59,7 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
   expect(result).toBe("empty");
 });
 
-test("holds a DNS query until the agent has joined", async ({ start }) => {
+test("delays the answer to a DNS query until the agent has joined", async ({ start }) => {
   const web1 = await start(["-tag=role=web", "-profile=local"], { name: "web1" });
   const seeds = ["-retry-join=127.0.0.1:1", "-profile=local", "-dns-addr=127.0.0.1:0"];
   const late = await start(seeds, { name: "late" });

@@ -88,21 +88,24 @@ test("aborts the drain on a second signal", async ({ cluster }) => {
 test.for([
   { what: "a drain_timeout of 0", flags: ["-drain-timeout=0"] },
   { what: "a failed balancer", flags: [] },
-])("leaves without draining given $what", async ({ flags }, { cluster }) => {
-  const agent = await cluster.join(flags);
-  if (flags.length === 0) {
-    cluster.balancer.signal("SIGKILL");
-    await eventually(
-      "the balancer is marked as failed",
-      async () => (await agent.statuses()).lb === "failed",
-    );
-  }
-  agent.signal("SIGTERM");
-  expect(await agent.exited).toBe(0);
-  const lines = getOutputLines(agent);
-  const at = lines.indexOf("==> Gracefully shutting down agent...");
-  expect(lines[at + 1]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
-});
+])(
+  "skips the drain and leaves immediately on SIGTERM with $what",
+  async ({ flags }, { cluster }) => {
+    const agent = await cluster.join(flags);
+    if (flags.length === 0) {
+      cluster.balancer.signal("SIGKILL");
+      await eventually(
+        "the balancer is marked as failed",
+        async () => (await agent.statuses()).lb === "failed",
+      );
+    }
+    agent.signal("SIGTERM");
+    expect(await agent.exited).toBe(0);
+    const lines = getOutputLines(agent);
+    const at = lines.indexOf("==> Gracefully shutting down agent...");
+    expect(lines[at + 1]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
+  },
+);
 
 test("leaves even if the drain query exceeds query_size_limit", async ({ directory, cluster }) => {
   const file = join(directory, "c.json");
@@ -115,7 +118,9 @@ test("leaves even if the drain query exceeds query_size_limit", async ({ directo
   );
 });
 
-test("keeps the maint state while draining", async ({ cluster }) => {
+test("does not change a maint state tag to draining during the shutdown drain", async ({
+  cluster,
+}) => {
   const agent = await cluster.join();
   expect(await agent.cli(["maint", "-no-wait"])).toMatchObject({
     code: 0,
@@ -144,7 +149,7 @@ test("drains and restores a member with commands run on another agent", async ({
   expect(await cluster.getStateTag()).toBeUndefined();
 });
 
-test("applies lb-state only on the named member and rejects unknown states", async ({
+test("responds to an lb-state query only on the named member, with an error if the state is unknown", async ({
   cluster,
 }) => {
   await cluster.join();

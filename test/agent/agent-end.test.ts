@@ -79,7 +79,7 @@ test.for([
   { config: {}, code: 0, status: "left" },
   { config: { leave_on_terminate: false }, code: 1, status: "alive" },
 ])(
-  "handles SIGTERM during the initial join as it does later, with $config",
+  "on SIGTERM during the initial join, leaves or stops according to leave_on_terminate (config $config)",
   async (row, { directory, start }) => {
     const file = join(directory, "c.json");
     writeFileSync(file, JSON.stringify(row.config));

@@ -13,7 +13,7 @@ async function getJson(agent: Agent, path: string): Promise<unknown> {
   return await (await fetch(httpUrl(agent) + path)).json();
 }
 
-test("serves every documented GET route with a response that matches its schema", async ({
+test("responds to every documented GET route with a body that matches the route's schema", async ({
   directory,
   start,
 }) => {
@@ -162,7 +162,7 @@ test("prints the HTTP addresses in the banner and removes the Unix socket on exi
   events.close();
 });
 
-test("fails /readyz while the agent is leaving", async ({ start }) => {
+test("reports not ready on /readyz while the agent is leaving", async ({ start }) => {
   const agent = await startHttpAgent(start);
   const ready = async (): Promise<boolean | undefined> =>
     (await fetch(`${httpUrl(agent)}/readyz`).catch(() => undefined))?.ok;

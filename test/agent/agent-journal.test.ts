@@ -75,7 +75,10 @@ test("fails to start when the journal path holds an unrelated file", async ({
   expect(readFileSync(path, "utf8")).toBe("mine\n");
 });
 
-test("backs up a journal from a newer release and starts", async ({ directory, start }) => {
+test("backs up a handler journal written by a newer release and still starts", async ({
+  directory,
+  start,
+}) => {
   const path = join(directory, "journal");
   const newerJournal = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
   writeFileSync(path, newerJournal);
@@ -85,7 +88,10 @@ test("backs up a journal from a newer release and starts", async ({ directory, s
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
 
-test("replaces a retrying handler on reload", async ({ directory, start }) => {
+test("drops a handler that is waiting to retry and runs its replacement after a reload", async ({
+  directory,
+  start,
+}) => {
   const config = join(directory, "c.json");
   const handlers = (...list: string[]): void =>
     writeFileSync(config, JSON.stringify({ event_handlers: list }));

@@ -29,7 +29,7 @@ function parseRecords(output: string): Record<string, unknown>[] {
 
 const containing = (fields: object): unknown => expect.objectContaining(fields);
 
-test("logs JSON from start-up to shutdown, reloads the level, and keeps monitor in text", async ({
+test("with log_format json, writes JSON logs from startup to shutdown while monitor output stays text", async ({
   directory,
   onTestFinished,
 }) => {
@@ -119,7 +119,7 @@ test("logs an uncaught exception as JSON when GOSSIPD_LOG_FORMAT is json", async
   });
 });
 
-test("the agent and config check reject an unknown format", async () => {
+test("the agent and config check both reject an unknown log format", async () => {
   const message = '-log-format (log_format): invalid format "xml" (expected text or json)';
   expect(await runAgentToExit("-log-format=xml")).toEqual({
     code: 1,

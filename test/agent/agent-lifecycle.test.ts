@@ -162,7 +162,7 @@ test("does not start the application if SIGTERM arrives during startup", async (
   expect(takeCalls()).not.toContain("companion.start");
 });
 
-test("skips the leave broadcast on a second signal", async () => {
+test("skips the leave broadcast when a second signal arrives during shutdown", async () => {
   const { code } = await startAgent();
   takeCalls();
   process.emit("SIGTERM");

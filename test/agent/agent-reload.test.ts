@@ -5,7 +5,7 @@ import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("reloads the log level, handlers and tags and preserves tags set at runtime", async ({
+test("applies the new log level, handlers and tags on reload without losing tags set at runtime", async ({
   directory,
   start,
 }) => {
@@ -59,7 +59,7 @@ test("keeps the old configuration when the reloaded one is invalid", async ({
   expect((await agent.members())[0]?.tags).toEqual({ a: "1" });
 });
 
-test("keeps the log level and applies the other settings when the new level is invalid", async ({
+test("applies the other reloaded settings when the new log level is invalid", async ({
   directory,
   start,
 }) => {
@@ -90,7 +90,7 @@ test("preserves the tags file across a reload and reads it on the next start", a
   expect((await restarted.members())[0]?.tags).toEqual({ a: "1", b: "1" });
 });
 
-test("logs changed settings, settings that need a restart, and reloads without changes", async ({
+test("on SIGHUP, logs which settings changed, which need a restart, or that nothing changed", async ({
   directory,
   start,
 }) => {

@@ -10,7 +10,7 @@ const test = agentTest.concurrent;
 const connectClient = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
-test("reports local status and member details through the self and members topics", async ({
+test("answers the self and members RPC requests with the local status and member details", async ({
   start,
 }) => {
   const first = await start();
@@ -38,7 +38,9 @@ test("reports local status and member details through the self and members topic
   client.close();
 });
 
-test("records a stall on a paused agent and the suspicion on its peer", async ({ start }) => {
+test("when an agent is paused, it records a stall and its peer records a suspicion", async ({
+  start,
+}) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
@@ -76,7 +78,9 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   clientB.close();
 });
 
-test("reports an isolated agent as not settled without suspecting its peer", async ({ start }) => {
+test("an isolated agent reports itself as not settled and does not list its peer as suspect", async ({
+  start,
+}) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   const client = await connectClient(first);

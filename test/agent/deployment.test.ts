@@ -84,7 +84,7 @@ describe("Kubernetes manifest", () => {
     await checkCommand(getPath(container, "readinessProbe", "exec", "command") as string[]);
   });
 
-  test("allows gossip over TCP and UDP and the Service's target port in the NetworkPolicy", () => {
+  test("the NetworkPolicy allows gossip over TCP and UDP, and traffic to the Service's target port", () => {
     const rules = getPath(find("NetworkPolicy", "gossip"), "spec", "ingress");
     const ports = getPath(rules, 0, "ports") as { port: number; protocol: string }[];
     expect(ports).toEqual([

@@ -5,7 +5,10 @@ import { gossipdBin } from "#harness/agent-process.js";
 import { eventually } from "#harness/waiting.js";
 import { agentTest as test } from "./agent-process.js";
 
-test("points a handler's CLI commands at the agent that runs it", async ({ directory, start }) => {
+test("CLI commands in a handler connect to the agent that runs the handler", async ({
+  directory,
+  start,
+}) => {
   const outputFile = join(directory, "answer");
   const members = `'${process.execPath}' '${gossipdBin}' members`;
   const script = `${members} >'${outputFile}.new'; mv '${outputFile}.new' '${outputFile}'`;

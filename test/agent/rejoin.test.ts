@@ -49,7 +49,7 @@ test.for([
   { rejoin: [], members: ["a"] },
   { rejoin: ["-rejoin"], members: ["a", "b"] },
 ])(
-  "knows the members $members when restarted with '$rejoin' after a leave",
+  "lists the members $members when restarted with the flags '$rejoin' after a graceful leave",
   async (row, { directory, start }) => {
     const file = join(directory, "snapshot");
     const ip = freshIp();

@@ -107,7 +107,7 @@ test("prints warnings before the startup error", async () => {
   ]);
 });
 
-test("aborts startup on a signal that arrives before the agent exists", async () => {
+test("aborts startup when a signal arrives before the agent has been created", async () => {
   const ip = freshNet()(1);
   let output = "";
   const out = (text: string): void => {

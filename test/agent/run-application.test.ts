@@ -30,7 +30,7 @@ test.for([
   { app: "/no/such/file", status: 127, reason: "no such file or directory" },
   { app: "/usr", status: 126, reason: "is a directory" },
 ])(
-  "fails to start $app with '$reason' and exit status $status",
+  "fails to start the application $app, reports '$reason' and exits with $status",
   async ({ app, reason, status }, { run }) => {
     const proc = run([app]);
     expect(await proc.exited).toBe(status);
@@ -47,7 +47,7 @@ test.for([
   },
   { text: "#!/bin/sh\n", mode: 0o644, reason: /permission denied \(the file is not executable/ },
 ])(
-  "exits with 126 for a file with mode $mode and content $text",
+  "exits with 126 when the application is a file with mode $mode and content $text",
   async ({ mode, reason, text }, { directory, run }) => {
     const file = join(directory, "app");
     writeFileSync(file, text);
@@ -93,7 +93,7 @@ test("leaves the cluster without draining when the application exits", async ({
   expect(await peerAgent.statuses()).toEqual({ app: "left", peer: "alive" });
 });
 
-test("advertises starting from the first join and ready once the checks pass", async ({
+test("advertises state=starting from the first join and state=ready once the application's checks pass", async ({
   directory,
   peer,
   script,
@@ -118,7 +118,10 @@ test("advertises starting from the first join and ready once the checks pass", a
   expect([...states].map(([, state]) => state)).toEqual(["starting", "ready"]);
 });
 
-test("requires all TCP, HTTP and exec checks to pass before ready", async ({ directory, run }) => {
+test("advertises state=ready only after all TCP, HTTP and exec checks pass", async ({
+  directory,
+  run,
+}) => {
   const server = `
     let status = 503;
     process.on("SIGUSR1", () => (status = 302));
@@ -147,7 +150,7 @@ test("requires all TCP, HTTP and exec checks to pass before ready", async ({ dir
   await second.waitForState("ready");
 });
 
-test("clears ready when checks fail, and lets maint override the check results", async ({
+test("advertises maint while it is set, and starting once it is cleared if the checks are failing", async ({
   directory,
   script,
 }) => {
@@ -168,7 +171,7 @@ test("clears ready when checks fail, and lets maint override the check results",
   expect(await proc.state()).toBe("starting");
 });
 
-test("keeps a maint state that was set during startup after the checks pass", async ({
+test("keeps a maint state set during startup even after the application's checks pass", async ({
   directory,
   script,
 }) => {
@@ -223,7 +226,7 @@ test("starts a missing program once it appears when -restart=always is set", asy
   expect(await proc.exited).toBe(143);
 });
 
-test("does not start a leave when stopped during restart backoff with leave_on_terminate false", async ({
+test("stops without leaving on SIGTERM during restart backoff when leave_on_terminate is false", async ({
   script,
 }) => {
   const env = { GOSSIPD_LEAVE_ON_TERMINATE: "false" };
@@ -236,7 +239,7 @@ test("does not start a leave when stopped during restart backoff with leave_on_t
 });
 
 test.for(["TERM", "leave"])(
-  "drains, waits for the balancer, stops the application and then leaves on %s",
+  "on %s, drains, waits for the balancer, stops the application and then leaves",
   async (trigger, { directory, peer, script }) => {
     const go = join(directory, "go");
     const state = join(directory, "state");
@@ -296,7 +299,7 @@ test("treats two SIGINTs in quick succession as one", async ({ script }) => {
   expect(await proc.exited).toBe(6);
 });
 
-test("advertises draining on shutdown even without a balancer", async ({
+test("advertises state=draining on shutdown even when the cluster has no balancer", async ({
   directory,
   peer,
   script,
@@ -402,7 +405,7 @@ test("leaves gracefully when the application exits during the initial join", asy
   expect((await peerAgent.statuses()).app).toBe("left");
 });
 
-test("leaves without waiting for the join of an unresponsive seed when the application exits", async ({
+test("leaves promptly when the application exits while the join is still waiting for an unresponsive seed", async ({
   peer,
   script,
 }) => {
@@ -445,7 +448,7 @@ test("terminates the application when the agent is killed with SIGKILL", async (
   await eventually("the application is gone", () => !isProcessAlive(pid));
 });
 
-test("terminates a starting application when the agent is killed, but not an earlier run's daemon", async ({
+test("when the agent is killed, terminates the application being started but not a daemon from an earlier run", async ({
   directory,
   run,
 }) => {

@@ -94,7 +94,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)(
       expect(await session.exitCode()).toBe(5);
     });
 
-    test("stops an interactive shell that ignores SIGTERM with SIGHUP", async () => {
+    test("sends SIGHUP to stop an interactive shell, which ignores SIGTERM", async () => {
       const session = await TerminalSession.start(shell, ["-stop-timeout=100s"]);
       session.type("echo up $((40 + 2))\r");
       await session.waitFor("up 42");

@@ -15,7 +15,7 @@ test.for<Row>([
   { signal: "SIGTERM", leaveOnTerminate: false, skipLeaveOnInterrupt: false, reaction: "stop" },
   { signal: "SIGHUP", leaveOnTerminate: false, skipLeaveOnInterrupt: true, reaction: "reload" },
 ])(
-  "maps $signal with leave_on_terminate $leaveOnTerminate and skip_leave_on_interrupt $skipLeaveOnInterrupt to $reaction",
+  "$signal with leave_on_terminate=$leaveOnTerminate and skip_leave_on_interrupt=$skipLeaveOnInterrupt results in $reaction",
   ({ signal, reaction, ...settings }) => {
     expect(getSignalAction(signal, settings)).toBe(reaction);
   },

@@ -8,7 +8,7 @@ test.for([
   { spent: 60_000, given: 0, time: 1_000 },
   { spent: 6_000, given: 30_000, time: 30_000 },
 ])(
-  "after a $spent ms drain with stop_timeout $given ms, allows $time ms to stop",
+  "after a drain of $spent ms with a stop_timeout of $given ms, gives the application $time ms to stop",
   ({ given, spent, time }) => {
     expect(computeStopTimeout({ stopTimeout: given }, spent)).toBe(time);
   },

@@ -7,7 +7,9 @@ import { agentTest, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("times out clients of a stopped agent and serves them after it resumes", async ({ start }) => {
+test("clients time out while the agent process is suspended and succeed after it resumes", async ({
+  start,
+}) => {
   const agent = await start();
   // The kernel still accepts connections for a stopped process.
   agent.signal("SIGSTOP");
@@ -19,7 +21,7 @@ test("times out clients of a stopped agent and serves them after it resumes", as
   expect(await agent.cli(["members"])).toMatchObject({ code: 0 });
 });
 
-test("fails in-flight clients when the agent is killed and connects to its replacement", async ({
+test("connected clients fail when the agent is killed, and new clients connect to its replacement", async ({
   onTestFinished,
   start,
 }) => {

@@ -41,7 +41,7 @@ async function run(...args: string[]): Promise<{ code: number; stdout: string; s
 }
 
 test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
-  "config check warns once about %s, exits with 0 and does not call it valid",
+  "config check warns once about trailing data in %s and exits with 0 without reporting the configuration as valid",
   async (name) => {
     const directory = tempDir(files);
     const flag = {
@@ -61,14 +61,14 @@ test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
   },
 );
 
-test("config show warns on stderr about a file in a config directory", async () => {
+test("config show warns on stderr about trailing data in a file from a config directory", async () => {
   const directory = tempDir({ "agent.json": files["agent.json"] });
   const { stderr } = await run("config", "show", "-bind=127.0.0.1", "-config-dir", directory);
   expect(stderr).toContain(expectedWarning(directory, "agent.json"));
   expect(stderr).toContain('including "encrypt_key"');
 });
 
-test("lb commands and handlers test warn on stderr", async () => {
+test("the lb commands and handlers test warn about trailing data on stderr", async () => {
   const directory = tempDir(files);
   const status = await run("lb", "status", "-lb", join(directory, "lb.json"));
   expect(status.stderr).toContain(expectedWarning(directory, "lb.json"));
@@ -78,7 +78,7 @@ test("lb commands and handlers test warn on stderr", async () => {
 });
 
 agentTest(
-  "the agent starts and warns at any log level, also on reload",
+  "the agent starts despite trailing data and warns about it at startup and on reload, at any log level",
   async ({ directory, start }) => {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
     const agent = await start([
@@ -105,7 +105,7 @@ agentTest(
   },
 );
 
-test("the library warns through its log", async () => {
+test("the library logs a warning about trailing data", async () => {
   const directory = tempDir(files);
   const lines: string[] = [];
   await startEmbeddedAgent({
@@ -115,7 +115,7 @@ test("the library warns through its log", async () => {
   expect(lines.join("\n")).toContain(expectedWarning(directory, "keyring.json"));
 });
 
-test("the library emits a process warning if it has no log", async () => {
+test("the library emits a process warning about trailing data when no logger is configured", async () => {
   const directory = tempDir(files);
   const emitted = once(process, "warning");
   await startEmbeddedAgent({ tagsFile: join(directory, "tags.json") });
@@ -125,7 +125,7 @@ test("the library emits a process warning if it has no log", async () => {
   });
 });
 
-test("rewriting the keyring file keeps the trailing data, which stays unused", () => {
+test("rewriting the keyring file preserves its trailing data without using it", () => {
   const keyringFile = join(tempDir(files), "keyring.json");
   const key = Buffer.alloc(16, 3);
   saveKeyring(keyringFile, [key, Buffer.alloc(16, 4)]);
@@ -136,7 +136,7 @@ test("rewriting the keyring file keeps the trailing data, which stays unused", (
   expect(loadKeyring({ encryptKey: "", keyringFile })?.keys()).toHaveLength(1);
 });
 
-test("rewriting the tags file keeps data that was appended since the last write", () => {
+test("rewriting the tags file preserves trailing data that was appended since the last write", () => {
   const path = join(tempDir(), "tags.json");
   writeTagsFile(path, new Map([["role", "web"]]));
   appendFileSync(path, '{"zone": "a"}');

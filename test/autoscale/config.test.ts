@@ -11,7 +11,7 @@ const web = {
 };
 const hours = { days: ["mon"], from: "08:00", to: "18:00" };
 
-test("parses the stack's autoscale.json", () => {
+test("parses the example stack's autoscale.json", () => {
   const config = parseConfig(readFileSync(example, "utf8"), "autoscale.json");
   expect(config.services.map(({ name }) => name)).toEqual(["web"]);
   expect(config.services[0]?.businessHours).toMatchObject({ from: 420, to: 1140 });

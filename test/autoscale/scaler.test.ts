@@ -33,9 +33,12 @@ test.for([
   { inFlight: 38, target: 4 },
   // The pool at most doubles, because a backlog overstates the real load.
   { inFlight: 70, target: 4 },
-])("$inFlight requests in flight scale two servers to $target", ({ inFlight, target }) => {
-  expect(createDecider(2)(10, inFlight).target).toBe(target);
-});
+])(
+  "with two servers and $inFlight requests in flight, sets the target size to $target",
+  ({ inFlight, target }) => {
+    expect(createDecider(2)(10, inFlight).target).toBe(target);
+  },
+);
 
 test("scales up when any single metric exceeds its threshold", () => {
   const load = new Map<Metric, number>([

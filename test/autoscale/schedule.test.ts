@@ -16,9 +16,12 @@ test.for([
   { at: "2026-07-17T06:00:00Z", within: true },
   // A Saturday, which is not a business day.
   { at: "2026-11-21T10:00:00Z", within: false },
-])("the Berlin business hours check at $at returns $within", ({ at, within }) => {
-  expect(isWithinBusinessHours(day, Date.parse(at))).toBe(within);
-});
+])(
+  "isWithinBusinessHours for a daytime schedule in Berlin at $at returns $within",
+  ({ at, within }) => {
+    expect(isWithinBusinessHours(day, Date.parse(at))).toBe(within);
+  },
+);
 
 test.for([
   { at: "2026-11-20T21:59:00Z", within: false },
@@ -27,7 +30,7 @@ test.for([
   { at: "2026-11-21T06:00:00Z", within: false },
   { at: "2026-11-20T05:00:00Z", within: false },
 ])(
-  "the check for an overnight period from Friday to Saturday at $at returns $within",
+  "isWithinBusinessHours for an overnight schedule from Friday to Saturday at $at returns $within",
   ({ at, within }) => {
     expect(isWithinBusinessHours(night, Date.parse(at))).toBe(within);
   },

@@ -30,7 +30,7 @@ function trackPhases(...observations: [number, Member?, Partial<Container>?][]):
   });
 }
 
-test("tracks a server from starting through ready and away to ended", () => {
+test('moves a server through the phases "starting", "ready", "away" and "ended" as its member and container change', () => {
   expect(
     trackPhases(
       [0],
@@ -46,7 +46,7 @@ test("tracks a server from starting through ready and away to ended", () => {
   ).toEqual(["starting", "starting", "ready", "away", "ready", "away", "away", "away", "ended"]);
 });
 
-test("marks a running container as lost while its member is failed", () => {
+test('reports the phase "lost" while a server\'s container is running but its member has failed', () => {
   expect(trackPhases([0, member("alive")], [1, member("failed")], [2, member("alive")])).toEqual([
     "ready",
     "lost",
@@ -68,7 +68,7 @@ test("ignores the stale member of an earlier container with the same name", () =
   ).toEqual(["starting", "starting", "starting", "starting", "ready"]);
 });
 
-test("marks a server as late after the start timeout until it becomes ready", () => {
+test('reports the phase "late" from the start timeout until the server becomes ready', () => {
   expect(
     trackPhases(
       [0],
@@ -84,7 +84,7 @@ test("marks a server as late after the start timeout until it becomes ready", ()
   ).toEqual(["starting", "starting", "late", "late", "ready", "starting", "starting", "late"]);
 });
 
-test("reports stopping for a container being stopped regardless of its member's state", () => {
+test('reports the phase "stopping" while a container is being stopped, regardless of its member\'s state', () => {
   const tracker = new ServerTracker(30_000);
   const [server] = tracker.update(0, [container], [member("alive")], new Set(["c1"]));
   expect(server?.phase).toBe("stopping");

@@ -146,7 +146,7 @@ describe("address formatting and comparison", () => {
     { one: "0102", other: "0102", same: true },
     { one: "0102", other: "0103", same: false },
     { one: "0102", other: "010203", same: false },
-  ])('sameBytes("$one", "$other") returns $same', ({ one, other, same }) => {
+  ])('bytesEqual("$one", "$other") returns $same', ({ one, other, same }) => {
     expect(bytesEqual(bytes(one), bytes(other))).toBe(same);
   });
 });
@@ -158,7 +158,7 @@ test.for([
   ["::ffff:10.0.0.1", "10.0.0.2", false],
   ["fd00::10.0.0.1", "10.0.0.1", false],
   ["fd00::1", "fd00::1", true],
-] as const)("sameAddress for %s and %s returns %s", ([a, b, same]) => {
+] as const)("isSameAddress for %s and %s returns %s", ([a, b, same]) => {
   const address = { ip: parseIp(a) as Uint8Array, port: 7946 };
   const from = { ip: parseIp(b) as Uint8Array, port: 7946 };
   expect(isSameAddress(address, from)).toBe(same);

@@ -24,7 +24,7 @@ test("evicts the least recently active evictable connection", () => {
   expect(events).toEqual(["full", "c goes", "a goes"]);
 });
 
-test("rejects new connections while full if none can be evicted", () => {
+test("rejects a new connection at the limit when no connection can be evicted", () => {
   const { places: limiter, told: events } = createLimiter();
   for (const connection of ["A", "B", "C"]) limiter.admit(connection);
   expect(limiter.admit("d")).toBe(false);

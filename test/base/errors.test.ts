@@ -13,7 +13,7 @@ describe("errors", () => {
     { thrown: "text", reason: "text" },
     { thrown: undefined, reason: "undefined" },
     { thrown: 7, reason: "7" },
-  ])("errorMessage($thrown) returns $reason", ({ thrown, reason }) => {
+  ])("getErrorMessage($thrown) returns $reason", ({ thrown, reason }) => {
     expect(getErrorMessage(thrown)).toBe(reason);
   });
 

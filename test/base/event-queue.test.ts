@@ -18,7 +18,7 @@ test("pops items in time order, and in insertion order for equal times", () => {
   );
 });
 
-test("keeps the order when adds and pops are interleaved", () => {
+test("pops items in time order when adds and pops are interleaved", () => {
   const queue = new EventQueue<number>();
   queue.add(5, 5);
   queue.add(1, 1);

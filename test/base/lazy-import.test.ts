@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { lazyImport } from "../../src/base/lazy-import.js";
 
-test("asks for a restart when an ES module is missing", async () => {
+test("throws an error that says to restart the agent when a lazily imported ES module is missing", async () => {
   const missingPath = "../../src/base/gone.js";
   const loading = lazyImport(
     () => import(/* @vite-ignore */ `file://${import.meta.dirname}/${missingPath}`),
@@ -12,7 +12,7 @@ test("asks for a restart when an ES module is missing", async () => {
   await expect(loading).rejects.toThrow("restart the agent");
 });
 
-test("asks for a restart when a CommonJS module is missing", async () => {
+test("throws an error that says to restart the agent when a lazily imported CommonJS module is missing", async () => {
   const load = async (): Promise<unknown> => createRequire(import.meta.url)("./gone.cjs");
   await expect(lazyImport(load)).rejects.toThrow("restart the agent");
 });

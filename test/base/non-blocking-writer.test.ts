@@ -32,7 +32,7 @@ const createWriter = (limit?: number) =>
     limit,
   );
 
-test("drops lines beyond the limit while the stream is stalled and reports them once", () => {
+test("drops lines beyond the buffer limit while the stream is stalled and then reports the dropped count once", () => {
   const stream = new FakeStream();
   const writer = createWriter(10);
   stream.stalled = true;
@@ -57,7 +57,7 @@ test("drops lines while the disk is full and reports the count with the error", 
   expect(writer.dropped).toBe(0);
 });
 
-test("drops lines while there is no stream and reports them later", () => {
+test("drops lines while there is no stream and reports the dropped count on the next successful write", () => {
   const stream = new FakeStream();
   const writer = createWriter();
   writer.write(undefined, "one\n");

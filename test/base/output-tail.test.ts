@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { OutputTailBuffer } from "../../src/base/output-tail.js";
 
-test("keeps the last bytes of the output for any chunking", () => {
+test("keeps the last bytes of the output regardless of how it is split into chunks", () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 20 })), (chunks) => {
       const tail = new OutputTailBuffer(8);

@@ -34,7 +34,7 @@ describe("SeededRandom", () => {
     );
   });
 
-  test("repeats for the same seed and differs for another seed or stream", () => {
+  test("produces the same sequence for the same seed, and a different one for another seed or stream", () => {
     const first = takeNumbers(new SeededRandom(1), 20);
     expect(takeNumbers(new SeededRandom(1), 20)).toEqual(first);
     expect(takeNumbers(new SeededRandom(2 ** 32 + 1), 20)).toEqual(first);

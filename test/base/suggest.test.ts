@@ -13,7 +13,7 @@ test.for([
   ["x", undefined],
   ["leave_on_interrupt", undefined],
   ["", undefined],
-] as const)("maps '%s' to the suggestion %s", ([input, expected]) => {
+] as const)("findClosestMatch for '%s' returns %s", ([input, expected]) => {
   expect(findClosestMatch(input, known)).toBe(expected);
 });
 

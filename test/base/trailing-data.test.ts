@@ -9,7 +9,7 @@ function collectWarnings(text: string): string[] {
 }
 
 test.for(["", "{}", "{} \r\n\t\n", '{"a": "} x"}', '{"a": 1', '{"a" 1} x', "null\n"])(
-  "does not warn about %j",
+  "does not warn about trailing data in %j",
   (text) => {
     expect(collectWarnings(text)).toEqual([]);
   },
@@ -20,11 +20,11 @@ test.for([
   { text: '["a"]\r\n["b"]\r\n', position: "line 2, column 1" },
   { text: "\n{}\n\n  # comment", position: "line 4, column 3" },
   { text: "null {}", position: "line 1, column 6" },
-])("locates the trailing data of $text at $position", ({ position, text }) => {
+])("reports that the trailing data in $text starts at $position", ({ position, text }) => {
   expect(collectWarnings(text)).toEqual([expect.stringContaining(`ignored from ${position} `)]);
 });
 
-test("names the known keys that are ignored, and quotes nothing else", () => {
+test("names the known config keys in the trailing data without quoting any values or unknown keys", () => {
   const text = '{\n  "tags": {"role": "web"}},\n  "Encrypt_Key": "secret", "secret": 1\n}\n';
   expect(collectWarnings(text)).toEqual([
     'Warning: a.json: trailing data is ignored from line 2, column 27 to the end of the file, including "encrypt_key". ' +

@@ -64,7 +64,7 @@ describe("BenchResults", () => {
       isMet: false,
     },
     { name: "undefined without Serf samples", serf: [], gossipd: [2_000], isMet: undefined },
-  ])("evaluates a target: $name", ({ serf, gossipd, isMet }) => {
+  ])("the benchmark target is $name", ({ serf, gossipd, isMet }) => {
     const values = { serf, gossipd, floor: [] };
     expect(compare({ metric: "killLast", condition: "", values }).isTargetMet).toBe(isMet);
   });

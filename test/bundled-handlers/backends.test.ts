@@ -26,7 +26,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(sandbox.read("asked")).toBe("members -format=json\n");
   });
 
-  test("omits members whose state is not ready and treats them as having left", async () => {
+  test("omits members whose state tag is not ready, and exits with 3 if the only member is still starting", async () => {
     const sandbox = new Sandbox(shell);
     const member = (name: string, state: string) => ({ name, tags: { role: "web", state } });
     const notReady = [member("a", "draining"), member("b", "maint"), member("c", "whatever")];
@@ -63,7 +63,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(stdout).toBe("a 10.0.0.1 80\n");
   });
 
-  test("skips every member with a hostile name, address or port", async () => {
+  test("skips every member whose name, address or port contains unsafe characters", async () => {
     const sandbox = new Sandbox(shell);
     sandbox.setMembers([...hostileMembers, ...unrelatedMembers, ...membersWithHostileTags]);
     const { status, stdout, stderr } = await sandbox.run("backends.sh");

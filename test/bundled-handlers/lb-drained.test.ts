@@ -62,7 +62,7 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
       is: expectedLine("draining", 1),
     },
     { what: "is behind an unreachable proxy", stats: [], is: expectedLine("unknown", 0) },
-  ])("reports a node that $what as $is", async ({ is, proc, stats }) => {
+  ])("for a node that $what, responds with $is", async ({ is, proc, stats }) => {
     expect(await queryDrained("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
   });
 

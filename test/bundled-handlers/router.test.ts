@@ -95,7 +95,7 @@ describe.for(shells)("router.sh in $name", (shell) => {
   });
 });
 
-test("router.sh defaults to the scripts in its own directory", async () => {
+test("router.sh looks for handler scripts in its own directory by default", async () => {
   const sandbox = new Sandbox();
   const environment = { SERF_EVENT: "member-join", HAPROXY_CFG: "/no/such.cfg" };
   expect(await sandbox.run("router.sh", environment)).toMatchObject({

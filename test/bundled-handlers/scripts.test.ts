@@ -39,7 +39,7 @@ test.skipIf(missingPrograms("shellcheck").length > 0)("all scripts pass shellche
 });
 
 describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
-  test("updates the config like haproxy.sh", async () => {
+  test("updates the managed block in the HAProxy config, as haproxy.sh does", async () => {
     const sandbox = new Sandbox();
     sandbox.setMembers([{ name: "web1" }]);
     sandbox.write("proxy.cfg", "# gossipd begin\n# gossipd end\n");

@@ -92,7 +92,7 @@ const bothLines = web1Line + haproxy.line("web2", "10.0.0.2:8080");
 
 describe.for([haproxy, nginx])("$handler", (proxy) => {
   describe.for(shells)("in $name", (shell) => {
-    test("regenerates the block on any member event and validates and reloads once per change", async () => {
+    test("regenerates the managed block on any member event, with one validation and one reload per change", async () => {
       const sandbox = new FakeProxySandbox(proxy, shell);
       sandbox.setMembers([web2, web1]);
       expect(await sandbox.update({ SERF_EVENT: "member-join" })).toEqual({
@@ -114,7 +114,7 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
       expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
     });
 
-    test("writes no hostile name or tag into the config", async () => {
+    test("does not write member names or tags with unsafe characters into the config", async () => {
       const sandbox = new FakeProxySandbox(proxy, shell);
       sandbox.setMembers([...hostileMembers, ...unrelatedMembers, ...membersWithHostileTags]);
       expect(await sandbox.update()).toMatchObject({ status: 0, stdout: "" });
@@ -205,7 +205,7 @@ describe("error handling", () => {
     expect(sandbox.calls()).toBe("check reload");
   });
 
-  test("keeps the old config when no member is alive but not all have left", async () => {
+  test("keeps the old config when no member is alive, unless all of them left gracefully", async () => {
     const sandbox = new FakeProxySandbox();
     sandbox.setMembers([web1, web2]);
     await sandbox.update();
@@ -311,7 +311,7 @@ describe.for(shells)("locking in $name", (shell) => {
   /** A slow reload command that logs when it starts and ends. */
   const slowReload = 'echo begin >>"$DIR/order"; sleep 0.05; echo end >>"$DIR/order"';
 
-  test("serialises concurrent runs, and the last one sees the latest state", async () => {
+  test("serialises concurrent runs so that the last one sees the latest member list", async () => {
     const sandbox = new FakeProxySandbox(haproxy, shell);
     sandbox.writeScript("reload", slowReload);
     sandbox.writeScript(
@@ -342,7 +342,7 @@ describe.for(shells)("locking in $name", (shell) => {
     expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
-  test("breaks a lock older than ten minutes, whose PID must have been reused", async () => {
+  test("breaks a lock older than ten minutes even if a process with its PID is running", async () => {
     const sandbox = new FakeProxySandbox(haproxy, shell);
     sandbox.setMembers([web1]);
     const lock = sandbox.path("proxy.cfg.gossipd-lock");

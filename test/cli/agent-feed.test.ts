@@ -32,7 +32,7 @@ function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = fa
 
 const values = (states: readonly AgentFeedState<number>[]) => states.map(({ value }) => value);
 
-test("reads immediately after a member event", async () => {
+test("re-reads the agent's state immediately after a member event", async () => {
   const fakeAgent = await TestRpcServer.start();
   const { ran, states, stop } = startFeed(fakeAgent, hour);
   await eventually("the first read", () => states.length === 1);
@@ -61,7 +61,7 @@ test("keeps the last value while the agent is unreachable", async () => {
   expect(states.at(-1)).toMatchObject({ kind: "disconnected", value: 1 });
 });
 
-test("rejects on the first connection failure unless waitForAgent is set", async () => {
+test("rejects when the first connection fails, unless waitForAgent is set", async () => {
   const fakeAgent = await TestRpcServer.start();
   await fakeAgent.server.close();
   await expect(startFeed(fakeAgent, hour).ran).rejects.toThrow(OperatorError);

@@ -53,7 +53,7 @@ describe("members -agree", () => {
     expect(code).toBe(0);
   });
 
-  test("lists the members that differ and their differences", async () => {
+  test("lists each agent whose member list differs, and how it differs", async () => {
     const divergent = [
       member("a", { tags: { role: "web" }, status: "failed" }),
       member("b", { tags: { role: "web" } }),
@@ -85,7 +85,7 @@ describe("members -agree", () => {
     expect(stdout).toContain("views differ (a is in the minority)\n");
   });
 
-  test("lists Serf agents as unresponsive and still reports agreement", async () => {
+  test("lists Serf agents as unresponsive without counting them as disagreeing", async () => {
     const fakeAgent = await startFakeCluster({ a: all, b: all, c: "serf", d: "serf" });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain("2 of 4 responded; views agree\nsame view:  a, b\nno reply:   c, d (");
@@ -117,7 +117,7 @@ describe("members -agree", () => {
     expect(code).toBe(1);
   });
 
-  test("does not count a remembered left member as disagreement", async () => {
+  test("reports agreement when the member lists differ only in a member that has left", async () => {
     const withLeftMember = [...all, member("old", { status: "left" })];
     const fakeAgent = await startFakeCluster({ a: all, b: withLeftMember, c: all, d: all });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
@@ -132,7 +132,7 @@ describe("members -agree", () => {
     expect((await runCliCommand(fakeAgent, "members", "-agree")).code).toBe(2);
   });
 
-  test("truncates the list when hundreds of members differ", async () => {
+  test("truncates the output when hundreds of members differ", async () => {
     const many = Array.from({ length: 400 }, (_, index) =>
       member(`web-${index}`, { status: "leaving" }),
     );

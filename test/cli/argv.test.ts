@@ -78,7 +78,7 @@ test.for([
   },
 );
 
-test("throws a help request for -h in a flag position but not as a flag's value", () => {
+test("treats -h as a help request unless it is the value of another flag", () => {
   expect(() => parse("-name a -h app", "application")).toThrow(HelpRequestedError);
   expect(parse("-name -h app", "application").flags).toEqual(["name:-h"]);
 });

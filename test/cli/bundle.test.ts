@@ -85,7 +85,7 @@ test("the command line bundle contains neither the simulator nor its plots", () 
   ).toEqual([]);
 });
 
-test("prom-client is imported by file, because its index loads every metric type", () => {
+test("the bundle imports individual prom-client files instead of its index, which loads every metric type", () => {
   const imported = Object.values(inputs).flatMap(({ imports }) => imports.map(({ path }) => path));
   expect(imported).toContain("prom-client/lib/counter.js");
   expect(imported).not.toContain("prom-client");
@@ -113,13 +113,13 @@ function getChunkNames(required: readonly string[]): string[] {
   return [...new Set(names)].sort();
 }
 
-test("the agent starts from three chunks, and defers unused built-in modules and re2js", () => {
+test("the agent loads only its three bundle chunks at startup, without re2js or unused built-in modules", () => {
   const required = traceRequires("agent", "-profile=moon");
   expect(getChunkNames(required)).toEqual(["agent", "main", "shared"]);
   expect(filterMatching(required, /^(re2js|node:(child_process|zlib|dns\/promises))$/)).toEqual([]);
 });
 
-test.for(["members", "health"])("%s needs only the entry file", (name) => {
+test.for(["members", "health"])("%s loads only the bundle's entry file", (name) => {
   expect(getChunkNames(traceRequires(name, "-rpc-addr=127.0.0.1:1"))).toEqual(["main"]);
 });
 

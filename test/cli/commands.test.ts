@@ -109,7 +109,7 @@ test.for([
     ["-tag", "role="],
     ["db", "web-1", "web-2"],
   ],
-] as const)("members %j selects %j", async ([flags, names]) => {
+] as const)("members with the flags %j lists %j", async ([flags, names]) => {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = cluster;
   const { stdout } = await runCliCommand(fakeAgent, "members", ...flags);
@@ -171,7 +171,7 @@ test.for([
     ["members", "-rpc-addr=a:99999"],
     "Error connecting to Serf agent: dial tcp: address 99999: invalid port\n",
   ],
-] as const)("%j fails with one line on stdout", async ([args, line]) => {
+] as const)("the command %j fails with a one-line error on stdout", async ([args, line]) => {
   expect(await runCliCommand(await TestRpcServer.start(), ...args)).toEqual(failureResult(line));
 });
 
@@ -181,11 +181,14 @@ test.for([
   [["force-leave", "a"], "Error force leaving: no such luck\n"],
   [["members"], "Error retrieving members: no such luck\n"],
   [["tags", "-delete=a"], "Error setting tags: no such luck\n"],
-] as const)("%j prints the agent's error with Serf's prefix", async ([args, line]) => {
-  const fakeAgent = await TestRpcServer.start();
-  fakeAgent.api.failure = "no such luck";
-  expect(await runCliCommand(fakeAgent, ...args)).toEqual(failureResult(line));
-});
+] as const)(
+  "the command %j prints the agent's error with the same prefix as Serf",
+  async ([args, line]) => {
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.failure = "no such luck";
+    expect(await runCliCommand(fakeAgent, ...args)).toEqual(failureResult(line));
+  },
+);
 
 test.for([
   [["join"], "At least one address to join must be specified.\n\nUsage: gossipd join "],

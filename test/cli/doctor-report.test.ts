@@ -51,7 +51,7 @@ test("prints symptoms first, then failures from cause to effect with their remed
 `);
 });
 
-test("lists a pool failure as a cause when it is the only failure", () => {
+test("reports a pool failure as a problem, not a symptom, when it is the only failure", () => {
   const text = formatDoctorText(
     { findings: createFailure("pool", "backend web"), cutOff: [] },
     false,

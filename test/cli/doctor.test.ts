@@ -32,7 +32,7 @@ test.for([
   { flags: [], result: "fail", verdict: "faults", code: 1 },
   { flags: ["-service=/bin/sh"], result: "warn", verdict: "well", code: 0 },
 ])(
-  "doctor reports an invalid SERF_RPC_ADDR as $result with the flags $flags, like a missing agent",
+  'doctor reports an invalid SERF_RPC_ADDR with the result "$result" when run with the flags $flags',
   async (row) => {
     const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
     expect(await runCommandLine(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);

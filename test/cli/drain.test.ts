@@ -79,7 +79,7 @@ describe.for([
     );
   });
 
-  test("only sets the tag with -no-wait", async () => {
+  test("with -no-wait, sets the state tag without waiting for the balancers", async () => {
     const fakeAgent = await startFakeCluster();
     expect(await runCliCommand(fakeAgent, command, "-no-wait")).toEqual(
       successResult(`web1 is ${label}\n`),
@@ -97,7 +97,7 @@ describe.for([
     ]);
   });
 
-  test("suggests serf tags when the target member does not respond", async () => {
+  test('suggests running "serf tags" when the target member does not respond', async () => {
     const fakeAgent = await startFakeCluster(done);
     const tagFlags = state === "ready" ? "-delete state" : `-set state=${state}`;
     expect(await runCliCommand(fakeAgent, command, "web 2")).toEqual(

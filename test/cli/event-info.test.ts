@@ -19,7 +19,7 @@ test("sorts tags by key when one key is a prefix of another", () => {
   expect(text).toContain('{"c":"99", "c++":"17"}');
 });
 
-test("formats a user event payload in Go syntax, or as nil if it is empty", () => {
+test("formats a user event payload in Go syntax, and an empty payload as nil", () => {
   const event = { kind: "user", ltime: 1, name: "deploy", coalesce: true } as const;
   expect(formatEventInfo({ ...event, payload: Buffer.from("hello") })).toBe(
     'Event Info:\n\tCoalesce: true\n\tEvent: "user"\n\tLTime: 1\n\tName: "deploy"\n\tPayload: []byte{0x68, 0x65, 0x6c, 0x6c, 0x6f}\n',
@@ -27,7 +27,7 @@ test("formats a user event payload in Go syntax, or as nil if it is empty", () =
   expect(formatEventInfo({ ...event, payload: Buffer.alloc(0) })).toContain("\tPayload: <nil>\n");
 });
 
-test("formats a query with its ID, hex for large numbers and Go string escapes", () => {
+test("formats a query event with its ID, using hex for large numbers and Go escapes in strings", () => {
   const query = {
     kind: "query",
     id: 2,

@@ -112,7 +112,7 @@ describe("handlers test warnings", () => {
       script: "grep -q touch && exit 4; true",
       ids: ["hostile-failed"],
     },
-  ])("reports $ids for a script that $scenario", async ({ ids, script }) => {
+  ])("emits the warnings $ids for a script that $scenario", async ({ ids, script }) => {
     expect((await testScript(script)).ids).toEqual(ids);
   });
 
@@ -152,7 +152,7 @@ describe("handlers test warnings", () => {
   });
 });
 
-test("handlers test shows the diff of the first run only", async () => {
+test("handlers test shows a file diff for the normal run but not for the run with hostile tags", async () => {
   const { dir, report, warnings } = await testScript("cat >>list; rm -f none");
   expect(await formatHandlerTestReport(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
@@ -168,7 +168,7 @@ Warnings: none
 });
 
 describe("handlers test with hostile tags", () => {
-  test("changes only a private copy when the script uses relative paths", async () => {
+  test("leaves the real files unchanged when the script modifies relative paths in the private copy", async () => {
     const cwd = createTempDir();
     const names = ["changed", "mode", "removed"];
     for (const name of names) writeFileSync(join(cwd, name), "kept\n", { mode: 0o600 });
@@ -184,7 +184,7 @@ describe("handlers test with hostile tags", () => {
     });
   });
 
-  test("finds scripts, large files, links, node_modules and parent directories from the copy", async () => {
+  test("a script in the private copy can still read large files, symlinks, node_modules and parent directories", async () => {
     const parent = createTempDir();
     const cwd = join(parent, "work");
     mkdirSync(join(cwd, "node_modules"), { recursive: true });
@@ -200,12 +200,12 @@ describe("handlers test with hostile tags", () => {
     expect(readdirSync(join(cwd, "node_modules"))).toEqual(["a"]);
   });
 
-  test("detects a split value in a file of the private copy", async () => {
+  test("warns about a word-split tag value that the script writes to a file in the private copy", async () => {
     const { ids } = await testScript(`set -f; ${readRows}; do echo $tags >>out; done`);
     expect(ids).toEqual(["value-split"]);
   });
 
-  test("keeps a real file that is named after test data, which another program may have created", async () => {
+  test("reports but does not delete a file outside the private copy whose name contains test data", async () => {
     const { dir, report } = await testScript('while read -r name _; do : >"$DIR/$name"; done');
     const named = readdirSync(dir).filter((name) => name.includes(report.hostile?.marker ?? "?"));
     expect(named).not.toEqual([]);
@@ -214,14 +214,14 @@ describe("handlers test with hostile tags", () => {
     );
   });
 
-  test("saves the previous content of a real file that is removed", async () => {
+  test("backs up a file outside the private copy that the script removes", async () => {
     const cwd = createTempDir();
     writeFileSync(join(cwd, "site"), "kept\n");
     const { report } = await testScript('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
     expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
   });
 
-  test("reports test data in a real file and saves the previous content", async () => {
+  test("reports and backs up a file outside the private copy that the script writes test data to", async () => {
     const { dir, ids, report, warnings } = await testScript('{ cat; echo other; } >>"$DIR/list"');
     expect(ids).toEqual([]);
     expect(await formatHandlerTestReport(report, warnings)).toContain(
@@ -243,7 +243,7 @@ describe("handlers test with hostile tags", () => {
     expect((await testScript(script, { cwd: dir })).ids).toEqual([]);
   });
 
-  test("warns of a write outside the watched directories that leaves test data", async () => {
+  test("warns when the script writes test data to a file outside the watched directories", async () => {
     const path = join(createTempDir(), "proxy.cfg");
     const { ids, report } = await testScript(`cat >new && cp new ${path}`);
     expect(ids).toEqual(["wrote-outside"]);
@@ -267,7 +267,7 @@ describe("handlers test with concurrent writes by another program", () => {
     return await result;
   }
 
-  test("reports concurrent writes without reverting them or warning", async () => {
+  test("lists another program's concurrent writes in the report, but neither reverts them nor warns", async () => {
     const cwd = createTempDir();
     for (const name of ["log", "old"]) writeFileSync(join(cwd, name), "one\n");
     const { ids, report } = await testDuring(cwd, () => {
@@ -286,7 +286,7 @@ describe("handlers test with concurrent writes by another program", () => {
     ]);
   });
 
-  test("does not warn when another program writes an outside file that the script only reads", async () => {
+  test("does not warn when another program modifies an unwatched file that the script only reads", async () => {
     const log = join(createTempDir(), "app.log");
     writeFileSync(log, "one\n");
     const write = (): void => writeFileSync(log, "two\n");
@@ -295,7 +295,7 @@ describe("handlers test with concurrent writes by another program", () => {
     expect(report).toMatchObject({ outside: [], outsideUnattributed: [log] });
   });
 
-  test("applies the limit on watched files only at the start", async () => {
+  test("enforces the watched-file limit before the run but not on files created during it", async () => {
     const cwd = createTempDir();
     const { ids } = await testDuring(cwd, () => {
       for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
@@ -405,7 +405,7 @@ Standard input:
   });
 });
 
-test("handlers test treats an unreadable path in a script as not written", async () => {
+test("handlers test does not report an unreadable path mentioned in the script as written", async () => {
   const loop = join(createTempDir(), "loop");
   symlinkSync(loop, loop);
   const { report } = await testScript(`cat >/dev/null # ${loop}`, { hostile: false });

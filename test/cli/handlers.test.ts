@@ -50,7 +50,7 @@ function createHandlerState(overrides: Partial<HandlerStatus> = {}): HandlerStat
   };
 }
 
-test("handlers prints each handler's activity, last run and known members", () => {
+test("handlers prints each handler's activity, its last run and the members it has been told about", () => {
   const failed = createRun({ result: "failed", failure: "exit status 3", exitStatus: 3 });
   const states = [
     createHandlerState({ seen: { present: 2, gone: ["x"], unknown: [] } }),
@@ -159,7 +159,7 @@ test.for([
   },
   { args: ["-wait", "0s"], request: { wait: 0 }, run: null, code: 2 },
 ] as const)(
-  "handlers rerun $args sends the request and exits according to the result",
+  "handlers rerun $args sends the request and derives its exit code from the run's result",
   async ({ args, code, request, run }) => {
     const fakeAgent = await TestRpcServer.start();
     const response: HandlerRerunResult = {

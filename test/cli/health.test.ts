@@ -38,30 +38,36 @@ test.for([
   ["draining", {}, "3 members alive, state draining"],
   ["maint", {}, "3 members alive, state maint"],
   ["", { isolated: true }, "3 members alive, but no peer is reachable"],
-] as const)("health passes for the state '%s' with %j", async ([state, overrides, detail]) => {
-  const fakeAgent = await startFakeAgent(state, overrides);
-  expect(await runCliCommand(fakeAgent, "health")).toEqual(
-    successResult(`web is healthy: ${detail}\n`),
-  );
-});
+] as const)(
+  "health passes for the state '%s' with the status overrides %j",
+  async ([state, overrides, detail]) => {
+    const fakeAgent = await startFakeAgent(state, overrides);
+    expect(await runCliCommand(fakeAgent, "health")).toEqual(
+      successResult(`web is healthy: ${detail}\n`),
+    );
+  },
+);
 
 test.for([
   ["starting", {}, "the application has not passed its health checks (state starting)"],
   ["", { joined: false }, "not joined to the cluster"],
   ["starting", { joined: false }, "not joined to the cluster"],
-] as const)("health fails for the state '%s' with %j", async ([state, overrides, detail]) => {
-  const fakeAgent = await startFakeAgent(state, overrides);
-  expect(await runCliCommand(fakeAgent, "health")).toEqual(
-    failureResult(`web is unhealthy: ${detail}\n`),
-  );
-});
+] as const)(
+  "health fails for the state '%s' with the status overrides %j",
+  async ([state, overrides, detail]) => {
+    const fakeAgent = await startFakeAgent(state, overrides);
+    expect(await runCliCommand(fakeAgent, "health")).toEqual(
+      failureResult(`web is unhealthy: ${detail}\n`),
+    );
+  },
+);
 
 test.for(["draining", "maint"])("health -ready fails for the state %s", async (state) => {
   const result = await runCliCommand(await startFakeAgent(state), "health", "-ready");
   expect(result).toEqual(failureResult(`web is not ready: its state is ${state}\n`));
 });
 
-test("health -ready passes for the state ready and for no state", async () => {
+test("health -ready passes when the state tag is ready or absent", async () => {
   expect((await runCliCommand(await startFakeAgent("ready"), "health", "-ready")).code).toBe(0);
   expect((await runCliCommand(await startFakeAgent(""), "health", "-ready")).code).toBe(0);
 });

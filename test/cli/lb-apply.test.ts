@@ -152,7 +152,7 @@ describe("lb render and lb diff", () => {
     expect(await fixture.runLb("diff")).toMatchObject({ code: 1, stderr: "" });
   });
 
-  test("diff asks the agent for its configuration file when -lb is not set", async () => {
+  test("diff asks the agent for the load balancer config path when -lb is not set", async () => {
     const fixture = await LbFixture.create(web1);
     await fixture.runLb("apply");
     const { api, port } = fixture.fakeAgent;
@@ -186,7 +186,7 @@ describe("lb render and lb diff", () => {
 });
 
 describe("lb apply", () => {
-  test("writes the config and reloads once, and a second run is a no-op", async () => {
+  test("writes the config and reloads the proxy on the first run, and changes nothing on the second", async () => {
     const fixture = await LbFixture.create(web1, web2);
     const first = await fixture.runLb("apply");
     expect(first).toMatchObject({ code: 0, stderr: "" });
@@ -238,7 +238,7 @@ describe("lb apply", () => {
     expect(await fixture.runLb("apply")).toMatchObject({ code: 0, stderr: "" });
   });
 
-  test("converges on the latest members when several processes run concurrently", async () => {
+  test("ends with the latest member list in the config when several lb apply processes run concurrently", async () => {
     const fixture = await LbFixture.create(web1);
     const first = [fixture.spawnLb("apply", "-q"), fixture.spawnLb("apply", "-q")];
     fixture.fakeAgent.api.memberList = [lb, web2];

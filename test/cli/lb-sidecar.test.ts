@@ -108,7 +108,7 @@ class SidecarHarness {
 
 const hex = (text: string): string => Buffer.from(text).toString("hex");
 
-test("passes the agent's members to the load balancer as a view", async () => {
+test("passes the agent's member list to the load balancer", async () => {
   const harness = new SidecarHarness(await startFakeAgent(lb, web1));
   const view = await harness.waitForView("a view", () => true);
   expect(view).toEqual({
@@ -146,7 +146,7 @@ test("re-reads the member list after any member event, ignoring the event's cont
   expect(harness.names).toEqual(["lb1", "web1", "web2"]);
 });
 
-test("detects a change without an event by polling", async () => {
+test("detects a membership change by polling when no event is delivered", async () => {
   const agent = await startFakeAgent(lb, web1);
   const harness = new SidecarHarness(agent, { pollInterval: 50 });
   await harness.waitForView("one server", () => harness.names.length === 2);
@@ -155,7 +155,7 @@ test("detects a change without an event by polling", async () => {
 });
 
 describe("balancer tag", () => {
-  test("does not touch the tag when it manages no balancers", async () => {
+  test("leaves the balancer tag unchanged when the sidecar manages no balancers", async () => {
     const agent = await startFakeAgent(lb, web1);
     const harness = new SidecarHarness(agent, {}, { names: [], includesSelf: false });
     await eventually("the first view has arrived", () => harness.names.includes("web1"));
@@ -230,7 +230,7 @@ describe("sidecar queries", () => {
 });
 
 describe("sidecar with an unreachable agent", () => {
-  test("keeps the last view and marks it as isolated", async () => {
+  test("keeps the last member list and marks the view as isolated when the agent is unreachable", async () => {
     const agent = await startFakeAgent(lb, web1, web2);
     const harness = new SidecarHarness(agent);
     await harness.waitForView("a view", () => true);
@@ -240,7 +240,7 @@ describe("sidecar with an unreachable agent", () => {
     expect(harness.names).toEqual(["lb1", "web1", "web2"]);
   });
 
-  test("ignores a restarted agent's member list until it contains other members", async () => {
+  test("ignores a restarted agent's member list until it contains at least one peer", async () => {
     const first = await startFakeAgent(lb, web1, web2);
     const harness = new SidecarHarness(first);
     await harness.waitForView("a view", () => true);
@@ -259,7 +259,7 @@ describe("sidecar with an unreachable agent", () => {
     expect(harness.names).toEqual(["lb1", "web2"]);
   });
 
-  test("ignores a restarted agent's member list until it is stable", async () => {
+  test("ignores a restarted agent's member list until it has been unchanged for the settle time", async () => {
     const first = await startFakeAgent(lb, web1, web2);
     const harness = new SidecarHarness(first, { settleTime: 400 });
     await harness.waitForView("a view", () => true);
@@ -309,7 +309,7 @@ describe("sidecar with an unreachable agent", () => {
     expect(polls).toBe(before);
   });
 
-  test("retries the connection and stops promptly at shutdown", async () => {
+  test("retries the connection to the agent until shutdown, then stops promptly", async () => {
     const agent = await startFakeAgent(lb, web1);
     await agent.server.close();
     const harness = new SidecarHarness(agent);

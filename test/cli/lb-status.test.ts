@@ -108,7 +108,7 @@ describe("lb status exit code", () => {
     );
   });
 
-  test("exits according to the last run when no process manages the balancer", async () => {
+  test("derives the exit code from the last run when no process manages the balancer", async () => {
     const result = await runStatus(
       createStatusDirectory(createStatus([createBalancer("edge")], { keeper: null })),
     );
@@ -169,7 +169,7 @@ test.for([
     warning: "process 1, which wrote the status 20s ago, is no longer running",
   },
 ])(
-  "returns the staleness warning $warning for PID $pid (running: $runs) and a status valid until $renewedBy",
+  "returns the staleness warning $warning for PID $pid (running: $runs) when the status is due for renewal by $renewedBy",
   ({ pid, renewedBy, runs, warning }) => {
     const status = createStatus([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
     expect(describeStatusStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(
@@ -282,7 +282,7 @@ describe("status of the agent's own balancers", () => {
     });
   });
 
-  test("members shows flap damping holds", async () => {
+  test("members shows which balancers flap-damp a member and until when", async () => {
     const until = new Date(2026, 0, 1, 12, 0, 5).toISOString();
     const damped = [
       { node: "web1", penalty: 3.5, until },
@@ -307,7 +307,7 @@ describe("status of the agent's own balancers", () => {
     expect(members[1]).not.toHaveProperty("held");
   });
 
-  test("members omits holds when the status file belongs to another agent", async () => {
+  test("members omits flap damping details when the status file belongs to another agent", async () => {
     const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")], { self: "lb2" }));
     fakeAgent.api.memberList = [member("web1", { tags: { role: "web" } })];
     const { stdout } = await runCliCommand(fakeAgent, "members");
@@ -373,7 +373,7 @@ edge: agree, 2 of 2 on ${version}
     expect(await runCliCommand(behind, "lb", "status", "-all")).toMatchObject({ code: 1 });
   });
 
-  test("reports the virtual IP holder and exits with 1 when there are two", async () => {
+  test("reports which balancer holds the virtual IP and exits with 1 when two hold it", async () => {
     const address = (state: string): string =>
       `${JSON.stringify({ address: "192.0.2.10/24", holds: state === "holds", state, holder: "lb1" })}\n`;
     const singleHolder = await startFakeCluster({
@@ -393,7 +393,7 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
-  test("reports differing versions, failures, holds and unresponsive members", async () => {
+  test("reports differing versions, failures, held servers and unresponsive members", async () => {
     const fakeAgent = await startFakeCluster({
       lb1:
         statusLine("edge") + statusLine("api", { applied: null, ok: false, reason: "no\nsocket" }),

@@ -52,7 +52,7 @@ describe("members -format=csv", () => {
     );
   });
 
-  test("produces one six-cell record for any name and tags", () => {
+  test("produces exactly one record with six cells for any member name and tags", () => {
     const record = /^(?:(?:"(?:[^"]|"")*"|[^",\r\n]*)(?:,|$)){6}$/;
     fc.assert(
       fc.property(
@@ -107,11 +107,14 @@ describe("members -format=hosts", () => {
     { names: ["DB", "Db", "db"], expected: "127.0.0.1\tdb\n" },
     { names: ["DB", "Db"], expected: "" },
     { names: ["DB"], expected: "127.0.0.1\tDB\n" },
-  ])("keeps only the lower-case name when $names collide by case", ({ names, expected }) => {
-    const { text, warnings } = formatMembersHosts(names.map((name) => member(name)));
-    expect(text).toBe(expected);
-    expect(warnings).toHaveLength(names.length - (expected === "" ? 0 : 1));
-  });
+  ])(
+    "for the names $names, omits any name with upper-case letters that collides case-insensitively with another",
+    ({ names, expected }) => {
+      const { text, warnings } = formatMembersHosts(names.map((name) => member(name)));
+      expect(text).toBe(expected);
+      expect(warnings).toHaveLength(names.length - (expected === "" ? 0 : 1));
+    },
+  );
 
   test("includes dotted names only if they are under -domain", async () => {
     const names = ["web", "db.corp.test", "www.example.com", "evilcorp.test", "corp.test"];
@@ -137,7 +140,7 @@ describe("members -format=hosts", () => {
     }
   });
 
-  test("rejects an invalid -domain, and -domain with another format", async () => {
+  test("rejects -domain if it is invalid or used with a format other than hosts", async () => {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.memberList = [member("web")];
     for (const domain of ["", ".", "a b", "*"]) {
@@ -191,7 +194,7 @@ describe("members -format=env", () => {
     ]);
   });
 
-  test("round-trips hostile values through eval without executing them", () => {
+  test("round-trips values with shell metacharacters through eval without executing them", () => {
     const hostile = [
       "'; touch /tmp/owned; '",
       "$(touch owned)`touch owned`",
@@ -236,7 +239,7 @@ describe("members -format=template", () => {
     expect(await runMembers("-template", `@${file}`)).toBe("2 \\n members\n");
   });
 
-  test("escapes output unless the json, shell or raw filter is used", async () => {
+  test("escapes control characters in template output unless the json, shell or raw filter is used", async () => {
     const hostile = [member("a\n\u001b[2J'b")];
     const render = (text: string) => renderMembersTemplate(hostile, text);
     expect(await render("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");

@@ -31,11 +31,14 @@ test.for([
   ["c1\u009b line\u2028 par\u2029", "c1\\u009b line\\u2028 par\\u2029"],
   ["turned\u202eround\u2066", "turned\\u202eround\\u2066"],
   ["as it is: |,= é日本 \u{1f600} \\n", "as it is: |,= é日本 \u{1f600} \\n"],
-] as const)("escapeControls renders %j on one line", ([text, expected]) => {
-  expect(escapeControlCharacters(text)).toBe(expected);
-});
+] as const)(
+  "escapes the control characters in %j and leaves other text unchanged",
+  ([text, expected]) => {
+    expect(escapeControlCharacters(text)).toBe(expected);
+  },
+);
 
-test("escapeWord escapes all whitespace so that a name stays one word", () => {
+test("escapes all whitespace in a name so that it stays a single field", () => {
   expect(escapeControlsAndWhitespace("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, minLength: 1 }), (name) => {
@@ -50,7 +53,7 @@ test("toJson indents and escapes like Go's encoder", () => {
   );
 });
 
-test("toSortedObject sorts keys and supports __proto__", () => {
+test("toSortedObject sorts keys and keeps a key named __proto__", () => {
   const pairs = new Map([
     ["b", "1"],
     ["__proto__", "2"],

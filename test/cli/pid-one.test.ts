@@ -44,7 +44,7 @@ function restart(
 describe.for([
   { name: "an init program", inits: (): string[] => [createInit()] },
   { name: "the shell", inits: (): string[] => [] },
-])("restarting under $name", ({ inits }) => {
+])("re-executing PID 1 under $name", ({ inits }) => {
   test("preserves the environment and the arguments", () => {
     const env = { GOSSIPD_ENCRYPT_KEY: "a2V5", GOSSIPD_TAGS: "a=1\nb='2'", EMPTY: "" };
     const args = ["agent", "-tag", "a=b c", ""];
@@ -57,7 +57,7 @@ describe.for([
   });
 });
 
-test("skips an init that is executable but cannot run", () => {
+test("falls back to the next init program when an executable one fails to run", () => {
   const working = createInit();
   expect(restart([createInit("#!/missing/loader\n"), working], {})?.init).toBe(working);
 });
@@ -79,15 +79,15 @@ test.for([
   { input: "an argument is not UTF-8", env: {}, args: ["event", "a\ufffd"] },
   { input: "an argument names a descriptor", env: {}, args: ["agent", "-config-file=/dev/fd/10"] },
   { input: "a variable names a descriptor", env: { GOSSIPD_LB: "/proc/self/fd/3" }, args: ["run"] },
-])("stays PID 1 if $input", ({ args, env }) => {
+])("does not re-execute under an init if $input", ({ args, env }) => {
   expect(restart([createInit()], env, args)).toBeUndefined();
 });
 
-test("restarts if an argument names stdin, which survives the exec", () => {
+test("re-executes under an init if an argument refers to stdin, which stays open across exec", () => {
   expect(restart([createInit()], {}, ["agent", "-config-file=/dev/fd/0"])).toBeDefined();
 });
 
-test("stays PID 1 if the permission model denies execve", () => {
+test("does not re-execute under an init if Node's permission model denies execve", () => {
   const execve = (): void => {
     throw Object.assign(new Error("restricted"), { code: "ERR_ACCESS_DENIED" });
   };

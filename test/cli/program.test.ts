@@ -104,17 +104,20 @@ test.for([
   ["top -interval=1ms", "-interval"],
   ["members -agree -format=csv", "-format -agree"],
   ["tags", "-set -delete"],
-] as const)("'%s' prints help for only %s after the error", async ([line, flags]) => {
-  const { code, stdout } = await run(line);
-  expect(code).toBe(1);
-  expect(stdout.match(/(?<=^ {2})-\S+/gm)?.join(" ")).toBe(flags);
-});
+] as const)(
+  "'%s' prints an error followed by help for only the flags %s",
+  async ([line, flags]) => {
+    const { code, stdout } = await run(line);
+    expect(code).toBe(1);
+    expect(stdout.match(/(?<=^ {2})-\S+/gm)?.join(" ")).toBe(flags);
+  },
+);
 
 test.for([
   ["lb unpause", "lb resume"],
   ["lb drain", "drain"],
   ["handlers logs", "handlers log"],
-] as const)("'%s' suggests '%s'", async ([line, suggestion]) => {
+] as const)("reports '%s' as an unknown command and suggests '%s'", async ([line, suggestion]) => {
   const [message] = (await run(line)).stdout.split("\n");
   expect(message).toBe(`Unknown command "${line}". Did you mean "${suggestion}"?`);
 });
@@ -126,26 +129,32 @@ const durationFlags = flattenCommandTree(await loadCommandTree(commandRegistry))
       .map(({ flag }) => [command.name, flag] as const),
 );
 
-test.for(durationFlags)("'%s -%s 2' asks for a unit", async ([command, flag]) => {
-  expect((await run(`${command} -${flag} 2`)).stderr).toBe(
-    `invalid value "2" for flag -${flag}: parse error\n` +
-      `A duration needs a unit (ms, s, m or h), for example -${flag}=2s.\n`,
-  );
-});
+test.for(durationFlags)(
+  "'%s -%s 2' reports that the duration needs a unit",
+  async ([command, flag]) => {
+    expect((await run(`${command} -${flag} 2`)).stderr).toBe(
+      `invalid value "2" for flag -${flag}: parse error\n` +
+        `A duration needs a unit (ms, s, m or h), for example -${flag}=2s.\n`,
+    );
+  },
+);
 
 test.for([
   ["run", "-check-http"],
   ["doctor", "-rpc-addr"],
   ["config show", "-format"],
-] as const)("'%s -h' lists %s and refers to agent for the other flags", async ([command, flag]) => {
-  const { stdout } = await run(`${command} -h`);
-  const listed = stdout.match(/(?<=^ {2})-\S+/gm);
-  expect(listed).toContain(flag);
-  expect(listed).not.toContain("-bind");
-  expect(stdout).toMatch(/"gossipd\s+agent/);
-  expect((await run(`${command} -bind`)).stderr).toBe("flag needs an argument: -bind\n");
-  expect((await run("completion fish")).stdout).toContain(`_in ${command}' -o bind `);
-});
+] as const)(
+  "'%s -h' lists %s and refers to the agent command's help for the agent flags",
+  async ([command, flag]) => {
+    const { stdout } = await run(`${command} -h`);
+    const listed = stdout.match(/(?<=^ {2})-\S+/gm);
+    expect(listed).toContain(flag);
+    expect(listed).not.toContain("-bind");
+    expect(stdout).toMatch(/"gossipd\s+agent/);
+    expect((await run(`${command} -bind`)).stderr).toBe("flag needs an argument: -bind\n");
+    expect((await run("completion fish")).stdout).toContain(`_in ${command}' -o bind `);
+  },
+);
 
 test("treats -v after the command as one of the command's flags", async () => {
   const result = await run("members -v");
@@ -184,7 +193,7 @@ test.for([
   ["event deploy -coalesce=false", /^Warning: -coalesce is treated as the payload, as in Serf\./],
   ["event deploy --restart", /^No agent is listening/],
 ] as const)(
-  "'%s' warns only if the payload is one of the command's flags",
+  "'%s' warns that a flag is treated as the payload only if the command defines that flag",
   async ([line, warning]) => {
     expect((await run(line)).stderr).toMatch(warning);
   },

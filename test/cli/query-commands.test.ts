@@ -74,7 +74,7 @@ test.for([
   [["keys", "-list", "-use=a"], "Only one of -install, -use, -remove, or -list allowed\n"],
   [["keys", "-use=a", "-remove=b"], "Only one of -install, -use, -remove, or -list allowed\n"],
   [["rtt", "a\u200b"], 'Could not find a coordinate for node "a\\u200b"\n'],
-] as const)("%j fails with one line on stdout", async ([args, line]) => {
+] as const)("the command %j fails with a one-line error on stdout", async ([args, line]) => {
   expect(await runCliCommand(await TestRpcServer.start(), ...args)).toEqual(failureResult(line));
 });
 
@@ -144,7 +144,7 @@ describe("query command", () => {
     );
   });
 
-  test("succeeds without any reply and prints null for Acks", async () => {
+  test("succeeds when no member replies and prints null for Acks in the JSON output", async () => {
     const json = await runCliCommand(
       await startFakeAgent(done),
       "query",
@@ -390,7 +390,7 @@ describe("reachability command", () => {
     expect(stdout).toContain("Node names must be unique");
   });
 
-  test("waits for the full timeout, or with -early only for the alive members", async () => {
+  test("keeps waiting after all alive members have acked, unless -early is set", async () => {
     const fakeAgent = await startFakeAgent(ack("a"), ack("c"));
     fakeAgent.api.memberList = members;
     const { result, terminal } = startCommand(fakeAgent, "reachability", "-early", "-verbose");
@@ -428,7 +428,7 @@ describe("rtt command", () => {
     return { vec: [0, 0], error: 1, height: 0.001, adjustment: 0, ...fields };
   };
 
-  test("prints the distance between two coordinates", async () => {
+  test("prints the round-trip time estimated from two nodes' coordinates", async () => {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "self"]])]]);
     fakeAgent.api.coordinates.set("self", createCoordinate({}));

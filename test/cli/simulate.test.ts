@@ -297,6 +297,6 @@ test.for([
   [formatTrafficBytes(3_210_000), "3.21 MB"],
   [formatCount(1_000_000), "1,000,000"],
   [formatMemory(3 * 2 ** 30), "3.00 GiB"],
-])("formats %s as %s", ([written, text]) => {
+])("the formatted value %s equals %s", ([written, text]) => {
   expect(written).toBe(text);
 });

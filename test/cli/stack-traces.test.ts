@@ -53,7 +53,7 @@ test.for(["npm", "image"] as const)("an uncaught error names its source line (%s
   expect(stderr.length).toBeLessThan(4_000);
 });
 
-test("frames in the agent's chunk are mapped too", () => {
+test("stack frames in the agent's bundle chunk are mapped to source lines", () => {
   const injectedError = `os.hostname = () => { throw new Error("injected fault"); }`;
   const { stderr } = runCli(entryPoints.npm, injectedError, "agent", "-profile=moon");
   expect(firstSourceLine(stderr)).toContain("hostname");
@@ -66,7 +66,7 @@ test("an error in the simulator's thread names its source line", () => {
   expect(firstSourceLine(stderr)).toContain("seeds.length");
 });
 
-test("a command that reports an operator's error does not read the source map", () => {
+test("does not read the source map when a command reports an OperatorError", () => {
   const logReads = `const fs = require("node:fs");
     const read = fs.readFileSync;
     fs.readFileSync = (path, ...rest) => (console.log("read " + path), read(path, ...rest));`;
@@ -84,7 +84,7 @@ test("an uncaught error is still reported when the source map is missing", () =>
   expect(stderr).toMatch(/Error: injected fault\n.*\n +at .*\/cli\/main\.cjs:\d+/);
 });
 
-test("a source map that an upgrade replaced after start-up is not used", () => {
+test("does not use a source map that was replaced after the process started", () => {
   const map = JSON.stringify(join(installed, "dist/bundle/cli/main.cjs.map"));
   // The process claims to be an hour old, so the test does not depend on the resolution of file times.
   const upgrade = `process.uptime = () => 3600; fs.writeFileSync(${map}, fs.readFileSync(${map}))`;
@@ -92,7 +92,7 @@ test("a source map that an upgrade replaced after start-up is not used", () => {
   expect(stderr).toMatch(/Error: injected fault\n.*\n +at .*\/cli\/main\.cjs:\d+/);
 });
 
-test("the library names source lines under --enable-source-maps and installs no hook", () => {
+test("the library's stack traces show source lines with --enable-source-maps, without installing a hook", () => {
   const program = `const before = Error.prepareStackTrace;
     const { RpcClient } = await import("gossipd");
     console.log(Error.prepareStackTrace === before);

@@ -19,7 +19,7 @@ function createOutput(path: string): { output: StdioWriter; errors: string[] } {
   return { output, errors };
 }
 
-test("StandardOutput writes a file completely or reports the error", () => {
+test("StdioWriter writes text and bytes to a file, and reports a write error when the disk is full", () => {
   const path = join(tempDir(), "out");
   const { output } = createOutput(path);
   output.write("a text\n");
@@ -30,7 +30,7 @@ test("StandardOutput writes a file completely or reports the error", () => {
   expect(full.errors).toEqual(["no space left on device"]);
 });
 
-test("StandardOutput ignores write errors in log mode", () => {
+test("StdioWriter ignores write errors in log mode", () => {
   const { errors, output } = createOutput("/dev/full");
   output.enableLogMode();
   for (let line = 0; line < 3; line += 1) output.write(`${line}\n`);

@@ -30,7 +30,7 @@ test.for([
   ["ab\u001b[Hc", ["a", "b", "home", "c"]],
   ["\u001b[1;5C\u001b[200~", []],
   ["é\u0000", ["é"]],
-] as const)("parseKeys parses %j as %j", ([text, keys]) => {
+] as const)("parseKeyPresses parses %j as %j", ([text, keys]) => {
   expect(parseKeyPresses(text)).toEqual(keys);
 });
 
@@ -74,7 +74,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
       ["top", "\u0003"],
       ["members -watch", "q"],
     ] as const)(
-      "%s draws, follows a resize and restores the terminal on %j",
+      "%s draws its view, redraws on resize and restores the terminal after the key %j",
       async ([commandLine, key]) => {
         const { pty } = await startOnPty(commandLine.split(" "));
         await eventually("the first frame", () => pty.output.includes("\u001b[J"), {

@@ -42,7 +42,7 @@ describe("wait -members", () => {
     [["-tag", "role=web", "-name=a"], 0, "1 member alive with name a, tag role=web\n"],
     [["-members=0", "-exactly", "-status=failed"], 2, "Condition not met: 1 of 0 members failed\n"],
     [["-status=left"], 2, "Condition not met: 0 of 1 member left\n"],
-  ] as const)("%j exits with %i and prints %s", async ([flags, code, stdout]) => {
+  ] as const)("with the flags %j, exits with %i and prints %s", async ([flags, code, stdout]) => {
     const fakeAgent = await startFakeAgent(web("a"), web("b"), member("db"), web("c", "failed"));
     const result = await runCliCommand(fakeAgent, "wait", "-timeout=0", ...flags);
     expect(result).toEqual({ code, stdout, stderr: "" });
@@ -257,13 +257,16 @@ describe("wait -agree", () => {
       2,
       "Condition not met: b disagrees with the agent's member list\n",
     ],
-  ] as const)("reports the result when %s", async ([_, views, code, message]) => {
-    const fakeAgent = await startFakeAgent(...all);
-    fakeAgent.api.onQuery = createResponder(views);
-    const result = await runCliCommand(fakeAgent, "wait", "-agree", "-timeout=0");
-    expect(result.stdout).toContain(message);
-    expect(result.code).toBe(code);
-  });
+  ] as const)(
+    "prints the agreement result and sets the exit code when %s",
+    async ([_, views, code, message]) => {
+      const fakeAgent = await startFakeAgent(...all);
+      fakeAgent.api.onQuery = createResponder(views);
+      const result = await runCliCommand(fakeAgent, "wait", "-agree", "-timeout=0");
+      expect(result.stdout).toContain(message);
+      expect(result.code).toBe(code);
+    },
+  );
 });
 
 describe("wait -lb-applied", () => {
@@ -294,14 +297,14 @@ describe("wait -lb-applied", () => {
     expect(result.code).toBe(code);
   });
 
-  test("is not met while the balancer's member has a different view", async () => {
+  test("does not succeed while the balancer's agent has a different member list", async () => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: [lb] }, { lb: {} });
     const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0");
     expect(result.stdout).toBe("Condition not met: lb disagrees with the agent's member list\n");
   });
 
-  test("is not met when the cluster has no balancer", async () => {
+  test("does not succeed when the cluster has no balancer", async () => {
     const result = await runCliCommand(
       await startFakeAgent(web("a")),
       "wait",
@@ -315,7 +318,7 @@ describe("wait -lb-applied", () => {
   });
 });
 
-test("wait succeeds once real agents have joined, settled and agree", async () => {
+test("wait succeeds once real agents have joined, settled and agreed on the member list", async () => {
   const agent = await startEmbeddedAgent({ name: "one", rpcAddr: "127.0.0.1:0" });
   const port = Number(/:(\d+)$/.exec(agent.rpcAddress ?? "")?.[1]);
   const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=60s"];

@@ -167,7 +167,7 @@ No response from: mute.
     expect(stdout).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u202e]/);
   });
 
-  test("requests further pages only from members that have more", async () => {
+  test("requests the next page of events only from members that have more events", async () => {
     const cluster = await FakeCluster.create("a", "b", "web");
     for (let index = 1; index <= 200; index += 1) {
       const by = `member-${(index * 7_919) % 1_000}`;
@@ -191,7 +191,7 @@ No response from: mute.
     expect(stdout).not.toContain("Timeline");
   });
 
-  test("exits with 2 when no member has a history or the cause is unknown", async () => {
+  test("exits with 2 when no member with an event history responds or the cause is unknown", async () => {
     const cluster = await FakeCluster.create("serf1", "web");
     cluster.setAckOnly("serf1");
     cluster.setAckOnly("web");
@@ -215,7 +215,7 @@ No response from: mute.
     expect(code).toBe(1);
   });
 
-  test("explains a reaped member from the recorded events", async () => {
+  test("explains what happened to a reaped member from the event history", async () => {
     const cluster = await FakeCluster.create("a");
     cluster.record("a", 5_000, refusedProbe("web"), failureEvent("web", "a"));
     const { code, stdout } = await runCliCommand(cluster.agent, "why", "web");

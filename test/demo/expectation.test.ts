@@ -25,7 +25,7 @@ test.for([
     serves: ["127.0.0.11:1001", "127.0.0.15:1005", "127.0.0.13:1003"],
   },
 ] as const)(
-  "after $change.kind $change.name the expected backends are $serves",
+  "after the change $change.kind $change.name, expects the backends $serves",
   ({ change, serves }) => {
     expect([...applyChange(threeServers, change).values()]).toEqual(serves);
     expect([...threeServers.values()]).toEqual(allAddresses);

@@ -33,7 +33,7 @@ test.for([
   { keys: "3k", step: { kind: "kill", name: "web3" } },
   { keys: "31k", step: { kind: "kill", name: "web1" } },
   { keys: "r", step: { kind: "restart", name: "web2" } },
-])("the keys $keys run the step $step", async ({ keys, step }) => {
+])("pressing $keys runs the step $step", async ({ keys, step }) => {
   const { press, steps } = createSession();
   await press(keys);
   expect(steps).toEqual([step]);
@@ -50,28 +50,31 @@ test.for([
   },
   { keys: "h", cluster: nodes, text: /this help/ },
   { keys: "x", cluster: nodes, text: /^$/ },
-])("the key $keys runs no step and prints $text", async ({ cluster, keys, text }) => {
+])("pressing $keys prints $text without running a step", async ({ cluster, keys, text }) => {
   const { press, output, steps } = createSession(cluster);
   await press(keys);
   expect(output()).toMatch(text);
   expect(steps).toEqual([]);
 });
 
-test.for(["q", "\x03", "\x04"])("%j quits, and aborting restores the terminal", async (key) => {
-  const modes: boolean[] = [];
-  const input: PassThrough = Object.assign(new PassThrough(), {
-    setRawMode: (isRaw: boolean) => {
-      modes.push(isRaw);
-      return input;
-    },
-  });
-  const controller = new AbortController();
-  const running = createSession().interactive.run(
-    input as unknown as ReadStream,
-    controller.signal,
-  );
-  input.write(key);
-  await running;
-  controller.abort();
-  expect(modes).toEqual([true, false]);
-});
+test.for(["q", "\x03", "\x04"])(
+  "pressing %j quits, and the terminal is restored on abort",
+  async (key) => {
+    const modes: boolean[] = [];
+    const input: PassThrough = Object.assign(new PassThrough(), {
+      setRawMode: (isRaw: boolean) => {
+        modes.push(isRaw);
+        return input;
+      },
+    });
+    const controller = new AbortController();
+    const running = createSession().interactive.run(
+      input as unknown as ReadStream,
+      controller.signal,
+    );
+    input.write(key);
+    await running;
+    controller.abort();
+    expect(modes).toEqual([true, false]);
+  },
+);

@@ -95,11 +95,14 @@ test.for([
   { args: ["--mode", "handler"], isScripted: false, modes: ["handler"] },
   { args: ["--mode", "lb"], isScripted: true, modes: ["lb"] },
   { args: ["--agent", "serf"], isScripted: true, modes: ["handler"] },
-])("runs the modes $modes for $args (scripted: $isScripted)", ({ args, isScripted, modes }) => {
-  expect(selectModes(parseOptions(args), isScripted)).toEqual(modes);
-});
+])(
+  "selects the modes $modes for the arguments $args (scripted: $isScripted)",
+  ({ args, isScripted, modes }) => {
+    expect(selectModes(parseOptions(args), isScripted)).toEqual(modes);
+  },
+);
 
-test("rejects an unknown mode, and -lb with another agent", () => {
+test("rejects an unknown mode, and the lb mode with an agent other than gossipd", () => {
   expect(() => parseOptions(["--mode", "x"])).toThrow("--mode x: must be one of handler, lb");
   expect(() => parseOptions(["--mode", "lb", "--agent", "serf"])).toThrow("needs gossipd");
 });

@@ -16,7 +16,7 @@ const variants = [
 ];
 
 test.for(variants)(
-  "every scripted step is valid when it runs (restart killed nodes: $restartKilled)",
+  "every scripted step is valid for the cluster state at that point (restart killed nodes: $restartKilled)",
   ({ restartKilled, kinds, last }) => {
     const steps = scriptedSteps(restartKilled);
     let expected: ExpectedServers = new Map(

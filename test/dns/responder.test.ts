@@ -67,9 +67,12 @@ test.for([
   ["A one.gossipd", "NOERROR"],
   ["TXT web.gossipd", "NOERROR"],
   ["A gossipd", "NOERROR"],
-] as const)("%s returns no records, an SOA and rcode %s", ([query, rcode]) => {
-  expect(runDnsQuery(query)).toMatchObject({ aa: true, answers: [], authorities: [soa], rcode });
-});
+] as const)(
+  "answers %s with no records, an SOA in the authority section and rcode %s",
+  ([query, rcode]) => {
+    expect(runDnsQuery(query)).toMatchObject({ aa: true, answers: [], authorities: [soa], rcode });
+  },
+);
 
 test.for([
   ["A db1.node.gossipd", ["10.0.0.3"]],
@@ -148,7 +151,7 @@ describe("member selection", () => {
     ]);
   });
 
-  test("uses lb_addr as the address, with a resolvable addr name as SRV target", () => {
+  test("uses the lb_addr tag as a member's address and returns a resolvable address-based name as the SRV target", () => {
     const elsewhere = member("web3", 7, { role: "web", port: "80", lb_addr: "fd00::7" });
     const options = { members: [elsewhere] };
     const target = "fd000000000000000000000000000007.addr.gossipd";
@@ -170,7 +173,7 @@ describe("member selection", () => {
   });
 });
 
-test("uses an addr name as SRV target when the member name is not a valid hostname", () => {
+test("uses an address-based name as the SRV target when the member name is not a valid hostname", () => {
   const members = ["a:b", "Web 4", "x".repeat(64)].map((name, index) =>
     member(name, index + 7, { role: "web", port: "80" }),
   );
@@ -189,7 +192,7 @@ test("resolves a member name with dots and treats its parents as empty non-termi
   expect(runDnsQuery("A a.b.node.gossipd", { members }).rcode).toBe("NXDOMAIN");
 });
 
-test("resolves configured services in all name forms, ahead of roles", () => {
+test("resolves a configured service in every name form, in preference to a role with the same name", () => {
   const services = { writes: "app=Shop,state!=gone", db: "role=web" };
   const members = [web1, member("db2", 4, { role: "db", app: "Shop", port: "1" })];
   const options = { services, members };
@@ -291,7 +294,7 @@ describe("truncation", () => {
     { takes: 8_192, isLocal: true, count: 200 },
     { takes: 100, isLocal: true, count: 29 },
   ])(
-    "an EDNS0 size of $takes bytes holds $count addresses (local: $isLocal)",
+    "with an EDNS0 buffer size of $takes bytes, returns $count addresses (local client: $isLocal)",
     ({ count, ...options }) => {
       expect(
         runDnsQuery("A web.gossipd", { ...options, members: createWebMembers(200) }).answers,
@@ -300,7 +303,7 @@ describe("truncation", () => {
   );
 });
 
-test("does not compress SRV target names, which Go rejects", () => {
+test("leaves SRV target names uncompressed because Go rejects compressed ones", () => {
   const { bytes } = runDnsQuery("SRV _web._tcp.gossipd");
   const target = Buffer.from("\x04web1\x04node\x07gossipd\x00", "latin1");
   expect(bytes.indexOf(target)).toBeGreaterThan(0);
@@ -323,7 +326,7 @@ test("does not confuse a balancer name with a role named balancer", () => {
   expect(getTargets("main.balancer")).toEqual(["keeper.node.gossipd"]);
 });
 
-test("the one. prefix returns a single random member", () => {
+test('returns a single random member for a name with the "one." prefix', () => {
   const seen = new Set<string>();
   for (let round = 0; round < 100; round += 1) {
     const { answers } = runDnsQuery("A one.web.gossipd");
@@ -333,7 +336,7 @@ test("the one. prefix returns a single random member", () => {
   expect([...seen].sort()).toEqual(bothIps);
 });
 
-test("before joining, returns a provisional SERVFAIL in the zone and REFUSED outside it", () => {
+test("before the agent has joined, returns a provisional SERVFAIL for names in the zone and REFUSED for others", () => {
   const provisional = respondTo(encodeQuery("A web.gossipd"), { isJoined: false });
   expect(provisional).toMatchObject({ rcode: "SERVFAIL", isProvisional: true });
   expect(respondTo(encodeQuery("A example.com"), { isJoined: false })).toMatchObject({
@@ -397,7 +400,7 @@ describe("invalid and unsupported messages", () => {
     expect(respondTo(bytes)?.rcode).toBe("BADVERS");
   });
 
-  test("responds to corrupted queries with the same ID and never responds to a response", () => {
+  test("echoes the ID of any corrupted query, and ignores it if the response bit is set", () => {
     const queries = ["A web.gossipd", "SRV _web._tcp.gossipd", "PTR 1.0.0.10.in-addr.arpa"].map(
       (text) => encodeQuery(text, 1_232),
     );
@@ -415,7 +418,7 @@ describe("invalid and unsupported messages", () => {
     }
   });
 
-  test("never throws on arbitrary bytes", () => {
+  test("does not throw when it receives arbitrary bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => {
         respondTo(Buffer.from(bytes));

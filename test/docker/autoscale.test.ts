@@ -116,7 +116,7 @@ test("replaces a killed container and reuses its name", async () => {
   ).toBe(true);
 });
 
-test("the pool keeps serving while the controller is down and is adopted after its restart", async () => {
+test("the pool keeps serving while the controller is down, and the restarted controller adopts its containers", async () => {
   printLogsOnFailure();
   const load = startRequests(130);
   await stack.waitUntilReady(4);

@@ -100,7 +100,7 @@ function startLoad(): LoadGenerator {
   return requests;
 }
 
-test("initially responds with 503 and a hint to run doctor", async () => {
+test("responds with 503 and a hint to run doctor while no node is ready", async () => {
   for (const response of [await get(), await fetch("http://127.0.0.1:8090/")]) {
     expect(response.status).toBe(503);
     expect(response.headers.get("retry-after")).toBe("1");
@@ -181,7 +181,7 @@ test("routes each key to a stable node and spreads keys across all nodes", async
   }
 });
 
-test("a restarted node keeps its fixes and data, and no request is lost", async () => {
+test("a restarted node keeps the applied remedies and its data, and no request is lost", async () => {
   const service = await findServingNode();
   const container = await project.container(service);
   const body = await (await get()).text();
@@ -230,7 +230,7 @@ test("restarts a killed cache server", async () => {
   });
 });
 
-test("doctor names all killed nodes, and they serve again after a restart", async () => {
+test("doctor names every killed node, and the nodes serve requests again once restarted", async () => {
   const containers = await Promise.all(nodes.map((service) => project.container(service)));
   const startedAt = performance.now();
   await docker("kill", ...containers);

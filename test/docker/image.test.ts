@@ -79,7 +79,7 @@ describe("image contents", () => {
     await docker(...shell, `cd ${modules}; ls ${manifests.join(" ")}`);
   });
 
-  test("loads external dependencies on demand", async () => {
+  test("loads the dependencies that are not bundled when a feature needs them", async () => {
     const host = await hosts.start("lazy", { command: ["agent", "-http-addr", "7380"] });
     await timeUntil(
       "the agent is healthy",
@@ -106,7 +106,7 @@ describe("image contents", () => {
 });
 
 describe("gossipd health", () => {
-  test("follows the member's state tag", async () => {
+  test("reports unhealthy while the state tag is starting and healthy once it is ready", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
     await timeUntil("the agent responds", async () =>
       (await host.tryExec("gossipd", "health")).output.includes("starting"),
@@ -154,7 +154,7 @@ describe("gossipd health", () => {
   });
 });
 
-test("is configurable through environment variables and leaves gracefully on docker stop", async () => {
+test("a container configured only through environment variables joins, and leaves gracefully on docker stop", async () => {
   const network = await hosts.network("env");
   const key = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
   const common = { GOSSIPD_ENCRYPT_KEY: key, GOSSIPD_PROFILE: "local" };
@@ -200,7 +200,7 @@ test("advertises the address of the network that contains the seed", async () =>
   expect(await first.logs()).not.toContain("WARN");
 });
 
-test("warns about NAT with the observed address, and not after the advertise address is fixed", async () => {
+test("logs a NAT warning with the observed address, and no warning once the advertise address is corrected", async () => {
   const inside = await hosts.network("inside");
   const outside = await hosts.network("outside");
   const lb = await hosts.start("lb", { networks: [outside] });
@@ -265,7 +265,7 @@ describe("one-way UDP filtering", () => {
   });
 });
 
-test("picks the right network and detects blocked UDP with a Serf peer", async () => {
+test("advertises an address on the seed's network and detects blocked UDP when the peer is a Serf agent", async () => {
   const front = await hosts.network("front");
   const back = await hosts.network("back");
   const lb = await hosts.start("lb", {

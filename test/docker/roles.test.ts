@@ -60,7 +60,7 @@ test("a planned switchover loses no upload", async () => {
   recordUploads("Planned switchover", report, { millis });
 });
 
-test("fails over from a killed primary without losing uploads, and it rejoins as a replica", async () => {
+test("fails over without losing uploads when the primary is killed, and the old primary rejoins as a replica", async () => {
   const { primary, replica } = await waitForRoles();
   const uploads = await startUploads();
   const startedAt = performance.now();
@@ -75,7 +75,7 @@ test("fails over from a killed primary without losing uploads, and it rejoins as
   recordUploads("Primary killed", report, { millis, targetMillis: 5_000 });
 });
 
-test("sends no writes to a paused primary after it resumes", async () => {
+test("sends no writes to the old primary when it resumes after a pause", async () => {
   const { primary, replica } = await waitForRoles();
   const uploads = await startUploads();
   const startedAt = performance.now();

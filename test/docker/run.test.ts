@@ -96,7 +96,7 @@ describe("gossipd run as PID 1", () => {
     },
     { launch: "under Docker's init", pid1: "docker-init", flags: ["--init"], args: [] },
   ])(
-    "reaps orphans and forwards signals and the exit status when started $launch",
+    "reaps orphaned processes, forwards signals and returns the application's exit status when started $launch",
     async ({ launch, ...testCase }) => {
       const { args = [], pid1, ...options } = testCase;
       const started = await start({
@@ -248,7 +248,7 @@ describe("gossipd run behind HAProxy", () => {
     });
   });
 
-  test("docker stop kills an application that ignores SIGTERM and leaves even if no balancer responds", async () => {
+  test("on docker stop, the agent kills an application that ignores SIGTERM and leaves the cluster even if no balancer responds", async () => {
     // This agent has a balancer tag but never responds to drain queries.
     const silentBalancer = await start({
       name: "mute",

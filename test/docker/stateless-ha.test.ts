@@ -262,7 +262,7 @@ describe.for([
       expect((await findHolder()).holder).toBe(standby);
     });
 
-    test("recovers when the active HAProxy is killed", async () => {
+    test("serves requests again after the active HAProxy is killed", async () => {
       for (const balancer of balancers) await waitUntilReady(balancer);
       const { holder } = await findHolder();
       const { report, millis } = await failOver(

@@ -11,7 +11,7 @@ test.for(pages)("every source path in %s exists", (page) => {
   expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });
 
-test("every identifier that the architecture page locates in a file occurs in that file", () => {
+test("every identifier that the architecture page attributes to a source file appears in that file", () => {
   const text = readDocPage("docs/architecture.md");
   const references = [...text.matchAll(/`(?:\w+\.)?(\w+)`\s+(?:in\s+|\()`(src\/[\w./-]+\.ts)`/g)];
   expect(references).not.toEqual([]);

@@ -19,7 +19,7 @@ async function diagnose(target: DoctorOptions["target"]) {
   return checkAgent(examination, await openAgentConnection(examination).catch(asOperatorError));
 }
 
-test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {
+test('reports a stopped agent as not running even if its host name contains "auth"', async () => {
   refuseConnections();
   const [finding] = await diagnose({ host: "auth-1", port: 7373, authKey: "" });
   expect(finding?.found).toBe("not running: dial tcp auth-1:7373: connect: connection refused");

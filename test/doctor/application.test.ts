@@ -36,7 +36,7 @@ async function spawnListener(host = "0.0.0.0"): Promise<{ child: ChildProcess; p
 
 const tcpCheck = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:${port}` });
 
-test("reports a missing program first, followed by the exit status and the next restart", async () => {
+test("reports a missing program before the application's exit status and the time until its next restart", async () => {
   const dir = new TestDirectory();
   const findings = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
   expect(summarizeFindings(findings)).toEqual([
@@ -45,14 +45,14 @@ test("reports a missing program first, followed by the exit status and the next 
   ]);
 });
 
-test("reports an exit as a failure when no prerequisite is missing", async () => {
+test("reports an exited application as a failure when no missing file explains the exit", async () => {
   const report = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
   expect(report).toContain("not running: ended by SIGKILL");
   expect(report).toContain("exceeding its memory limit");
   expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it will not be restarted");
 });
 
-test("suggests the config file whose name appears on the command line", async () => {
+test("suggests replacing a missing config file with one that is named after a command-line argument", async () => {
   const dir = new TestDirectory();
   for (const node of ["node1", "node2", "node3"]) dir.writeFile(`config/${node}.yaml`, "");
   const config = `${dir.path}/config/cache_config.yaml`;
@@ -106,7 +106,7 @@ test("reports an application that listens only on 127.0.0.1 or on no port", asyn
   );
 });
 
-test("reports a failing health check with its error and skips one that has not run yet", async () => {
+test("reports a failing health check with its error, and a check that has not run yet as skipped", async () => {
   const { child, port } = await spawnListener();
   const running = { phase: "running" as const, pid: child.pid ?? null };
   const http = { kind: "http" as const, target: `http://127.0.0.1:${port}/health` };

@@ -44,7 +44,7 @@ async function runCheck(
   return `${formatProblems(findings)}\n${summarizeFindings(findings).join("\n")}`;
 }
 
-test("trusts an in-sync agent about a proxy that doctor cannot access", async () => {
+test("reports a proxy that doctor cannot access as healthy when the agent says that it is in sync", async () => {
   const report = await runCheck([inSyncStatus], false);
   expect(report).not.toMatch(/^(fail|warn)/m);
   expect(report).toContain("healthy, according to the agent");
@@ -69,6 +69,6 @@ test.for([
   },
 );
 
-test("suggests starting an agent with the actual -lb file", async () => {
+test("includes the given -lb file in the suggested command for starting an agent", async () => {
   expect(await runCheck([], false)).toMatch(/gossipd agent -lb \/\S+\/lb\.json,/);
 });

@@ -101,7 +101,7 @@ const createReachResponse = (overrides: object): object => ({
   ...overrides,
 });
 
-test("puts -- before a member name that looks like a flag in remedies", async () => {
+test("puts -- before a member name that looks like a flag in a suggested command", async () => {
   const refused: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
   const report = formatProblems(
     await runCheck({ name: "-prune", status: "failed", reach: refused }),
@@ -109,7 +109,7 @@ test("puts -- before a member name that looks like a flag in remedies", async ()
   expect(report).toContain("gossipd force-leave -- -prune");
 });
 
-test("prefixes ./ to a file name that looks like a flag in remedies", () => {
+test("prefixes a file name that looks like a flag with ./ in a suggested command", () => {
   const findings = new FindingCollector("proxy-files", "file");
   expect(checkReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
   expect(formatProblems(findings.all)).toMatch(
@@ -162,7 +162,7 @@ test.for([
   ).toContain(expected);
 });
 
-test("ignores malformed reach responses", async () => {
+test("ignores malformed responses to the reachability query", async () => {
   for (const response of [
     7,
     {},
@@ -189,7 +189,7 @@ test("distinguishes a split cluster, blocked UDP and a stopped agent for a faile
   );
 });
 
-test("reports a changed address instead of a firewall when a failed member sends from elsewhere", async () => {
+test("reports a changed address instead of a firewall when a failed member's packets come from another address", async () => {
   const reach: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
   const strayed = {
     kind: "strayed",
@@ -225,7 +225,7 @@ test("probes 64 failed members concurrently and lists the rest", async () => {
   );
 });
 
-test("counts partially installed keys without printing them", async () => {
+test("reports how many keys are missing on some members without printing the keys", async () => {
   const key = "MDEyMzQ1Njc4OWFiY2RlRg==";
   const everywhere = { keys: new Map([[key, 2]]) };
   expect(formatProblems(await runCheck({ encrypted: true, keys: everywhere }))).toBe("");
@@ -240,7 +240,7 @@ test("counts partially installed keys without printing them", async () => {
   expect(JSON.stringify(findings)).not.toContain(key);
 });
 
-test("fails for a lone agent with seeds and only warns for one without", async () => {
+test("reports an agent without peers as a failure if it has seeds, and as a warning otherwise", async () => {
   expect(summarizeFindings(await runCheck({ alone: true }))).toContain(
     "warn: the agent has no live peers",
   );

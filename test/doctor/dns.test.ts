@@ -29,7 +29,7 @@ test("suggests resolver configuration when the lookup fails", async () => {
   expect(report).toContain("server=/my.cluster/127.0.0.1#8600");
 });
 
-test("skips the check without a DNS server or a valid host name", async () => {
+test("skips the DNS check when there is no DNS server or no valid host name", async () => {
   const lookup = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
   for (const input of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {

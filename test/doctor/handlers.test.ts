@@ -13,7 +13,7 @@ test.for([
   ["a && b", ["a"], false],
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
-] as const)("firstCommand parses %j as %j", ([line, expected, isWhole]) => {
+] as const)("parseFirstCommand splits %j into the words %j", ([line, expected, isWhole]) => {
   expect(parseFirstShellCommand(line)).toEqual({ words: expected, isComplete: isWhole });
 });
 
@@ -35,7 +35,7 @@ async function runCheck(script: string, cwd = "/", searchPath = path) {
 }
 
 describe("checkHandler", () => {
-  test("passes an executable script, a sh invocation and a shell builtin", async () => {
+  test("reports no problems for an executable script, a sh invocation or a shell builtin", async () => {
     const script = new TestDirectory().writeFile(
       "h.sh",
       '#!/bin/sh\nset -eu\nwhile read -r name; do echo "$name"; done\n',
@@ -49,7 +49,7 @@ describe("checkHandler", () => {
   });
 
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
-    "passes the bundled handler %s",
+    "reports no problems for the bundled handler %s",
     async (name) => {
       const tools = new TestDirectory();
       tools.writeFile("socat", "#!/bin/sh\n");
@@ -177,7 +177,7 @@ const withFailedRun = (fields: Partial<HandlerRun>): HandlerStatus => ({
 });
 
 describe("checkHandlerRuns", () => {
-  test("passes a successful handler and skips one that has not run", () => {
+  test("reports a successful handler as ok, and a handler that has not run as skipped", () => {
     expect(summarizeFindings(checkHandlerRuns(state, now))).toEqual([
       "ok: 1 run; the last one succeeded",
     ]);

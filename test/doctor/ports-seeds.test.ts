@@ -21,7 +21,7 @@ async function listen(): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("passes for free ports and releases them afterwards", async () => {
+test("reports free ports as ok and releases them after the check", async () => {
   const port = 7_946;
   for (const _ of [1, 2]) {
     expect(summarizeFindings(await checkPortsAvailable("gossip", { host, port }))).toEqual([
@@ -71,7 +71,7 @@ function createDeps(keyring?: Keyring): SeedCheckDeps {
   };
 }
 
-test("passes for a seed that responds over TCP and UDP", async () => {
+test("reports a seed that responds over TCP and UDP as ok", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
   expect(summarizeFindings(await checkSeeds([seed], createDeps()))).toEqual([
     `ok: an agent responds at ${seed} over TCP and UDP`,

@@ -5,7 +5,7 @@ import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { checkProxy } from "../../src/doctor/proxy.js";
 import { summarizeFindings, TestDirectory } from "./helpers.js";
 
-test("does not count untested servers as healthy in a large pool", async () => {
+test("reports servers beyond the check limit as not checked instead of healthy", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());

@@ -44,7 +44,7 @@ const withWeb1 = (overrides: object = {}): Partial<ServerCheckDeps> => ({
   ],
 });
 
-test("passes a server that accepts connections", async () => {
+test("reports a server that accepts connections as ok", async () => {
   const port = await listen(createServer());
   expect(summarizeFindings(await runCheck(ip, port))).toEqual(["ok: accepts connections"]);
 });
@@ -61,7 +61,7 @@ test("reports a closed port as a service that is not running", async () => {
   expect(report).toContain("on web1: gossipd doctor -service");
 });
 
-test("suggests another open port at the same address", async () => {
+test("suggests another open port at the same address when the server's port is closed", async () => {
   const [wrong, right] = [closedPort, await listen(createServer())];
   const fromConfig = formatProblems(await runCheck(ip, wrong));
   expect(fromConfig).toContain(`the port may be wrong: ${right} (node`);
@@ -93,7 +93,7 @@ test("reports an unresolvable host name with its config line", async () => {
   expect(report).toContain("in line 9 of x.cfg");
 });
 
-test("mentions that the server's member has failed", async () => {
+test("mentions that the member has failed when reporting its unreachable server", async () => {
   const report = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
   expect(report).toContain("the agent on web1 is not running either (status failed)");
 });

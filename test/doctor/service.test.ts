@@ -42,14 +42,14 @@ test("ignores the options after an HAProxy socket path", async () => {
   expect(formatProblems(findings)).not.toContain("file does not exist");
 });
 
-test("finds a misplaced program elsewhere in the same tree", async () => {
+test("suggests copying a missing program from elsewhere in the same directory tree", async () => {
   const dir = new TestDirectory();
   const actual = dir.writeFile("app/build/release/cache_server", "#!/bin/sh\necho\n");
   const configured = `${dir.path}/app/bin/cache_server`;
   expect(formatProblems(await runCheck(configured, dir))).toContain(`cp ${actual} ${configured}`);
 });
 
-test("passes a service whose files exist and whose port is open", async () => {
+test("reports no problems for a service whose files exist and whose port is open", async () => {
   const dir = new TestDirectory();
   const program = dir.writeFile("bin/server", "#!/bin/sh\nexec sleep 9\n");
   const config = dir.writeFile("a.yaml", "port: 1\n", 0o644);
@@ -94,7 +94,7 @@ test("reports a binary built for another C library", async () => {
   expect(report).toContain("the dynamic loader /lib/ld-musl-nowhere.so.1 is missing");
 });
 
-test("checks paths in a config file, and certificates only when TLS is enabled", async () => {
+test("checks the paths in a config file, skipping certificates unless TLS is enabled", async () => {
   const dir = new TestDirectory();
   const server = dir.writeFile("server", "#!/bin/sh\necho\n");
   const text = (tls: boolean) =>

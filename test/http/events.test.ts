@@ -96,7 +96,7 @@ test("a client can resume even if it had received no event", async () => {
   await resumed.expectUserEvents("one");
 });
 
-test("since with a timestamp starts the stream at that time", async () => {
+test("starts the stream at the timestamp given in the since parameter", async () => {
   const fixture = await startHttpFixture();
   emitUserEvent(fixture, "one");
   await (await SseClient.open(fixture, `?since=${fixedTime}`)).expectUserEvents("one");
@@ -215,7 +215,7 @@ test("delivers every event to 120 concurrent clients", async () => {
   await Promise.all(readers.map((reader) => reader.expectUserEvents(...names)));
 });
 
-test("close flushes and ends all streams and unsubscribes from the agent", async () => {
+test("closing the server flushes and ends all streams and unsubscribes from the agent", async () => {
   const fixture = await startHttpFixture();
   const reader = await SseClient.open(fixture);
   const closed = once(reader.socket, "close");
@@ -233,7 +233,7 @@ test("HEAD returns the stream headers without opening a stream", async () => {
   expect(fixture.server.stats.streams).toBe(0);
 });
 
-test("EventLog evicts old events at its size limit but keeps the latest", () => {
+test("EventReplayBuffer evicts old events at its size limit but always keeps the latest event", () => {
   const log = new EventReplayBuffer(1_000);
   const append = (name: string) =>
     log.append("query", fixedTime, { at: fixedTime, name, ltime: 1 });
@@ -247,7 +247,7 @@ test("EventLog evicts old events at its size limit but keeps the latest", () => 
   expect(log.readFrom(1_000, 1)).toBeUndefined();
 });
 
-test("EventLog returns a reset for a time before its oldest retained event", () => {
+test("EventReplayBuffer returns a reset for a time before its oldest retained event", () => {
   const log = new EventReplayBuffer(1_000);
   const append = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   append("2026-01-01T00:00:01.000Z");
@@ -259,7 +259,7 @@ test("EventLog returns a reset for a time before its oldest retained event", () 
   expect(log.resumeSince("2026-01-02").reset).toBeUndefined();
 });
 
-test("EventLog escapes newlines so that event data cannot inject another event", () => {
+test("EventReplayBuffer escapes newlines so that event data cannot inject another event", () => {
   const log = new EventReplayBuffer(10_000);
   log.append("query", fixedTime, { at: fixedTime, name: "a\n\nevent: evil\r\nü", ltime: 1 });
   expect(log.readFrom(1, 1)?.text.match(/^event:/gm)).toHaveLength(1);

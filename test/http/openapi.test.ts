@@ -97,7 +97,7 @@ test.for(calls)("$method $path responds $status with the documented schema", asy
   expect(text).not.toContain(secret);
 });
 
-test("the test calls cover every documented response", () => {
+test("the test cases cover every response in the OpenAPI document", () => {
   const covered = new Set(
     calls.map(({ method, path, status }) => `${method} ${path.replace(/\?.*/, "")} ${status}`),
   );
@@ -142,7 +142,7 @@ const kinds: Readonly<Record<AgentEvent["kind"], true>> = {
   leaving: true,
 };
 
-test("documents every agent event kind", () => {
+test("the OpenAPI document lists every agent event kind", () => {
   const { Deed } = openapi.components.schemas as Readonly<Record<string, Schema>>;
   expect(Deed?.properties?.kind?.enum?.toSorted()).toEqual(Object.keys(kinds).toSorted());
 });

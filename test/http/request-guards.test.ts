@@ -153,7 +153,7 @@ test.for([
   if (status === 401) expect(response.headers["www-authenticate"]).toMatch(/^Bearer/);
 });
 
-test("rejects writes over TCP with a hint when no token is configured", async () => {
+test("rejects write requests over TCP with a hint when no token is configured", async () => {
   const host = new ScriptedHost();
   host.token = "";
   const { address } = await startHttpFixture({}, host);
@@ -201,7 +201,7 @@ test("replaces a stale Unix socket left by a killed process", async () => {
   expect((await send({ socketPath: path })).status).toBe(200);
 });
 
-test("does not replace a Unix socket that is in use, or a regular file", async () => {
+test("does not replace a regular file or an in-use Unix socket at the socket path", async () => {
   const path = join(tempDir({ file: "mine" }), "http.sock");
   await listenOnSocket(path);
   const second = new HttpServer(new ScriptedHost(), 12);

@@ -176,7 +176,7 @@ test("disconnects a client that does not read its response", async () => {
   });
 });
 
-test("serves only health checks while unread responses exceed the limit", async () => {
+test("responds 503 to everything but health checks while the buffered response bytes exceed the limit", async () => {
   const fixture = await startHttpFixture({ unsentBytes: 10_000_000 });
   useLargeHistory(fixture);
   const clients: RawHttpClient[] = [];
@@ -199,7 +199,7 @@ test("serves only health checks while unread responses exceed the limit", async 
   );
 });
 
-test("does not count the response to a disconnected client as unsent", async () => {
+test("does not count a response to a disconnected client towards the limit on unsent bytes", async () => {
   const fixture = await startHttpFixture({ unsentBytes: 10_000 });
   const { api } = fixture.host;
   api.onQuery = () => [{ kind: "response", from: "web1", payload: Buffer.alloc(20_000, "x") }];
@@ -213,7 +213,7 @@ test("does not count the response to a disconnected client as unsent", async () 
   await expectServerHealthy(fixture);
 });
 
-test("evicts an idle connection at the limit, and rejects the new one if none is idle", async () => {
+test("at the connection limit, evicts an idle connection, or rejects the new connection if none is idle", async () => {
   const fixture = await startHttpFixture({ connections: 3 });
   const clients = await Promise.all([1, 2, 3].map(() => RawHttpClient.open(fixture.address)));
   const [idle, ...readers] = clients as [RawHttpClient, RawHttpClient, RawHttpClient];
@@ -299,7 +299,7 @@ test("returns an OperatorError to the client as a 400", async () => {
   ]);
 });
 
-test("close completes although a client has an incomplete request", async () => {
+test("closing the server completes even if a client has sent only part of a request", async () => {
   const fixture = await startHttpFixture({ closeTimeout: 30 });
   const client = await RawHttpClient.open(fixture.address);
   client.send("GET / HTTP/1.1\r\nHost: loc");

@@ -4,7 +4,7 @@ import { createSyncedBalancer, VirtualBalancer } from "./support/virtual-balance
 /** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const immediateDelay = 10;
 
-test("the first reconciliation emits an applied event with all served nodes", async () => {
+test('the first reconciliation emits an "applied" event that lists all nodes in rotation', async () => {
   const harness = new VirtualBalancer();
   for (const name of ["web1", "web2"]) harness.setMember(name);
   await harness.host.until("the balancer is in sync", () => harness.isInSync);
@@ -18,7 +18,7 @@ test("the first reconciliation emits an applied event with all served nodes", as
   });
 });
 
-test("an applied event includes the added node, the method, the cause and the version", async () => {
+test('an "applied" event includes the added node, the update method, the cause and the version', async () => {
   const harness = await createSyncedBalancer(["web1"]);
   harness.appliedEvents.length = 0;
   harness.setMember("web2");
@@ -39,7 +39,7 @@ test("an applied event includes the added node, the method, the cause and the ve
   expect(harness.appliedEvents).toHaveLength(1);
 });
 
-test("an applied event includes a failed node that was evicted before the reconciliation", async () => {
+test('an "applied" event includes a failed node that was evicted before the reconciliation', async () => {
   const harness = await createSyncedBalancer(["web1", "web2", "web3"]);
   harness.appliedEvents.length = 0;
   harness.setMember("web2", { status: "failed" });
@@ -49,7 +49,7 @@ test("an applied event includes a failed node that was evicted before the reconc
   ]);
 });
 
-test("a rejected file emits one failure event with the reason, then a recovery event", async () => {
+test("a rejected config file emits one failure event with the reason, and a recovery event once it is accepted", async () => {
   const harness = await createSyncedBalancer(["web1", "web2", "web3"]);
   harness.appliedEvents.length = 0;
   const good = harness.file.text;
@@ -66,7 +66,7 @@ test("a rejected file emits one failure event with the reason, then a recovery e
   expect(harness.appliedEvents.at(-1)?.failure).toBeUndefined();
 });
 
-test("an applied event names at most 16 nodes and counts the rest", async () => {
+test('an "applied" event names at most 16 nodes and counts the rest', async () => {
   const harness = await createSyncedBalancer(["web1"]);
   harness.appliedEvents.length = 0;
   for (let number = 10; number < 50; number += 1) harness.setMember(`web${number}`);
@@ -76,7 +76,7 @@ test("an applied event names at most 16 nodes and counts the rest", async () => 
   expect(all).toBe(40);
 });
 
-test("emits no applied event during warm-up or in a dry run", async () => {
+test('emits no "applied" event during warm-up or in a dry run', async () => {
   const harness = new VirtualBalancer({ dryRun: true });
   harness.setMember("web1");
   await harness.host.advance(60_000);

@@ -81,7 +81,7 @@ describe("waitForBalancerAcks: draining", () => {
     expect(result.answers).toEqual(["edge@lb1:serving(2)", "edge@lb2:undefined"]);
   });
 
-  test("waits for every balancer in the member's tag and ignores its other balancers", async () => {
+  test("waits for every balancer listed in a member's balancer tag and ignores responses for unlisted ones", async () => {
     const result = await runScenario({
       members: () => ({ lb1: "edge,inner" }),
       respond: (_, now) => {
@@ -93,7 +93,7 @@ describe("waitForBalancerAcks: draining", () => {
     expect(result.took).toBeGreaterThan(1_000);
   });
 
-  test("accepts responses whose balancer names are not in the tag", async () => {
+  test("waits for all of a member's responding balancers when its balancer tag names none of them", async () => {
     const response = (state: State) => `${line("haproxy", state)}\n${line("nginx", "out")}`;
     const { answers } = await runScenario({
       members: () => ({ lb1: "yes" }),
@@ -102,7 +102,7 @@ describe("waitForBalancerAcks: draining", () => {
     expect(answers).toEqual(["haproxy@lb1:out!", "nginx@lb1:out!"]);
   });
 
-  test("drops a balancer that leaves and waits for one that joins", async () => {
+  test("stops waiting for a balancer that leaves the cluster and starts waiting for one that joins", async () => {
     const result = await runScenario({
       members: (now) => (now < 1_000 ? { lb1: "edge" } : { lb2: "edge" }),
       respond: (member, now) => line("edge", member === "lb2" && now > 2_000 ? "out" : "serving"),
@@ -110,7 +110,7 @@ describe("waitForBalancerAcks: draining", () => {
     expect(result.answers).toEqual(["edge@lb2:out!"]);
   });
 
-  test("stops waiting for an unreachable proxy only after two seconds", async () => {
+  test("stops waiting for a balancer once it has reported an unknown state for two seconds", async () => {
     const { answers, took } = await runScenario({
       members: singleBalancer,
       respond: () => line("edge", "unknown"),
@@ -154,7 +154,7 @@ describe("waitForBalancerAcks: returning to rotation", () => {
     expect(answers).toEqual(["edge@lb1:serving!"]);
   });
 
-  test("stops waiting after two seconds for a balancer that reports out while another serves the node", async () => {
+  test('stops waiting for a balancer that still reports "out" after two seconds if another balancer serves the node', async () => {
     const { answers, took } = await runScenario({
       members: () => ({ lb1: "edge", lb2: "other" }),
       respond: (member) => (member === "lb1" ? line("edge", "serving") : line("other", "out")),
@@ -165,7 +165,7 @@ describe("waitForBalancerAcks: returning to rotation", () => {
     expect(took).toBeLessThan(4_000);
   });
 
-  test("does not complete when no balancer serves the node", async () => {
+  test("leaves the balancer unacknowledged when no balancer serves the node", async () => {
     const { answers } = await runScenario({
       members: singleBalancer,
       respond: () => line("edge", "out"),

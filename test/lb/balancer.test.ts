@@ -88,7 +88,7 @@ describe("Balancer: membership changes", () => {
     expect(harness.status.counters.reloads).toBe(0);
   });
 
-  test("spends less than 25% of the time on slow policy decisions", async () => {
+  test("limits policy evaluation to less than 25% of the elapsed time when each evaluation is slow", async () => {
     const harness = await createSyncedBalancer(["web1"]);
     let spent = 0;
     const slow = {
@@ -143,7 +143,7 @@ test("keeps existing static servers until the first member is ready", async () =
 });
 
 describe("Balancer: drain status", () => {
-  test("reports serving, then draining with the in-flight count, then out", async () => {
+  test('reports a draining node as "serving", then "draining" with its in-flight count, then "out"', async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     const drainState = () => harness.balancer.drainStatus("web2");
     expect(drainState()).toEqual({ balancer: "edge", node: "web2", state: "serving", inUse: 0 });
@@ -195,7 +195,7 @@ describe("Balancer: drain status", () => {
     { way: "a runtime API command", runtime: true },
     { way: "a reload", runtime: false },
   ])(
-    "reports draining, not out, for a server that $way has added but that is not observed yet",
+    'reports "draining" instead of "out" for a server that $way has added but that has not been observed yet',
     async ({ runtime }) => {
       const harness = await createSyncedBalancer(["web1"], {}, runtime);
       await harness.host.advance(20_000);
@@ -214,19 +214,19 @@ describe("Balancer: drain status", () => {
     },
   );
 
-  test("reports an unknown node as out", async () => {
+  test('reports the drain status of an unknown node as "out"', async () => {
     const harness = await createSyncedBalancer(["web1"]);
     expect(harness.balancer.drainStatus("web9")).toMatchObject({ state: "out" });
   });
 
-  test("reports unknown while the proxy is unreachable", async () => {
+  test('reports the drain status as "unknown" while the proxy is unreachable', async () => {
     const harness = await createSyncedBalancer(["web1"]);
     harness.proxy.isDown = true;
     await harness.host.advance(2_500);
     expect(harness.balancer.drainStatus("web1")).toMatchObject({ state: "unknown" });
   });
 
-  test("reports draining until the old workers have exited", async () => {
+  test('reports the drain status as "draining" until the old workers have exited', async () => {
     const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
     await harness.host.advance(20_000);
     harness.proxy.oldWorkers = 1;
@@ -308,7 +308,7 @@ describe("Balancer: steady state", () => {
     return harness;
   }
 
-  test("does not health-check a server again after admitting it", async () => {
+  test("does not health-check a server again after putting it in rotation", async () => {
     const [pool] = sampleBalancerPools();
     const probe = { path: undefined, timeout: 200, tries: 1 };
     const harness = await createSyncedBalancer(["web1"], { pools: [{ ...pool, probe }] });
@@ -318,7 +318,7 @@ describe("Balancer: steady state", () => {
     expect(harness.checkedIps.slice(before)).toEqual(["10.0.0.2"]);
   });
 
-  test("lists 1,000 servers every ten seconds and repairs drift", async () => {
+  test("reads the live state of a 1,000-server pool only every ten seconds and still repairs drift", async () => {
     const harness = await largePool();
     const before = harness.proxy.listings;
     await harness.host.advance(15_000);
@@ -329,7 +329,7 @@ describe("Balancer: steady state", () => {
     expect(harness.proxy.ready).toHaveLength(1_000);
   });
 
-  test("lists a large pool at every drift check while a server is out of rotation", async () => {
+  test("reads the live state of a large pool at every drift check while a server is out of rotation", async () => {
     const harness = await largePool();
     harness.setMember("web7", { tag: ["state", "maint"] });
     await harness.host.advance(1_000);
@@ -338,7 +338,7 @@ describe("Balancer: steady state", () => {
     expect(harness.proxy.listings - before).toBeGreaterThanOrEqual(3);
   });
 
-  test("repairs drift at the next check when the driver always lists its servers", async () => {
+  test("repairs drift in a large pool at the next check when the driver includes the servers in every observation", async () => {
     const harness = await largePool();
     harness.proxy.observe = async () => harness.proxy.observeNow();
     harness.proxy.server("web7").state = "maint";
@@ -372,7 +372,7 @@ describe("Balancer: operator commands", () => {
     expect(harness.proxy.ready).toEqual(["web1", "web3"]);
   });
 
-  test("apply retries a failed reconciliation immediately", async () => {
+  test("the apply command retries a failed reconciliation immediately", async () => {
     const harness = await createSyncedBalancer(["web1"]);
     harness.proxy.failures.set("check", "checker: no");
     harness.file.text = `foreign two\n${harness.file.text}`;
@@ -430,7 +430,7 @@ describe("Balancer: one-shot mode", () => {
     },
   );
 
-  test("resolves immediately when the reconciliation fails", async () => {
+  test("reconcileOnce resolves immediately with a failed status when the reconciliation fails", async () => {
     const harness = new VirtualBalancer();
     harness.proxy.failures.set("render", "template: broken");
     const health = { isolated: false, awareness: 0 };

@@ -63,7 +63,7 @@ describe("member validation", () => {
     }
   });
 
-  test("strips malicious names and values from other tags", () => {
+  test("removes unsafe tag names and values from a server without rejecting its member", () => {
     for (const value of maliciousValues) {
       const found = candidates([member("web1", { tags: { note: value, [value]: "x" } })]);
       const [server] = found.byKey.values();
@@ -114,7 +114,7 @@ describe("member validation", () => {
 describe("address conflicts", () => {
   const same = { ip: "10.0.0.1" };
 
-  test("gives a shared address to the first alive member by name", () => {
+  test("assigns an address claimed by several members to the alive member whose name sorts first", () => {
     const found = candidates([member("web3", same), member("web2", same), member("web4")]);
     expect(nodes(found)).toEqual(["web2", "web4"]);
     expect(formatRejections(found.refused)).toEqual([
@@ -173,7 +173,7 @@ describe("PoolCandidates", () => {
     ]);
   });
 
-  test("reports the absence reason for each member", () => {
+  test("absenceReason explains why a member has no server in the pool", () => {
     const found = candidates([
       member("web1"),
       member("web2", { status: "left" }),
@@ -194,7 +194,7 @@ describe("PoolCandidates", () => {
     ]);
   });
 
-  test("keeps one member per name", () => {
+  test("keeps a single candidate when two members have the same name", () => {
     expect(nodes(candidates([member("web1"), member("web1", { status: "failed" })]))).toEqual([
       "web1",
     ]);

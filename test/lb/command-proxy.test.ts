@@ -67,7 +67,7 @@ test("renders the line format for each ready server between the markers", async 
   );
 });
 
-test("reloads once per content and again when the confirm command fails", async () => {
+test("skips the reload when the config is already loaded, unless the confirm command fails", async () => {
   const directory = tempDir({ "some.conf": "text" });
   const stateStore = createMemoryStore();
   const confirmCommand = ["grep", "-q", "text", join(directory, "loaded")];
@@ -127,7 +127,7 @@ test("passes the staged file name to the check command without shell expansion",
   await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test exited with status 1");
 });
 
-test("applies no takeover hold to a file without markers, and fails on render instead", async () => {
+test("reports a file without markers as a render error instead of holding its servers for takeover", async () => {
   const proxy = createDriver(tempDir(), {});
   const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [], awaited: true }] };
   expect(applyTakeoverHolds(desired, "# by hand\n", proxy, createMemoryStore())).toBe(desired);

@@ -110,7 +110,7 @@ describe("minimal configuration", () => {
   });
 });
 
-test("decodes a configuration that overrides the defaults of all three proxy kinds", () => {
+test("decodes a configuration that overrides the defaults for each of the three proxy kinds", () => {
   const config = decode({
     state_dir: "state",
     interval: "1m",
@@ -482,7 +482,7 @@ describe("proxy kind detection", () => {
     expect(detectProxyKindFromContent(text)).toBe(kind);
   });
 
-  test("prefers the file's content over its name", () => {
+  test("detects the proxy kind from the file's content in preference to its name", () => {
     const file = join(directory, "haproxy.conf");
     writeFileSync(file, "upstream web {\n}\n");
     const [balancer] = decode(configWith({}, { config: file })).balancers;
@@ -575,7 +575,7 @@ describe("decodeLbConfig fuzzing", () => {
     );
   });
 
-  test("reports errors at the pool's key for arbitrary pool values", () => {
+  test("includes the path of the pool's key in every error for arbitrary pool values", () => {
     const keys = ["members", "port", "probe", "exclusive", "on_suspect", "drain_limit", "name"];
     fc.assert(
       fc.property(fc.constantFrom(...keys), fc.jsonValue(), (key, value) => {

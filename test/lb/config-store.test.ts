@@ -65,7 +65,7 @@ test("replaces the file atomically, preserves owner and mode, and leaves no temp
   expect(readdirSync(join(file, ".."))).toEqual(["proxy.cfg"]);
 });
 
-test("preserves a byte order mark and excludes it from the text", async () => {
+test("preserves a byte order mark on disk but omits it from the returned text", async () => {
   const { file, open } = createFixture("\ufeffZürich\r\n");
   const store = await open();
   expect(await store.read()).toBe("Zürich\r\n");
@@ -93,7 +93,7 @@ test("replaces the target of a symlink and keeps the link", async () => {
   expect(readFileSync(file, "utf8")).toBe("new\n");
 });
 
-test("removes a staged file on discard and on the next open", async () => {
+test("removes a staged file when it is discarded or when the store is next opened", async () => {
   const { file, open } = createFixture();
   const store = await open();
   await store.read();
@@ -106,7 +106,7 @@ test("removes a staged file on discard and on the next open", async () => {
 });
 
 describe("ConfigStore.restore", () => {
-  test("restores the last confirmed contents after a restart", async () => {
+  test("restores the last contents that were confirmed as good, even after a restart", async () => {
     const { open, text } = createFixture();
     const store = await open();
     await replace(store, "good\n");
@@ -119,7 +119,7 @@ describe("ConfigStore.restore", () => {
     expect(text()).toBe("good\n");
   });
 
-  test("restores the original contents if none were confirmed", async () => {
+  test("restores the original contents if no later write was confirmed as good", async () => {
     const { open, text } = createFixture();
     const store = await open();
     expect(store.lastGood()).toBeUndefined();

@@ -9,7 +9,7 @@ const serving = new FakeProxy(
   "server web web1 10.0.0.1 80 1 ready",
 ).observeNow();
 
-test("ignores an observation that completes after a later one", () => {
+test("ignores a slow observation that completes after a newer one has been recorded", () => {
   const tracker = new DrainTracker();
   const slow = tracker.startObservation();
   tracker.recordObservation(tracker.startObservation(), serving);
@@ -17,14 +17,14 @@ test("ignores an observation that completes after a later one", () => {
   expect(tracker.drainStatus("web1").state).toBe("serving");
 });
 
-test("reports unknown when the proxy's loaded configuration is unknown", () => {
+test('reports the drain status as "unknown" when the proxy\'s loaded configuration is unknown', () => {
   const tracker = new DrainTracker();
   tracker.recordObservation(tracker.startObservation(), serving);
   tracker.recordObservation(tracker.startObservation(), { ...serving, process: "", servers: [] });
   expect(tracker.drainStatus("web1").state).toBe("unknown");
 });
 
-test("counts old workers from the first observation after a reload", async () => {
+test("reports a removed server as draining as soon as old workers are observed after a reload", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
   await harness.host.advance(20_000);
   harness.proxy.oldWorkers = 1;
@@ -35,7 +35,7 @@ test("counts old workers from the first observation after a reload", async () =>
   expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
 });
 
-test("uses the loaded file for a proxy that cannot list its servers", async () => {
+test("derives the drain status from the loaded config file when the proxy cannot list its servers", async () => {
   const harness = await createSyncedBalancer(["web1"], {}, false);
   const { host, proxy } = harness;
   const state = () => harness.balancer.drainStatus("web2").state;
@@ -56,7 +56,7 @@ test("uses the loaded file for a proxy that cannot list its servers", async () =
   expect(state()).toBe("out");
 });
 
-test("reports draining after a failed reload and out after a drain, for a proxy that cannot list its servers", async () => {
+test('when the proxy cannot list its servers, reports "draining" after a failed reload and "out" once a later drain completes', async () => {
   const harness = await createSyncedBalancer(["web1"], {}, false);
   const { host, proxy } = harness;
   proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });

@@ -140,19 +140,22 @@ describe("ExclusivePool", () => {
       ["db1 drain maintenance"],
       ["db1 drain maintenance"],
     ],
-  ])("applies no_primary when the last primary %s", ([_, members, held, refused]) => {
-    const holdHarness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
-    holdHarness.advance(60_000);
-    const decision = holdHarness.setMembers(members);
-    expect(primaryStates(decision)).toEqual(held);
-    const isHeld = held[0] === "db1 ready held";
-    expect(formatHolds(decision)).toEqual(isHeld ? ["no single primary: db1"] : []);
-    const refuseHarness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
-    refuseHarness.advance(60_000);
-    expect(primaryStates(refuseHarness.setMembers(members))).toEqual(refused);
-  });
+  ])(
+    "applies the no_primary setting (hold or refuse) when the last primary %s",
+    ([_, members, held, refused]) => {
+      const holdHarness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
+      holdHarness.advance(60_000);
+      const decision = holdHarness.setMembers(members);
+      expect(primaryStates(decision)).toEqual(held);
+      const isHeld = held[0] === "db1 ready held";
+      expect(formatHolds(decision)).toEqual(isHeld ? ["no single primary: db1"] : []);
+      const refuseHarness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+      refuseHarness.advance(60_000);
+      expect(primaryStates(refuseHarness.setMembers(members))).toEqual(refused);
+    },
+  );
 
-  test("releases a held primary for a new primary or on accept", () => {
+  test("releases a held primary when a new primary appears or the operator runs lb accept", () => {
     const harness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
     harness.setMembers([replica("db1")]);
     expect(primaryStates(harness.setMembers([replica("db1"), primary("db2", "2")]))).toEqual([
@@ -165,7 +168,7 @@ describe("ExclusivePool", () => {
     expect(harness.execute({ kind: "accept" })).toBe("no servers are held");
   });
 
-  test("keeps a failed primary that passes health checks until another member claims the role", () => {
+  test("keeps a failed primary that still passes health checks in rotation until another member claims the role", () => {
     const harness = new PolicyHarness(withPrimary({ probe: tcpCheck }), [primary("db1", "1")]);
     const failed = primary("db1", "1", { status: "failed" });
     expect(primaryStates(harness.setMembers([failed]))).toEqual(["db1 drain failed"]);
@@ -231,7 +234,7 @@ describe("ExclusivePool", () => {
     expect(primaryStates(harness.advance(settleConfig.settleLimit))).toEqual([]);
   });
 
-  test("holds a failed primary while the agent is isolated", () => {
+  test("keeps a failed primary in rotation while the agent is isolated", () => {
     const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
     const isolatedView = { health: { isolated: true, awareness: 0 } };
     expect(

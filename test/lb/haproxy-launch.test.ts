@@ -16,7 +16,7 @@ async function spawnFakeHaproxy(directory: string, ...args: readonly string[]): 
   return child.pid ?? 0;
 }
 
-test("finds the HAProxy that serves a file and ignores a haproxy -c process", async () => {
+test("finds the HAProxy process that uses a config file and ignores a haproxy -c process", async () => {
   const directory = tempDir();
   symlinkSync("/bin/sh", join(directory, "haproxy"));
   writeFileSync(join(directory, "wait"), "echo ready; read end\n");

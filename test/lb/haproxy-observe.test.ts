@@ -34,7 +34,7 @@ function observe(states: readonly string[], stats: readonly string[] = [], pools
   return parseHaproxyObservation(pools, responses);
 }
 
-test("queries process info once and each distinct backend once", () => {
+test("sends one process info command and one query per distinct backend", () => {
   expect(
     buildObservationCommands([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }]),
   ).toEqual([
@@ -64,7 +64,7 @@ test.for([
 });
 
 describe("parseObservation: servers", () => {
-  test("takes the owner from the file only if the live address matches", () => {
+  test("attributes a live server to the member named in the config file only if their addresses match", () => {
     const { servers } = observe([
       stateRow("s03", "10.0.0.3", 2, 4),
       stateRow("s02", "2001:db8:0::2", 2, 0),

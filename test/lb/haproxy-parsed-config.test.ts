@@ -67,7 +67,7 @@ listen db from other
     # gossipd end db
 `;
 
-describe("ParsedConfig", () => {
+describe("ParsedHaproxyConfig", () => {
   const config = new ParsedHaproxyConfig(sample, { variables: {} });
 
   test("finds the admin socket, the state file and maxconn", () => {
@@ -83,7 +83,7 @@ describe("ParsedConfig", () => {
     expect(binds({ BIND: "10.0.0.5:8080" })[0]).toBe("10.0.0.5:8080");
   });
 
-  test("inherits settings from other files but excludes their bind directives", () => {
+  test("inherits settings, but not bind directives, from HAProxy's other config files", () => {
     const text = "backend web\n    # gossipd begin web\n    # gossipd end web\n";
     const before = ["global\n    stats socket /run/one\ndefaults\n    http-reuse never\n"];
     const after = ["frontend users\n    bind :80\nbackend web\n    server a 10.0.0.1:80\n"];
@@ -117,7 +117,7 @@ describe("ParsedConfig", () => {
     ]);
   });
 
-  test("looks up a setting in the section, then in its defaults", () => {
+  test("looks up a setting in its own section first and falls back to the defaults section", () => {
     const [web, db] = config.backends;
     expect(web && findEffectiveDirective(web, "http-reuse")?.words[1]).toBe("never");
     expect(db && findEffectiveDirective(db, "http-reuse")?.words[1]).toBe("safe");

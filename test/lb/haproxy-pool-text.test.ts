@@ -96,7 +96,7 @@ test.for([
   },
 );
 
-test("reuses the options of previous servers after the block became empty", () => {
+test("reuses the options of earlier servers after the managed block has been emptied", () => {
   const stateStore = createMemoryStore();
   const block = (...lines: string[]) => ["# gossipd begin", ...lines, "# gossipd end"];
   const options = "ssl verify none check # web1";

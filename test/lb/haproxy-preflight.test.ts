@@ -44,7 +44,7 @@ describe("bind directives", () => {
     expect(found.map(({ host, port }) => `${host} ${port}`)).toEqual(addresses);
   });
 
-  test("subtracts duplicate bind directives as a multiset", () => {
+  test("subtractBinds removes only one occurrence of a duplicated bind directive per match", () => {
     const { binds } = withBinds(":80", ":80", ":81");
     expect(subtractBinds(binds, withBinds(":80").binds).map(formatBindKey)).toEqual([
       "bind :80",
@@ -52,7 +52,7 @@ describe("bind directives", () => {
     ]);
   });
 
-  test("rejects added and removed bind directives", () => {
+  test("rejects a config that adds or removes a bind directive, but accepts reordering", () => {
     const live = withBinds(":80", ":81").binds;
     expect(() => rejectBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
     expect(() => rejectBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
@@ -76,7 +76,7 @@ describe("bind directives", () => {
     expect(computeEffectiveBinds(next.binds, [], undefined)).toEqual(next.binds);
   });
 
-  test("rejects a new address that is occupied or not local", async () => {
+  test("rejects a new bind address that is in use or not local", async () => {
     const server = createServer().listen(0, "127.0.0.1");
     onTestFinished(() => void server.close());
     const address = await eventually("it listens", () => server.address() ?? undefined);
@@ -107,7 +107,7 @@ describe("file descriptor estimate", () => {
       {},
     );
 
-  test("adds the config difference to the running process's Ulimit-n", () => {
+  test("estimates file descriptors from the running process's Ulimit-n plus the config's additional needs", () => {
     const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
     const live = createConfig("maxconn 200", 3);
     expect(estimateFileDescriptors(running, live, live)).toBe(441);
@@ -119,7 +119,7 @@ describe("file descriptor estimate", () => {
     ).toBeUndefined();
   });
 
-  test("rejects a configuration that exceeds the limit", () => {
+  test("rejects a configuration that would exceed the file descriptor limit", () => {
     expect(() => checkFileDescriptorLimit(2_000, 2_000, file)).not.toThrow();
     expect(() => checkFileDescriptorLimit(2_000, undefined, file)).not.toThrow();
     expect(() => checkFileDescriptorLimit(2_001, 2_000, file)).toThrow(
@@ -127,7 +127,7 @@ describe("file descriptor estimate", () => {
     );
   });
 
-  test("returns undefined if show info lacks the values", () => {
+  test("returns no estimate if the show info output lacks the required values", () => {
     const live = createConfig("maxconn 200", 3);
     expect(estimateFileDescriptors("Permission denied", live, live)).toBeUndefined();
   });

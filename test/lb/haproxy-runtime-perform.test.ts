@@ -61,7 +61,7 @@ test("skips a server whose address change times out and applies the other steps"
   expect(readyAt).toEqual([]);
 });
 
-test("reports a rejected command after running the rest, and aborts if the process has changed", async () => {
+test("applyRuntimeSteps runs the remaining steps before reporting a rejected command, but aborts if the HAProxy process has changed", async () => {
   const { asked: batches, socket } = createFakeHaproxy("3.2.26", 0);
   const rejectedStep = step("nobody", "weight 1");
   await expect(applyRuntimeSteps(socket, [rejectedStep, removal])).rejects.toThrow(

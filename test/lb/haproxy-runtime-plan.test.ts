@@ -84,7 +84,7 @@ const web2 = "server s02 10.0.0.2:80 weight 100 # web2";
 const disabledWeb1 = "server s01 10.0.0.1:80 weight 100 disabled # web1";
 const freeSlot1 = "server s01 127.0.0.1:1 disabled";
 
-describe("planSlots: server transitions", () => {
+describe("planRuntimeUpdates: server transitions", () => {
   test.for<[string, Scenario, readonly string[]]>([
     [
       "sets the address of a joining server before making it ready",
@@ -183,7 +183,7 @@ describe("planSlots: server transitions", () => {
   });
 });
 
-describe("planSlots: draining", () => {
+describe("planRuntimeUpdates: draining", () => {
   const draining = { lines: [disabledWeb1], served: ["s01 10.0.0.1 drain 3"] };
 
   test("waits for in-flight requests and rechecks after 20 ms", () => {
@@ -193,14 +193,14 @@ describe("planSlots: draining", () => {
     expect(recheckAfter).toBe(20);
   });
 
-  test("polls less often as a drain ages, and again at the drain limit", () => {
+  test("polls less often the longer a drain lasts, but schedules a check for the drain limit", () => {
     const drains = plan(draining).drains;
     expect(plan({ ...draining, drains, now: 1_000 }).recheckAfter).toBe(50);
     expect(plan({ ...draining, drains, now: 9_000 }).recheckAfter).toBe(250);
     expect(plan({ ...draining, drains, now: 9_990 }).recheckAfter).toBe(10);
   });
 
-  test("closes the sessions at the drain limit", () => {
+  test("shuts down a server's remaining sessions when the drain limit is reached", () => {
     const { drains } = plan({ ...draining, served: ["s01 10.0.0.1 ready 3"] });
     expect(commands({ ...draining, drains, now: 10_000 })).toEqual([
       "set server be/s01 state maint",
@@ -214,7 +214,7 @@ describe("planSlots: draining", () => {
     expect(plan({ ...again, drains, now: 9_000 }).drains.size).toBe(0);
   });
 
-  test("repeats shutdown sessions once per second while sessions remain", () => {
+  test('repeats the "shutdown sessions" command once per second while sessions remain', () => {
     const out = { members: ["web1 10.0.0.1 out failed"], lines: [disabledWeb1] };
     const first = plan({ ...out, served: ["s01 10.0.0.1 ready 2"] });
     const stuck = { ...out, served: ["s01 10.0.0.1 maint 2"] };
@@ -229,7 +229,7 @@ describe("planSlots: draining", () => {
   });
 });
 
-describe("planSlots: step order", () => {
+describe("planRuntimeUpdates: step order", () => {
   const swap = {
     members: ["web2 10.0.0.2"],
     lines: [disabledWeb1, web2],
@@ -243,7 +243,7 @@ describe("planSlots: step order", () => {
     ]);
   });
 
-  test("closes the old primary before enabling the new one in an exclusive pool", () => {
+  test("disables the old primary and shuts down its sessions before enabling the new one in an exclusive pool", () => {
     expect(commands({ ...swap, exclusive: true })).toEqual([
       "set server be/s01 state maint",
       "shutdown sessions server be/s01",
@@ -286,7 +286,7 @@ describe("planSlots: step order", () => {
     ]);
   });
 
-  test("makes the replacement urgent too when the failed server is the last one", () => {
+  test("marks enabling the replacement as urgent when the pool's last server has failed", () => {
     const members = ["web1 10.0.0.1 out failed", "web2 10.0.0.2"];
     expect(
       plan({ ...swap, members }).steps.map(({ description, urgent }) => `${urgent} ${description}`),
@@ -294,10 +294,10 @@ describe("planSlots: step order", () => {
   });
 });
 
-describe("planSlots: reloads", () => {
+describe("planRuntimeUpdates: reloads", () => {
   const serving = { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] };
 
-  test("requires a reload when a server has no live slot, and applies the steps that fit", () => {
+  test("requires a reload for a server without a live slot, but still plans the other runtime steps", () => {
     const { reload, steps } = plan({
       members: ["web1 10.0.0.1", "web2 10.0.0.2"],
       lines: [web1, web2],
@@ -307,7 +307,7 @@ describe("planSlots: reloads", () => {
     expect(steps).toHaveLength(1);
   });
 
-  test("requires a reload when the running process lacks free slots from the file", () => {
+  test("requires a reload when the config file has spare slots that the running HAProxy lacks", () => {
     const { reload } = plan({ ...serving, lines: [web1, "server s02 127.0.0.1:1 disabled"] });
     expect(reload).toBe("web: the running HAProxy lacks 1 of the 2 slots in the config file");
   });
@@ -329,7 +329,7 @@ describe("planSlots: reloads", () => {
     expect(reload).toContain("no free slot");
   });
 
-  test("requires no reload when the live state matches", () => {
+  test("requires no reload when the live state matches the desired state", () => {
     expect(plan(serving).reload).toBeUndefined();
   });
 });
@@ -498,7 +498,7 @@ function withOneReady(servers: readonly DesiredServer[]): readonly DesiredServer
   );
 }
 
-test("converges under random changes without an outage or readdressing a live slot", () => {
+test("converges under random changes without causing an outage or changing the address of a slot in use", () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
       const balancer = new ModelReconciler();
@@ -522,7 +522,7 @@ test("converges in an exclusive pool without ever having two ready servers", () 
   );
 });
 
-test("converges in dynamic mode without reloads or deleting a server that has connections", () => {
+test("converges in dynamic mode without reloading and never deletes a server that has connections", () => {
   fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 60 }), fc.boolean(), (events, exclusive) => {
       const balancer = new ModelReconciler({ exclusive, dynamic: true });
@@ -538,7 +538,7 @@ test("converges in dynamic mode without reloads or deleting a server that has co
   );
 });
 
-describe("planSlots: dynamic servers", () => {
+describe("planRuntimeUpdates: dynamic servers", () => {
   const line = "server web1-00aa 10.0.0.1:80 id 7 weight 5 check fall 3 # web1";
 
   function dynamicPlan(scenario: Scenario, defaults = "") {
@@ -561,7 +561,7 @@ describe("planSlots: dynamic servers", () => {
     ]);
   });
 
-  test("requires a reload for options that add server does not support", () => {
+  test('requires a reload for server options that the "add server" command does not support', () => {
     const joining = { members: ["web1 10.0.0.1 ready alive 5"], lines: [line] };
     for (const defaults of ["init-addr none", "resolvers dns", 'check-sni "a;b"']) {
       const { steps, reload } = dynamicPlan(joining, defaults);

@@ -42,7 +42,7 @@ function respondWith(responses: Readonly<Record<string, string>>): (client: Sock
 }
 
 describe("RuntimeSocket: responses", () => {
-  test("returns one response per command, whether it is empty or lacks a trailing newline", async () => {
+  test("returns one response per command, including empty responses and those without a trailing newline", async () => {
     const path = await startServer(
       respondWith({ "show info": "Name: HAProxy\nPid: 7\n", "del server a/b": "Server deleted." }),
     );

@@ -89,7 +89,7 @@ test("parseServerLine never throws on arbitrary input", () => {
   fc.assert(fc.property(fc.string(), (text) => void parseServerLine(text)));
 });
 
-test("the slot shape ignores address, weight, state and owner, but not options", () => {
+test("computeSlotShape ignores a server's address, weight, state and member, but not its options", () => {
   const changed = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
   expect(computeServerLineShape(changed)).toBe(computeServerLineShape(web1));
   expect(computeServerLineShape({ ...web1, options: "check" })).not.toBe(
@@ -97,7 +97,7 @@ test("the slot shape ignores address, weight, state and owner, but not options",
   );
 });
 
-describe("buildNamedLines", () => {
+describe("buildNamedServerLines", () => {
   const server = (node: string, ip: string): DesiredServer => {
     return { node, ip, port: 80, weight: 1, admission: "ready", cause: "alive", tags: new Map() };
   };

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { reloadHaproxy } from "../../src/lb/haproxy/reload.js";
 
-test("delays SIGUSR2 while the master ignores it, as after a failed reload", async () => {
+test("delays SIGUSR2 while the master process is ignoring that signal, as it does after a failed reload", async () => {
   const master = spawn("sh", ["-c", "trap '' USR2; echo; sleep 0.3; trap - USR2; exec sleep 10"]);
   onTestFinished(() => void master.kill());
   await once(master.stdout, "data");

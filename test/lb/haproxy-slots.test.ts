@@ -134,7 +134,7 @@ describe("assignSlots", () => {
     expect(renderLines(assign([], lines, [state]))[0]).toBe(line);
   });
 
-  test("returns its slot to a member that comes back while draining", () => {
+  test("re-enables the same slot when a member returns while its server is draining", () => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", freeSlot("s02")];
     expect(renderLines(assign(["web1 10.0.0.1"], lines, ["s01 10.0.0.1 drain 2"]))[0]).toBe(
       "server s01 10.0.0.1:80 weight 100 # web1",
@@ -162,16 +162,19 @@ describe("assignSlots", () => {
     [4, 8],
     [8, 12],
     [20, 30],
-  ])("grows %i slots to %i when they run out", ([slotCount = 0, expected]) => {
-    const members = Array.from(
-      { length: slotCount + 1 },
-      (_, index) => `w${index} 10.0.1.${index}`,
-    );
-    const lines = Array.from({ length: slotCount }, (_, index) =>
-      freeSlot(`s${String(index + 1).padStart(2, "0")}`),
-    );
-    expect(assign(members, lines, undefined)).toHaveLength(expected ?? 0);
-  });
+  ])(
+    "grows the pool from %i to %i slots when no free slot is left",
+    ([slotCount = 0, expected]) => {
+      const members = Array.from(
+        { length: slotCount + 1 },
+        (_, index) => `w${index} 10.0.1.${index}`,
+      );
+      const lines = Array.from({ length: slotCount }, (_, index) =>
+        freeSlot(`s${String(index + 1).padStart(2, "0")}`),
+      );
+      expect(assign(members, lines, undefined)).toHaveLength(expected ?? 0);
+    },
+  );
 
   test("removes slots only when a reload is pending, and never slots in use", () => {
     const lines = assign([], [], undefined, { slots: 40 }).map(renderServerLine);
@@ -205,7 +208,7 @@ describe("assignSlots", () => {
     ]);
   });
 
-  test("recovers the assignments of an emptied block from the running process", () => {
+  test("recovers slot assignments from the running HAProxy when the managed block has been emptied", () => {
     const served = ["s01 10.0.0.2 ready 1", "s02 10.0.0.1", "s03 127.0.0.1 maint"];
     expect(
       assign(["web1 10.0.0.1", "web2 10.0.0.2"], [], served)

@@ -80,7 +80,7 @@ describe("filterServerStates: unmanaged servers", () => {
     }
   });
 
-  test("drops a row whose address differs from the config", () => {
+  test("drops a server's saved state when its address differs from the config", () => {
     expect(filterRows(ready, undefined, { addr: "10.0.0.2" })).toBeUndefined();
   });
 

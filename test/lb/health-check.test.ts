@@ -58,7 +58,7 @@ function setUp() {
 const target: HealthCheckTarget = { ip: "10.0.0.1", port: 80, probe };
 
 describe("HealthChecker", () => {
-  test("reports unknown until the first result, then calls onChange", async () => {
+  test("reports a target as unknown until its first check completes, then calls onChange", async () => {
     const { host, answering: healthyIps, prober: checker, changes } = setUp();
     healthyIps.add("10.0.0.1");
     expect(checker.result(target)).toBe("unknown");
@@ -197,7 +197,7 @@ describe("runHealthCheck", () => {
     expect(await runHealthCheck(realTarget(await startService(404)))).toBe("");
   });
 
-  test("passes for a service that responds in another protocol", async () => {
+  test("treats a service that responds with a non-HTTP protocol as healthy", async () => {
     const server = createTcpServer((socket) => socket.end("-ERR unknown command\r\n"));
     server.listen(0, "127.0.0.1");
     await once(server, "listening");

@@ -23,7 +23,15 @@ vi.mock("node:os", () => ({
 test.for([
   { address: "192.0.2.2/24", step: "add", error: "192.0.2.2 could not be added" },
   { address: "192.0.2.1/24", step: "remove", error: "192.0.2.1 could not be removed" },
-] as const)('rejects with "$error" when ip has no effect', async ({ address, step, error }) => {
-  const interfaceAddress = new InterfaceAddress({ address } as VirtualIpConfig, new RecordedLog());
-  await expect(interfaceAddress[step]()).rejects.toThrow(`${error}: the ip command had no effect`);
-});
+] as const)(
+  'rejects with "$error" when the ip command has no effect',
+  async ({ address, step, error }) => {
+    const interfaceAddress = new InterfaceAddress(
+      { address } as VirtualIpConfig,
+      new RecordedLog(),
+    );
+    await expect(interfaceAddress[step]()).rejects.toThrow(
+      `${error}: the ip command had no effect`,
+    );
+  },
+);

@@ -120,7 +120,7 @@ test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
   },
 );
 
-test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
+test("replaceManagedBlocks preserves the bytes outside the markers and is idempotent", () => {
   const end = fc.constantFrom("\n", "\r\n");
   const unmanaged = fc
     .array(fc.tuple(fc.string({ unit: anyCharacter, maxLength: 20 }), end), { maxLength: 4 })
@@ -159,7 +159,7 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
   );
 });
 
-test("copyBlocks copies blocks from another text and keeps the unmanaged lines", () => {
+test("copyManagedBlocks copies the managed blocks from another config and keeps the lines outside the markers", () => {
   const text = "mine\n  # gossipd begin web\n  server b\n  # gossipd end web\nnew\n";
   const source = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
   expect(copyManagedBlocks(text, source, ["web"])).toBe(

@@ -33,7 +33,7 @@ test("renders a server line with weight, options and owner", () => {
   );
 });
 
-test("omits servers without traffic and renders a placeholder for an empty pool", () => {
+test("omits servers that are draining, out or at weight 0, and renders a placeholder if none remain", () => {
   const inactivePool = pool(
     server("web1", { admission: "drain" }),
     server("web2", { admission: "out" }),
@@ -75,7 +75,7 @@ test.for([
   else expect(found).toMatchObject(expected);
 });
 
-test("the generation depends only on the lines, not on the pool order", () => {
+test("the config generation depends only on the server lines, not on the order of the pools", () => {
   const lines = new Map([
     ["web", ["a"]],
     ["api", ["b"]],

@@ -28,7 +28,7 @@ function loadedConfig(generation: string, workers: readonly NginxWorker[], ...no
   return { generation, workers: workers.map(({ id }) => id), servers: nodes.map(liveServer) };
 }
 
-test("finds the loaded config after a gossipd restart while one recorded worker is active", () => {
+test("identifies the loaded config after a gossipd restart if at least one of its recorded workers is still active", () => {
   const stateStore = createJsonStore();
   new WorkerConfigTracker(stateStore).record(loadedConfig("one", [worker(1), worker(2)], "web1"));
   const restarted = new WorkerConfigTracker(stateStore);

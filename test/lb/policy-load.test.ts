@@ -84,7 +84,7 @@ describe("Policy at scale", () => {
     return reads / iterations / count;
   }
 
-  test("keeps the per-member cost with 1,000 members below twice that with 100", () => {
+  test("the per-member cost with 1,000 members is less than twice the per-member cost with 100", () => {
     const [small, large] = [readsPerMember(100), readsPerMember(1_000)];
     expect(small).toBeGreaterThan(5);
     // Sorting adds a logarithmic factor for ten times as many members.

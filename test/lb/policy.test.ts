@@ -155,7 +155,7 @@ describe("Policy: two members at one gossip address", () => {
     member(name, { ip: "10.0.0.1", gossipPort: 7946, ...traits });
   const web2 = member("web2");
 
-  test("evicts the earlier member and does not restore it when the later one leaves", () => {
+  test("evicts the earlier of two members at one gossip address and does not restore it when the later one leaves", () => {
     const harness = new PolicyHarness(edgeConfig, [atSharedAddress("web1"), web2]);
     expect(
       readyNodes(harness.setMembers([atSharedAddress("web1"), web2, atSharedAddress("web9")])),
@@ -188,7 +188,7 @@ describe("Policy: two members at one gossip address", () => {
     expect(readyNodes(harness.advance(1))).toEqual(["web1", "web2"]);
   });
 
-  test("marks an evicted member out despite passing health checks, even if the new member is in another pool", () => {
+  test("marks a member out when another takes over its gossip address, even if its checks pass and the newcomer is in another pool", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), [
       atSharedAddress("web1"),
       web2,
@@ -241,7 +241,7 @@ describe("Policy: suspect members", () => {
     );
   });
 
-  test("prefers already suspended servers over new suspects", () => {
+  test("keeps already suspended servers out of rotation and suspends no new suspects once max_suspects is reached", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const late = withChanges(members, { web7: { suspected: true }, web8: { suspected: true } });
     harness.setMembers(late);
@@ -251,7 +251,7 @@ describe("Policy: suspect members", () => {
     expect(readyNodes(decision)).toEqual(["web1", "web2", "web3", "web4", "web5", "web6"]);
   });
 
-  test("applies the on_suspect modes out, weight and none", () => {
+  test("removes a suspect, reduces its weight or leaves it unchanged, according to on_suspect", () => {
     const takenOut = new PolicyHarness(withPool({ onSuspect: "out" }), members).setMembers(
       suspected(1),
     );
@@ -278,7 +278,7 @@ describe("Policy: suspect members", () => {
     expect(readyNodes(harness.setMembers(suspected(2)))).toHaveLength(6);
   });
 
-  test("keeps a server suspended when the awareness score rises afterwards", () => {
+  test("keeps a server suspended when the local agent becomes degraded afterwards", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     expect(serverStates(harness.setMembers(suspected(1)))).toContain("web1 drain suspected");
     const degraded = { health: { isolated: false, awareness: 8 } };
@@ -289,7 +289,7 @@ describe("Policy: suspect members", () => {
     expect(readyNodes(harness.setMembers(members, degraded))).toHaveLength(8);
   });
 
-  test("suspends a suspect whose health check fails at an awareness score of up to 3", () => {
+  test("suspends a suspect with a failing health check only if the local awareness score is at most 3", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     for (const { ip } of members) harness.checkResults.set(`${ip}:80`, "yes");
     harness.decide();
@@ -327,20 +327,20 @@ describe("Policy: panic threshold", () => {
     ...members.slice(count),
   ];
 
-  test("removes failed servers while half of the pool remains", () => {
+  test("removes failed servers as long as at least half of the pool remains in rotation", () => {
     const decision = new PolicyHarness(edgeConfig, members).setMembers(failed(4));
     expect(readyNodes(decision)).toEqual(["web5", "web6", "web7", "web8"]);
     expect(decision.desired.holds).toEqual([]);
   });
 
-  test("holds all failed servers when more than half fail at once", () => {
+  test("keeps all failed servers in rotation when more than half of the pool fails at once", () => {
     const decision = new PolicyHarness(edgeConfig, members).setMembers(failed(5));
     expect(readyNodes(decision)).toHaveLength(8);
     expect(formatHolds(decision)).toEqual(["mass loss: web1 web2 web3 web4 web5"]);
     expect(serverStates(decision)).toContain("web1 ready held");
   });
 
-  test("holds all failed servers when they fail one by one, as in a partition", () => {
+  test("returns all failed servers to rotation once successive failures exceed half of the pool", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     for (let count = 1; count <= 8; count += 1) {
       const decision = harness.setMembers(failed(count));
@@ -361,19 +361,19 @@ describe("Policy: panic threshold", () => {
     );
   });
 
-  test("holds failed servers indefinitely while nothing changes", () => {
+  test("keeps servers held by the panic threshold in rotation indefinitely while membership is unchanged", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     expect(readyNodes(harness.advance(86_400_000))).toHaveLength(8);
   });
 
-  test("adds joining members while servers are held", () => {
+  test("adds joining members while the panic threshold keeps failed servers in rotation", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(8));
     expect(readyNodes(harness.setMembers([...failed(8), member("web9")]))).toContain("web9");
   });
 
-  test("releases held servers once enough others have been stable for settle_limit", () => {
+  test("removes held servers once enough healthy servers have been in rotation for settle_limit", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     const joined = [...failed(5), ...webMembers(14).slice(8)];
@@ -393,7 +393,7 @@ describe("Policy: panic threshold", () => {
     ["their members are reaped", (harness) => harness.setMembers(members.slice(5)), 3],
     ["the operator accepts the failures", (harness) => harness.execute({ kind: "accept" }), 3],
     ["their members recover", (harness) => harness.setMembers(members), 8],
-  ])("releases held servers when %s", ([_, endHold, count]) => {
+  ])("removes servers held by the panic threshold when %s", ([_, endHold, count]) => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     endHold(harness);
@@ -402,7 +402,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(harness.advance(60_000))).toHaveLength(count);
   });
 
-  test("lowers the threshold after a graceful scale-down", () => {
+  test("lowers the panic threshold after a graceful scale-down", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(20));
     harness.setMembers([...webMembers(4), ...webMembers(20, { status: "left" }).slice(4)]);
     const decision = harness.setMembers([
@@ -413,7 +413,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(decision)).toEqual(["web2", "web3", "web4"]);
   });
 
-  test("uses the peak pool size only within the guard window", () => {
+  test("bases the panic threshold on the peak pool size within the guard window", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(2));
     harness.advance(599_000);
@@ -424,14 +424,14 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(later.setMembers(failed(5)))).toHaveLength(3);
   });
 
-  test("holds failed servers below min_servers", () => {
+  test("keeps failed servers in rotation when removing them would leave fewer than min_servers", () => {
     const guard = { ...edgeConfig.guard, keepShare: 0, minServers: 6 };
     const harness = new PolicyHarness({ ...edgeConfig, guard }, members);
     expect(readyNodes(harness.setMembers(failed(2)))).toHaveLength(6);
     expect(readyNodes(harness.setMembers(failed(3)))).toHaveLength(8);
   });
 
-  test("holds all failed servers while the agent is isolated", () => {
+  test("keeps all failed servers in rotation while the agent is isolated", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const isolated = { health: { isolated: true, awareness: 0 } };
     const decision = harness.setMembers(failed(1), isolated);
@@ -441,14 +441,14 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(harness.advance(settleConfig.settleLimit))).toHaveLength(7);
   });
 
-  test("holds vanished members for the guard window", () => {
+  test("keeps servers in rotation for the guard window when most members disappear from the member list", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const decision = harness.setMembers(members.slice(5));
     expect(readyNodes(decision)).toHaveLength(8);
     expect(readyNodes(harness.advance(edgeConfig.guard.window))).toHaveLength(3);
   });
 
-  test("holds the servers when all members get invalid tags at once", () => {
+  test("keeps the servers in rotation when all members get invalid tags at once", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const decision = harness.setMembers(webMembers(8, { tags: { port: "8o" } }));
     expect(serverStates(decision)).toEqual(members.map(({ name }) => `${name} ready held`));
@@ -458,7 +458,7 @@ describe("Policy: panic threshold", () => {
     expect(poolServers(fixed).every(({ port }) => port === 81)).toBe(true);
   });
 
-  test("holds the last server when it fails", () => {
+  test("keeps the last server in rotation when it fails", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(1));
     const decision = harness.setMembers(webMembers(1, { status: "failed" }));
     expect(serverStates(decision)).toEqual(["web1 ready held"]);
@@ -469,7 +469,7 @@ describe("Policy: panic threshold", () => {
     { allowEmpty: false, left: ["web1 ready held"] },
     { allowEmpty: true, left: [] },
   ])(
-    "removes the last server on leave only if allow_empty is true ($allowEmpty)",
+    "removes the last server when its member leaves only if allow_empty is true (allow_empty: $allowEmpty)",
     ({ allowEmpty, left }) => {
       const harness = new PolicyHarness(
         { ...edgeConfig, guard: { ...edgeConfig.guard, allowEmpty } },
@@ -492,7 +492,7 @@ describe("Policy: panic threshold", () => {
     expect(serverStates(harness.setMembers(webMembers(1, { status: "left" })))).toEqual([]);
   });
 
-  test("holds a failed server when the only other server is draining", () => {
+  test("keeps a failed server in rotation when the only other server is draining", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(2));
     const draining = member("web1", { tags: { state: "draining" } });
     harness.setMembers([draining, member("web2")]);
@@ -501,7 +501,7 @@ describe("Policy: panic threshold", () => {
     ).toEqual(["web2"]);
   });
 
-  test("keeps a hold across an agent restart", () => {
+  test("keeps servers held by the panic threshold in rotation after an agent restart", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     harness.restart();
@@ -511,7 +511,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(harness.decide())).toHaveLength(3);
   });
 
-  test("rejects accept for an unknown pool", () => {
+  test("rejects the accept command for an unknown pool", () => {
     expect(() => new PolicyHarness().execute({ kind: "accept", pool: "wbe" })).toThrow(
       "unknown pool wbe (available: web)",
     );
@@ -532,7 +532,7 @@ describe("Policy: health checks", () => {
     return harness;
   };
 
-  test("keeps a failed but healthy member at a tenth of its weight until dispute_limit", () => {
+  test("keeps a failed member whose health checks pass in rotation at a tenth of its weight until dispute_limit", () => {
     const harness = createHealthyPool();
     const failed = withChanges(members, { web1: { status: "failed" } });
     const decision = harness.setMembers(failed);
@@ -560,7 +560,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.setMembers(members))).toContain("web1");
   });
 
-  test("counts a check that failed while the member was suspect", () => {
+  test("marks a failed member out if a health check failed while it was suspect, even if later checks pass", () => {
     const harness = createHealthyPool();
     setResults(harness, "no", 1, 1);
     harness.setMembers(withChanges(members, { web1: { suspected: true } }));
@@ -569,7 +569,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.setMembers(failed))).toContain("web1 out failed");
   });
 
-  test("holds a dead last server until something else responds at its address", () => {
+  test("keeps the last failed server in rotation while its checks fail, and removes it if its address responds while the member is still failed", () => {
     const harness = new PolicyHarness(config, webMembers(1));
     setResults(harness, "no", 1, 1);
     const failed = webMembers(1, { status: "failed" });
@@ -579,7 +579,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.setMembers(webMembers(1)))).toEqual(["web1"]);
   });
 
-  test("keeps many held servers when they respond again, as after a partition", () => {
+  test("keeps all servers of a failed pool in rotation when their health checks pass again, as after a partition", () => {
     const harness = createHealthyPool();
     setResults(harness, "no");
     harness.setMembers(webMembers(8, { status: "failed" }));
@@ -587,7 +587,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.decide())).toHaveLength(8);
   });
 
-  test("drains a disputed server when its fingerprint changes", () => {
+  test("drains a failed member's server when its health check fingerprint changes", () => {
     const harness = new PolicyHarness(config, members.slice(0, 7));
     setResults(harness, "yes");
     harness.fingerprints.set("10.0.0.1:80", "200 nginx");
@@ -604,7 +604,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.advance(60_000)).join()).not.toContain("web8");
   });
 
-  test("releases a held server whose service port responds while its agent port is refused", () => {
+  test("removes a held server whose service port responds but whose gossip port does not", () => {
     const withGossipPort = webMembers(3, { gossipPort: 7946 });
     const harness = new PolicyHarness(config, withGossipPort);
     setResults(harness, "no", 1, 3);
@@ -615,7 +615,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.decide())).toEqual(["web2", "web3"]);
   });
 
-  test("keeps a whole failed pool indefinitely while its checks pass", () => {
+  test("keeps a pool in rotation indefinitely when all its members have failed but their health checks pass", () => {
     const harness = createHealthyPool();
     const failed = webMembers(8, { status: "failed" });
     expect(readyNodes(harness.setMembers(failed))).toHaveLength(8);
@@ -625,7 +625,7 @@ describe("Policy: health checks", () => {
     );
   });
 
-  test("drains a failed server until the check confirms that it is down", () => {
+  test("drains a failed member's server until a health check fails, then marks it out", () => {
     const harness = createHealthyPool();
     harness.checkResults.delete("10.0.0.1:80");
     const decision = harness.setMembers(withChanges(members, { web1: { status: "failed" } }));
@@ -644,14 +644,14 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.advance(1_400))).toContain("web1 out failed");
   });
 
-  test("does not hold failed servers whose checks also fail", () => {
+  test("removes failed servers despite the panic threshold when their health checks also fail", () => {
     const harness = createHealthyPool();
     setResults(harness, "no", 1, 7);
     const decision = harness.setMembers([...webMembers(7, { status: "failed" }), member("web8")]);
     expect(readyNodes(decision)).toEqual(["web8"]);
   });
 
-  test("keeps all servers when every member and every check fails", () => {
+  test("keeps all servers in rotation when every member has failed and every health check fails", () => {
     const harness = createHealthyPool();
     setResults(harness, "no");
     expect(readyNodes(harness.setMembers(webMembers(8, { status: "failed" })))).toHaveLength(8);
@@ -671,7 +671,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.decide())).toContain("web9 ready alive");
   });
 
-  test("adds a joining member in one change when its check passes immediately", () => {
+  test("marks a joining member ready as soon as its first health check passes", () => {
     const harness = createHealthyPool();
     harness.setMembers([...members, member("web9")]);
     setResults(harness, "yes", 9, 9);
@@ -685,7 +685,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.setMembers(members))).toContain("web1 drain pending");
   });
 
-  test("serves unverified members when the pool has no other server", () => {
+  test("puts members in rotation without a passing health check when the pool has no other server", () => {
     const harness = new PolicyHarness(config, webMembers(2));
     expect(readyNodes(harness.decide())).toEqual(["web1", "web2"]);
     setResults(harness, "no", 1, 2);
@@ -694,7 +694,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.decide())).toEqual(["web1 ready alive", "web2 drain pending"]);
   });
 
-  test("admits a joining member when no check result arrives in time", () => {
+  test("puts a joining member in rotation when no health check result arrives in time", () => {
     const harness = createHealthyPool();
     harness.setMembers([...members, member("web9")]);
     expect(serverStates(harness.advance(1_399))).toContain("web9 drain pending");
@@ -703,7 +703,7 @@ describe("Policy: health checks", () => {
 });
 
 describe("Policy: warm-up", () => {
-  test("stays frozen and keeps the saved servers until the agent has joined", () => {
+  test("freezes the desired state and keeps the saved servers until the agent has joined the cluster", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(4));
     harness.decide();
     harness.restart();
@@ -713,7 +713,7 @@ describe("Policy: warm-up", () => {
     expect(harness.advance(3_600_000).desired.frozen).toBe(true);
   });
 
-  test("ends after joining once membership has been stable for settle_time", () => {
+  test("ends the warm-up once the agent has joined and membership has been stable for settle_time", () => {
     const harness = new PolicyHarness(edgeConfig, [], true);
     expect(harness.setMembers([], { joined: false }).desired.frozen).toBe(true);
     harness.now += 5_000;
@@ -727,7 +727,7 @@ describe("Policy: warm-up", () => {
     expect(readyNodes(harness.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("ends after settle_limit even if membership keeps changing", () => {
+  test("ends the warm-up after settle_limit even if membership keeps changing", () => {
     const harness = new PolicyHarness(edgeConfig, [], true);
     for (let count = 1; count < 20; count += 1) {
       expect(harness.setMembers(webMembers(count)).desired.frozen).toBe(true);
@@ -737,7 +737,7 @@ describe("Policy: warm-up", () => {
     expect(harness.setMembers(webMembers(20)).desired.frozen).toBe(false);
   });
 
-  test("holds saved servers whose members are not known yet for settle_limit", () => {
+  test("keeps a saved server in rotation for up to settle_limit after a restart while its member is still unknown", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(4));
     harness.decide();
     harness.restart();
@@ -764,12 +764,12 @@ describe("Policy: warm-up", () => {
   });
 });
 
-describe("Policy: awaited pools", () => {
+describe("Policy: pools waiting for their first ready member", () => {
   const isAwaited = ({ desired }: ReturnType<PolicyHarness["decide"]>): boolean =>
     desired.pools[0]?.awaited === true;
   const config = withPool({ probe: tcpCheck });
 
-  test("marks a pool as awaited only until its first verified member is ready", () => {
+  test("marks a pool as awaited until its first member passes a health check, and never again afterwards", () => {
     const harness = new PolicyHarness(config);
     expect(isAwaited(harness.decide())).toBe(true);
     expect(isAwaited(harness.setMembers(webMembers(1, { tags: { state: "starting" } })))).toBe(
@@ -823,7 +823,7 @@ describe("Policy: flap damping", () => {
     expect(harness.decide().damped[0]?.penalty).toBeLessThanOrEqual(1.001);
   });
 
-  test("keeps a suppressed member drained when it fails again with a healthy service", () => {
+  test("keeps a member suppressed by flap damping drained when it fails again while its health checks pass", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     const setAllResults = (result: "yes" | "no"): void => {
       for (const { ip } of members) harness.checkResults.set(`${ip}:80`, result);
@@ -841,14 +841,14 @@ describe("Policy: flap damping", () => {
     expect(serverStates(harness.setMembers(failed))).toContain("web1 drain damped");
   });
 
-  test("caps the suppression time by the penalty ceiling", () => {
+  test("limits how long a flapping member is suppressed by capping its penalty", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     flap(harness, 100);
     const [damped] = harness.decide().damped;
     expect((damped?.until ?? 0) - harness.now).toBeLessThanOrEqual(60_000);
   });
 
-  test("does not suppress servers below the panic threshold", () => {
+  test("does not suppress a flapping server if that would take the pool below the panic threshold", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     for (const { name } of members) flap(harness, 4, [name]);
     expect(readyNodes(harness.decide())).toHaveLength(3);
@@ -859,7 +859,7 @@ describe("Policy: flap damping", () => {
     }
   });
 
-  test("does not penalise leaves, drains or held failures", () => {
+  test("adds no flap penalty for leaves, drains or failures held by the panic threshold", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     for (let time = 0; time < 9; time += 1) {
       harness.setMembers(
@@ -876,7 +876,7 @@ describe("Policy: flap damping", () => {
     expect(harness.decide().damped).toEqual([]);
   });
 
-  test("clears a penalty on forgive", () => {
+  test("clears a member's flap penalty on lb forgive", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     flap(harness, 4);
     expect(harness.execute({ kind: "forgive", node: "web1" })).toBe("web1: flap penalty cleared");
@@ -886,7 +886,7 @@ describe("Policy: flap damping", () => {
     );
   });
 
-  test("keeps penalties across an agent restart", () => {
+  test("keeps flap penalties across an agent restart", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     flap(harness, 4);
     const { until } = harness.decide().damped[0] ?? {};
@@ -897,7 +897,7 @@ describe("Policy: flap damping", () => {
     expect((decision.damped[0]?.until ?? 0) - 5_000).toBeCloseTo(remaining - 2_000);
   });
 
-  test("suppresses nothing when damping is disabled", () => {
+  test("keeps flapping members in rotation when flap damping is disabled", () => {
     const harness = new PolicyHarness({ ...edgeConfig, damping: undefined }, members);
     flap(harness, 9);
     expect(readyNodes(harness.decide())).toContain("web1");
@@ -948,7 +948,7 @@ describe("Policy: overrides", () => {
     expect(readyNodes(harness.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("does not count a server that is overridden to out towards the threshold", () => {
+  test("does not count a server that an operator has taken out as available for the panic threshold", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(2));
     harness.execute({ kind: "override", node: "web1", admission: "out" });
     harness.decide();

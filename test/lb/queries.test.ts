@@ -74,7 +74,7 @@ test("responds to lb-drained with one line per balancer", () => {
   );
 });
 
-test("keeps the balancers that are still draining when the response is too long", () => {
+test("lists balancers that are still draining first when the lb-drained response must be truncated", () => {
   const balancers = new FakeLoadBalancer();
   for (let count = 0; count < 30; count += 1) {
     const state = count === 29 ? "draining" : "out";
@@ -85,7 +85,7 @@ test("keeps the balancers that are still draining when the response is too long"
   expect(parseDrainResponses(bytes(response))[0]).toMatchObject({ balancer: "balancer-29" });
 });
 
-test("does not respond without balancers or to an unknown query", () => {
+test("does not respond to an unknown query, or to any query when no balancer is configured", () => {
   expect(new FakeLoadBalancer().query("lb-drained", "web1")).toBeUndefined();
   expect(new FakeLoadBalancer().query("lb-status", "")).toBeUndefined();
   expect(new FakeLoadBalancer(createStatus("edge")).query("uptime", "")).toBeUndefined();

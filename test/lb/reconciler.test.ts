@@ -138,7 +138,7 @@ describe("Reconciler", () => {
     expect(harness.counters).toMatchObject({ passes: 2, changes: 0, reloads: 0, drift: 0 });
   });
 
-  test("validates each config shape only once", async () => {
+  test("does not validate the config again when a change affects only its servers", async () => {
     const harness = await createSyncedHarness();
     await harness.reconcile(twoServers);
     await harness.reconcile(sampleDesiredState({ web1: "ready", web3: "ready" }));
@@ -165,7 +165,7 @@ describe("Reconciler", () => {
     expect(harness.proxy.ready).toEqual(["web1"]);
   });
 
-  test("reloads when required, at most once per reload gap", async () => {
+  test("reloads the proxy when required, but at most once per minimum reload interval", async () => {
     const harness = await createSyncedHarness({}, false);
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
     expect(await harness.reconcile(sampleDesiredState({ web1: "ready" }))).toMatchObject({
@@ -215,7 +215,7 @@ describe("Reconciler: takeover", () => {
     return { ...state, pools: state.pools.map((pool) => ({ ...pool, awaited: true })) };
   };
 
-  test("keeps static servers and reports a hold until a member is ready", async () => {
+  test("keeps the existing static servers and reports them as held until a member is ready", async () => {
     const harness = new ReconcilerHarness();
     for (const state of [awaited({}), awaited({ web2: "drain" })]) {
       expect(await harness.reconcile(state)).toMatchObject({ kind: "confirmed" });
@@ -276,7 +276,7 @@ describe("Reconciler: failure recovery", () => {
     },
   );
 
-  test("succeeds with a warning when the last good file cannot be saved", async () => {
+  test("succeeds with a warning when the copy of the last known-good config cannot be saved", async () => {
     const harness = await createSyncedHarness();
     harness.file.failures.add("confirm");
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
@@ -353,7 +353,7 @@ describe("Reconciler: failed reloads", () => {
     return harness;
   }
 
-  test("restores and reloads the last good file", async () => {
+  test("restores and reloads the last known-good config after a failed reload", async () => {
     const harness = await afterFailedReload();
     expect(harness.file.text).toBe(initialConfig);
     expect(harness.proxy.ready).toEqual(["web1"]);
@@ -361,7 +361,7 @@ describe("Reconciler: failed reloads", () => {
     expect(harness.counters).toMatchObject({ reloadFailures: 1, rollbacks: 1, reloads: 0 });
   });
 
-  test("does not retry a rejected file within a minute, but loads a different one", async () => {
+  test("does not retry a rejected config for a minute, but loads a different config in the meantime", async () => {
     const harness = await afterFailedReload();
     await harness.host.advance(30_000);
     expect(await harness.reconcile()).toEqual({ kind: "failed", reason });
@@ -388,7 +388,7 @@ describe("Reconciler: failed reloads", () => {
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("keeps unmanaged edits in a rollback and retries once they are fixed", async () => {
+  test("preserves edits outside the markers during a rollback and retries the reload once they are corrected", async () => {
     const harness = await createSyncedHarness({}, false);
     const edited = `${initialConfig}trap\n`;
     harness.file.text = edited;
@@ -522,7 +522,7 @@ describe("Reconciler: drift", () => {
     expect(harness.counters.drift).toBe(0);
   });
 
-  test("does not record a file as good if it changed after the process started", async () => {
+  test("does not record the config as known-good if it changed after the proxy started", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.restart(initialConfig);
     harness.proxy.isOutdated = true;
@@ -546,7 +546,7 @@ describe("Reconciler: drift", () => {
     expect(await harness.reconciler.detectDrift()).toBe("the config file is missing");
   });
 
-  test("keeps and loads unmanaged edits without counting drift", async () => {
+  test("preserves and loads edits outside the markers without counting them as drift", async () => {
     const harness = await createSyncedHarness();
     const edited = `# a note\n${initialConfig}`;
     harness.file.text = edited;
@@ -556,7 +556,7 @@ describe("Reconciler: drift", () => {
     expect(harness.counters).toMatchObject({ drift: 0, reloads: 1 });
   });
 
-  test("does not record unmanaged edits made after its own reload as good", async () => {
+  test("does not record the config as known-good if it was edited outside the markers after gossipd's reload", async () => {
     const harness = await createSyncedHarness({}, false);
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
     const loaded = harness.file.text;
@@ -565,7 +565,7 @@ describe("Reconciler: drift", () => {
     expect(harness.file.lastGood()).toBe(loaded);
   });
 
-  test("keeps invalid unmanaged edits on disk and never loads them", async () => {
+  test("leaves invalid edits outside the markers on disk and never loads them", async () => {
     const harness = await createSyncedHarness();
     const edited = `bad line\n${initialConfig}`;
     harness.file.text = edited;

@@ -14,7 +14,7 @@ test("logs an unchanged rejection only once", () => {
   expect(log.selectToLog(1_000_000, [rejection("a"), rejection("b")])).toEqual([rejection("b")]);
 });
 
-test("logs a member whose rejection keeps changing once per minute", () => {
+test("logs at most once per minute for a member whose rejection reason keeps changing", () => {
   const log = new RejectionLogLimiter();
   let lines = 0;
   for (let now = 0; now < 600_000; now += 100) {
@@ -25,7 +25,7 @@ test("logs a member whose rejection keeps changing once per minute", () => {
   expect(lines).toBe(10);
 });
 
-test("logs at most 100 members per minute and resumes afterwards", () => {
+test("logs at most 100 rejections per minute and resumes logging afterwards", () => {
   const log = new RejectionLogLimiter();
   let lines = 0;
   for (let now = 0; now < 60_000; now += 100) {

@@ -23,7 +23,7 @@ describe("ReloadThrottle: debounce", () => {
     expect(createThrottle().nextRunAt(100)).toBeUndefined();
   });
 
-  test("runs the first change after a quiet period immediately, even if more follow", () => {
+  test("schedules a reconciliation immediately for the first change after a quiet period, even if more changes follow", () => {
     const throttle = createThrottle();
     throttle.recordChange(1_000);
     throttle.recordChange(1_001);
@@ -47,7 +47,7 @@ describe("ReloadThrottle: debounce", () => {
     expect(throttle.nextRunAt(0)).toBe(due);
   });
 
-  test("schedules another reconciliation for a change made during one", () => {
+  test("schedules another reconciliation when a change arrives while one is running", () => {
     const throttle = createThrottle();
     throttle.recordChange(1_000);
     throttle.onRunStart();
@@ -83,7 +83,7 @@ describe("ReloadThrottle: reloads", () => {
     expect(createThrottle().reloadDelay(0, 0)).toBeUndefined();
   });
 
-  test("delays the next reload by reloadGap plus up to 20% of jitter derived from the name", () => {
+  test("delays the next reload by reloadGap plus up to 20% jitter derived from the balancer's name", () => {
     const gaps = ["edge", "inner", "a", "b", "c"].map((name) => {
       const throttle = createThrottle(name);
       throttle.onReloadStart(0);
@@ -107,7 +107,7 @@ describe("ReloadThrottle: reloads", () => {
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
   });
 
-  test("delays a reload for old workers, up to reloadPatience", () => {
+  test("delays a reload while too many old workers are running, for at most reloadPatience", () => {
     const throttle = createThrottle();
     expect(throttle.reloadDelay(0, 2)).toBeUndefined();
     const delay = throttle.reloadDelay(100, 3);
@@ -115,7 +115,7 @@ describe("ReloadThrottle: reloads", () => {
     expect(throttle.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
-  test("skips the stagger and the old worker limit for an urgent reload, but not the gap", () => {
+  test("an urgent reload ignores the stagger delay and the old worker limit, but respects the minimum reload interval", () => {
     const throttle = createThrottle();
     throttle.stagger = 500;
     expect(throttle.reloadDelay(100, 99, true)).toBeUndefined();
@@ -126,7 +126,7 @@ describe("ReloadThrottle: reloads", () => {
     });
   });
 
-  test("delays a reload by the stagger", () => {
+  test("postpones a reload by the balancer's stagger delay", () => {
     const throttle = createThrottle();
     throttle.stagger = 500;
     expect(throttle.reloadDelay(100, 0)).toMatchObject({ at: 600 });
@@ -192,7 +192,7 @@ describe("ReloadThrottle: storms", () => {
     );
   });
 
-  test("does not apply the storm limit to occasional changes", () => {
+  test("does not rate-limit reloads when changes are infrequent", () => {
     const reloads = simulateReloads(createThrottle(), [0, 3_000, 6_000, 9_000], 0);
     expect(reloads).toEqual([0, 3_000, 6_000, 9_000]);
   });

@@ -19,6 +19,9 @@ test.for<[string, AdminState, Partial<LiveServer>, boolean]>([
   ["is ready", "ready", {}, false],
   ["is out while the live server has another port", "out", { port: 81 }, false],
   ["is out but live in another pool", "out", { pool: "api" }, false],
-])("routesToDeadServer evaluates a server that %s", ([, admission, traits, expected]) => {
-  expect(isRoutingToDeadServer(desired(admission), observed(traits))).toBe(expected);
-});
+])(
+  "isRoutingToDeadServer returns the expected result for a server that %s",
+  ([, admission, traits, expected]) => {
+    expect(isRoutingToDeadServer(desired(admission), observed(traits))).toBe(expected);
+  },
+);

@@ -21,7 +21,7 @@ test("passes arguments to the program without shell expansion", async () => {
   });
 });
 
-test("returns the exit code and error output, and provides an empty stdin", async () => {
+test("returns the exit code and stderr of a program that is run with an empty stdin", async () => {
   const argv = sh("cat; echo '[emerg] no such thing' >&2; echo more; exit 3");
   const result = await runProgram(argv, options);
   expect(result.code).toBe(3);

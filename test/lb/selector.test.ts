@@ -28,7 +28,7 @@ describe("selectors", () => {
     ["in=x", { in: "x" }, true],
     ["index=1", { index: "1" }, true],
     ["*", {}, true],
-  ])("matches %s against %o as %s", ([text, tags, expected]) => {
+  ])("evaluates the selector %s against the tags %o as %s", ([text, tags, expected]) => {
     const selector = parseSelector(text);
     expect(matchesSelector(selector, new Map(Object.entries(tags)))).toBe(expected);
     expect(selector.text).toBe(text);
@@ -46,7 +46,7 @@ describe("selectors", () => {
     ['note="open', 6, "expected a value"],
     ["*,role=web", 2, "cannot be combined with other terms"],
     ["rôle=web", 2, 'expected ","'],
-  ] as const)("rejects %o at column %i", ([text, column, problem]) => {
+  ] as const)("rejects the selector %o with an error at column %i", ([text, column, problem]) => {
     expect(() => parseSelector(text)).toThrow(`column ${column}: `);
     expect(() => parseSelector(text)).toThrow(problem);
     expect(() => parseSelector(text)).toThrow("role=web,zone in (a|b),!lb=off");

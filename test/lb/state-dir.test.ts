@@ -37,7 +37,7 @@ test("takes over the lock of a process that has exited", async () => {
   await open(tempDir({ "lock-1": JSON.stringify({ pid: child.pid, started: "" }) }));
 });
 
-test("takes over a lock whose PID has been reused", async () => {
+test("takes over a stale lock whose PID now belongs to another process", async () => {
   const path = tempDir({
     "lock-1": JSON.stringify({ pid: process.ppid, started: "an earlier boot 1" }),
   });
@@ -67,7 +67,7 @@ test("persists stored values across runs", async () => {
   expect((await second.openStore("other")).read("slots")).toBeUndefined();
 });
 
-test("keeps separate state for the same balancer name with a different file", async () => {
+test("keeps separate state for balancers with the same name but different config files", async () => {
   const path = tempDir();
   const first = await open(path);
   const old = await first.openBalancerState("edge", "/etc/old.cfg");
@@ -98,7 +98,7 @@ test("reports the path and reason when the directory cannot be created", async (
   );
 });
 
-test("only logs a warning when the state cannot be written", async () => {
+test("logs a warning instead of throwing when the state cannot be written", async () => {
   const log = new RecordedLog();
   const path = tempDir();
   const dir = await open(path, log);

@@ -54,7 +54,7 @@ async function renderError(
   return (error as OperatorError).message.replace(/\/\S*\/gossipd-test-[^/]+\//, "");
 }
 
-test("exposes pools, servers, addresses and the version in order", async () => {
+test("exposes the pools, servers, addresses and version to the template", async () => {
   const text = `{% for pool in pools -%}
 backend {{ pool.name }}
 {%- for s in pool.servers %}

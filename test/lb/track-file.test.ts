@@ -39,19 +39,19 @@ test.for([
     preferred: 20,
   },
 ])(
-  "writes the track value $value ($preferred if preferred) for $title",
+  "computes the keepalived track value $value ($preferred on the preferred node) for $title",
   ({ balancers, value, preferred }) => {
     expect(computeKeepalivedTrackValue(balancers, false)).toBe(value);
     expect(computeKeepalivedTrackValue(balancers, true)).toBe(preferred);
   },
 );
 
-test("ranks a draining node below normal nodes and above unfit ones", () => {
+test("gives a draining node a track value below that of a healthy node and above that of a failed balancer", () => {
   expect(computeKeepalivedTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
   expect(computeKeepalivedTrackValue([balancer("failed", null)], false, true)).toBe(-254);
 });
 
-test("writes only changed values and retries after a failure", () => {
+test("writes the track file only when the value changes, and retries after a failed write", () => {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-track-"));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const log = new RecordedLog();

@@ -9,13 +9,16 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
   ["starting", "application is starting and has not passed its health checks yet"],
   ["draining", undefined],
   ["overridden", undefined],
-])("gives a member with cause %s the waiting reason: %s", ([cause, reason]) => {
-  const server = serverStatus("web2", { desired: { admission: "drain", cause } });
-  const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
-  expect(unserved.map((member) => member.reason)).toEqual(reason === undefined ? [] : [reason]);
-});
+])(
+  "for a member that is out of rotation with cause %s, the reported reason is %s",
+  ([cause, reason]) => {
+    const server = serverStatus("web2", { desired: { admission: "drain", cause } });
+    const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
+    expect(unserved.map((member) => member.reason)).toEqual(reason === undefined ? [] : [reason]);
+  },
+);
 
-test("lists a ready member that fails the proxy's own health checks", () => {
+test("lists a ready member as unserved when it fails the proxy's own health checks", () => {
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
   expect(findUnservedMembers([{ name: "web", servers, free: 0 }])).toMatchObject([

@@ -13,7 +13,7 @@ import { anyCharacter } from "../support/seed.js";
 
 describe("validateNodeName", () => {
   test.for(["web1", "web-1.example.com", "_a", "10.0.0.1:80", "a".repeat(128)])(
-    "accepts %s",
+    "accepts the node name %s",
     (name) => {
       expect(validateNodeName(name)).toEqual({ error: undefined, value: name });
     },
@@ -80,7 +80,7 @@ describe("validateIp", () => {
     "fe80::1%eth0",
     "1;2",
     "1".repeat(10_000),
-  ])("rejects %s", (text) => {
+  ])("rejects the IP address %s", (text) => {
     expect(validateIp(text).error?.length).toBeLessThan(120);
   });
 });
@@ -130,7 +130,7 @@ test("accepts only single printable tokens as template tag values", () => {
   expect([...filterTemplateTags(tags)]).toEqual([["zone", "a"]]);
 });
 
-test("oneLine turns arbitrary text into one printable line of bounded length", () => {
+test("sanitizeLine turns arbitrary text into one printable line of bounded length", () => {
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
       const line = sanitizeLine(text, limit);

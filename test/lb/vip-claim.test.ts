@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { isInNetwork, parseIpv4Network, pickHostAddress } from "../../src/lb/ipv4-network.js";
 import { formatVipClaim, getNextElectionTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
 
-test("round-trips a claim through format and parse", () => {
+test("parses a formatted virtual IP claim back into the same claim", () => {
   const claim = { address: "192.0.2.10", state: "yields", term: 7 } as const;
   expect(formatVipClaim(claim)).toBe("192.0.2.10 yields 7");
   expect(parseVipClaim(formatVipClaim(claim))).toEqual(claim);
@@ -19,11 +19,11 @@ test.for([
   "192.0.2.10 holds 1e3",
   "192.0.2.10 holds 9999999999999",
   "192.0.2.10 holds 1 more",
-])("does not parse %j as a claim", (text) => {
+])("rejects %j as a virtual IP claim", (text) => {
   expect(parseVipClaim(text)).toBeUndefined();
 });
 
-test("yields a valid next term for arbitrary tag values", () => {
+test("computes a valid next election term from arbitrary tag values", () => {
   fc.assert(
     fc.property(fc.string(), (text) => {
       const term = parseVipClaim(text)?.term ?? 0;

@@ -10,7 +10,7 @@ async function createStableCluster(balancers = 2, witnesses = 3): Promise<VipClu
   return cluster;
 }
 
-test("the first balancer by name takes a vacant address and keeps it", async () => {
+test("the balancer whose name sorts first takes an unclaimed virtual IP and keeps it", async () => {
   const cluster = new VipCluster(3, 2);
   const elapsed = await cluster.until("a member holds the address", () => cluster.isServing);
   expect(elapsed).toBeLessThan(2_500);
@@ -46,14 +46,14 @@ test("fails over within a second when the holder's proxy dies, and does not fail
   expect(cluster.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
 });
 
-test("hands over without downtime when the holder cannot query its proxy", async () => {
+test("hands over the virtual IP without downtime when the holder cannot query its proxy", async () => {
   const cluster = await createStableCluster();
   cluster.machine("lb1").isProxyReachable = false;
   expect(await cluster.downtime(5_000)).toBe(0);
   expect(cluster.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
 });
 
-test("a planned handover overlaps both holders and causes no downtime", async () => {
+test("a planned handover briefly assigns the virtual IP to both balancers and causes no downtime", async () => {
   const cluster = await createStableCluster();
   for (const [from, to] of [
     ["lb1", "lb2"],
@@ -72,7 +72,7 @@ test("a planned handover overlaps both holders and causes no downtime", async ()
   ).toBeLessThan(1_000);
 });
 
-test("a handover shortly after another causes no downtime, because the old holder stops announcing", async () => {
+test("two handovers of the virtual IP in quick succession cause no downtime", async () => {
   const gaps: Record<number, number> = {};
   for (let delay = 2_000; delay <= 5_000; delay += 100) {
     const cluster = await createStableCluster();
@@ -121,7 +121,7 @@ test("does not fail over when the holder's agent exits but the address is still 
   });
 });
 
-test("a partitioned holder releases the address and does not fail back", async () => {
+test("a partitioned holder releases the virtual IP and does not take it back when the partition heals", async () => {
   const cluster = await createStableCluster();
   cluster.isolate("lb1");
   expect(
@@ -142,7 +142,7 @@ test("a partitioned holder releases the address and does not fail back", async (
   expect(cluster.holders).toBe("lb2");
 });
 
-test("a two-node cluster has two holders during a partition and one after it heals", async () => {
+test("both nodes of a two-node cluster hold the virtual IP during a partition, and only one after it heals", async () => {
   const cluster = await createStableCluster(2, 0);
   cluster.isolate("lb2");
   await cluster.advance(30_000);
@@ -152,7 +152,7 @@ test("a two-node cluster has two holders during a partition and one after it hea
   expect(cluster.holders).toBe("lb2");
 });
 
-test("the address flaps less and less often when only the two balancers cannot reach each other", async () => {
+test("the virtual IP stays available and moves only a few times when the link between the two balancers is down", async () => {
   const cluster = await createStableCluster();
   // Neither suspects the other, because indirect probes through the witnesses succeed.
   cluster.blockLink("lb1", "lb2");
@@ -173,7 +173,7 @@ test("the next balancer takes over when one cannot add the address, and the erro
   expect(cluster.machine("lb2").virtualIp?.status().trouble).toBe("Operation not permitted");
 });
 
-test("does not take an address that a host without a claim is serving", async () => {
+test("does not take a virtual IP that is served by a host that has not claimed it", async () => {
   const cluster = new VipCluster(2, 1);
   cluster.assignOutsideElection("web1");
   await cluster.advance(20_000);

@@ -40,7 +40,7 @@ test("lists the local member and peers with name, address, tags and status", asy
   expect(first.members({ name: "nobody" })).toEqual([]);
 });
 
-test("exposes tags without inherited properties", async () => {
+test("returns tags in an object without inherited properties", async () => {
   const { self } = await startEmbeddedAgent({ tags: { ["__proto__"]: "x" } });
   expect(self.tags.constructor).toBeUndefined();
   expect(Object.entries(self.tags)).toEqual([["__proto__", "x"]]);
@@ -108,7 +108,7 @@ test("releases its ports after stop()", async () => {
   await startEmbeddedAgent({ bind });
 });
 
-test("setTags deletes tags, then sets tags, and keeps the rest", async () => {
+test("setTags() applies deletions before updates and keeps all other tags", async () => {
   const agent = await startEmbeddedAgent({ tags: { a: "1", b: "2", c: "3" } });
   await agent.setTags({ b: "4", d: "5" }, ["a", "b"]);
   expect(agent.self.tags).toEqual({ b: "4", c: "3", d: "5" });
@@ -124,7 +124,7 @@ test("stats() returns the agent's name and member count", async () => {
   expect(agent.stats()).toMatchObject({ agent: { name: "me" }, serf: { members: "1" } });
 });
 
-test("reports a failed join in one line from both start() and join()", async () => {
+test("start() and join() reject with a one-line error that lists every failed address", async () => {
   const [firstIp, secondIp] = [freshIp(), freshIp()];
   const line = /Failed to join 127\.[\d.]+: .*refused; Failed to join 127\.[\d.]+: .*refused$/;
   const join = [firstIp, secondIp];

@@ -87,7 +87,7 @@ test("accepts a query timeout of Number.MAX_VALUE", async () => {
   }
 });
 
-test("Lifecycle resolves closed even if the stop function rejects", async () => {
+test("AgentLifecycle resolves its closed promise even if a close callback rejects", async () => {
   const lifecycle = new AgentLifecycle();
   lifecycle.onClose(() => Promise.reject(new Error("the disk is gone")));
   await expect(lifecycle.close("stopped")).rejects.toThrow("the disk is gone");

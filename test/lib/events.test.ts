@@ -59,7 +59,7 @@ test.for<{ name: EventName; expected: readonly string[] }>([
   expect(received).toEqual(expected);
 });
 
-test("skips listeners that are added or removed while an event is being dispatched", () => {
+test("does not deliver an event to listeners that are added or removed during its dispatch", () => {
   const listeners = createFlushedRegistry();
   const received: string[] = [];
   let removeOther = (): void => {};

@@ -54,7 +54,7 @@ test("query() yields the same acks and responses through Agent and RpcClient", a
   client.close();
 });
 
-test("breaking out of the loop cancels the query and keeps the client usable", async () => {
+test("breaking out of a for await loop over replies cancels the query and keeps the client usable", async () => {
   const { local, client } = await startCluster();
   for (const replies of [local.query("load"), client.query("load")]) {
     for await (const reply of replies) {
@@ -95,7 +95,7 @@ test("rejects a query with a reserved name, oversized payload or invalid options
   );
 });
 
-test("sends only the first response and rejects later respond() calls", async () => {
+test("respond() sends only the first response to a query and rejects on later calls", async () => {
   const agent = await startEmbeddedAgent();
   const errors: unknown[] = [];
   agent.on("query:once", async (query) => {

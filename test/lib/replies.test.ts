@@ -37,7 +37,7 @@ test("does not send the query until the first reply is requested", async () => {
   expect(await first).toEqual({ done: false, value: { type: "ack", from: "a" } });
 });
 
-test("yields buffered replies after the query ends and does not call stop", async () => {
+test("yields buffered replies after the query has ended, without cancelling it", async () => {
   const query = new FakeQuery();
   const first = query.replies.next();
   for (const answer of [ack, response]) query.emit(answer);
@@ -48,7 +48,7 @@ test("yields buffered replies after the query ends and does not call stop", asyn
   expect(query.stopCount).toBe(0);
 });
 
-test("stops the query when the caller ends iteration early", async () => {
+test("cancels the query when the caller ends iteration early", async () => {
   const query = new FakeQuery();
   const first = query.replies.next();
   query.emit(response);

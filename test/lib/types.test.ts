@@ -75,7 +75,7 @@ test("Agent and RpcClient have the same API, except that Agent reads are synchro
   expectTypeOf<ReturnType<RpcClient["rtt"]>>().toEqualTypeOf<Promise<ReturnType<Agent["rtt"]>>>();
 });
 
-test("KeyError extends OperatorError, and an ack reply has no payload", () => {
+test("the declared types make KeyError an OperatorError and give ack replies no payload", () => {
   expectTypeOf(KeyError.prototype).toExtend<OperatorError>();
   expectTypeOf(OperatorError.prototype).toExtend<Error>();
   expectTypeOf<Extract<QueryReply, { type: "ack" }>>().not.toHaveProperty("payload");

@@ -7,17 +7,17 @@ describe.for(["event", "tags", "leave"] as const)(
   (kind) => {
     const cluster = { kind, members: 9, broadcasts: 100, seed: 1 };
 
-    test("reaches every member", () => {
+    test("the update reaches every member", () => {
       expect(measureDissemination(cluster)).toMatchObject({ missed: 0 });
     });
 
-    test("occasionally misses a member with memberlist's random gossip targets", () => {
+    test("the update occasionally misses a member with memberlist's random gossip targets", () => {
       expect(measureDissemination({ ...cluster, config: memberlistConfig }).missed).toBeGreaterThan(
         0,
       );
     });
 
-    test("reaches every member when half of the nodes use memberlist's gossip", () => {
+    test("the update reaches every member when half of the nodes use memberlist's gossip", () => {
       expect(measureDissemination({ ...cluster, alternateConfig: memberlistConfig })).toMatchObject(
         { missed: 0 },
       );

@@ -29,7 +29,7 @@ describe("join storm", () => {
     },
   );
 
-  test("converges quickly on seeds where memberlist's gossip misses a member", () => {
+  test("converges within two seconds for random seeds on which memberlist's gossip takes more than five", () => {
     for (const seed of unluckySeeds) {
       const thoroughness = { ...noGossipExtensions, joinStormSync: true };
       const [memberlist, withStormSync, gossipd] = [

@@ -24,7 +24,7 @@ const longBlocks: IntervalCell = { concurrent: 6, duration: 16_384, interval: 16
 
 describe("repeatedly blocked members", () => {
   test(
-    "Lifeguard cuts SWIM's false positives under repeated blocking twentyfold (SEED=1)",
+    "Lifeguard produces less than a twentieth of SWIM's false positives when members block repeatedly (SEED=1)",
     testOptions,
     () => {
       const [baseline, improved] = [swim, lifeguard].map(

@@ -74,7 +74,7 @@ function compile(programs: Readonly<Record<string, string>>, options: object): s
   return directory;
 }
 
-test("a strict TypeScript program compiles against the package without @types/node and runs", () => {
+test("a strict TypeScript program that uses the package compiles without @types/node and runs successfully", () => {
   const text = readFileSync(join(root, "test/lib/consumer/program.ts"), "utf8");
   const directory = compile({ "program.ts": text }, { types: [] });
   const { stdout, stderr, status } = run(directory, process.execPath, "program.js");
@@ -95,7 +95,7 @@ test.for([
 });
 
 test.for(["nodenext", "node16"])(
-  "a CommonJS program compiles against the package with module %s and runs",
+  'a CommonJS program that uses the package compiles with "module": "%s" and runs successfully',
   (module) => {
     const text = `import { Agent, type AgentOptions } from "gossipd";
     import gossipd = require("gossipd");

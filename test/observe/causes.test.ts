@@ -213,7 +213,7 @@ test.for(cases)("diagnoses the cause for %s", ([, reports, expected]) => {
   expect(diagnose(...reports)).toMatchObject(expected);
 });
 
-test("finds no incident without events or with only two late acks", () => {
+test("reports no incident when there are no events or only two late acks", () => {
   expect(diagnose(emptyReport)).toBeUndefined();
   const late = [probe({ outcome: "late" }), probe({ outcome: "late" })];
   expect(diagnose(report("a", late), emptyReport)).toBeUndefined();
@@ -232,7 +232,7 @@ test("diagnoses events ten minutes apart as separate incidents", () => {
   expect(causes).toEqual(["process-gone", "path"]);
 });
 
-test("does not mistake a stall right after the first start for a restart", () => {
+test("reports 'paused' instead of 'restarted' for a stall right after a member's first start", () => {
   const identity = { node: "web", address: "10.0.0.4:7946" };
   const joined: AgentEvent = { kind: "appeared", ...identity, incarnation: 1 };
   const rejoined: AgentEvent = { ...joined, incarnation: 2, before: "failed" };

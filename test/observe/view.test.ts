@@ -52,13 +52,13 @@ test.for([
   expect(new ViewDigest(changed).present).not.toBe(new ViewDigest(threeMembers).present);
 });
 
-test("a failed member affects the full digest but not the present digest", () => {
+test("a failed member changes the digest of all members but not the digest of present members", () => {
   const without = new ViewDigest(threeMembers.slice(0, 2));
   expect(without.digest).not.toBe(new ViewDigest(threeMembers).digest);
   expect(without.present).toBe(new ViewDigest(threeMembers).present);
 });
 
-test("digest is the same however invalid UTF-8 was replaced", () => {
+test("the digest does not depend on how invalid UTF-8 bytes were replaced", () => {
   const fromGossip = new ViewDigest([entry("x\udcff\udcfe", { tags: new Map([["k", "\udc80"]]) })]);
   const fromRpc = new ViewDigest([entry("x\ufffd", { tags: new Map([["k", "\ufffd\ufffd"]]) })]);
   expect(fromGossip.digest).toBe(fromRpc.digest);
@@ -163,7 +163,7 @@ describe("view query", () => {
     ).toEqual([{ member: "web-0", what: "tags", here: "role=web", there: "", remembered: false }]);
   });
 
-  test("malformed requests and responses never throw", () => {
+  test("handles malformed view requests and responses without throwing", () => {
     const view = new ViewDigest(threeMembers);
     const junk = fc.oneof(
       fc.string(),

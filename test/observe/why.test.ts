@@ -12,7 +12,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     return new ReportingCluster(seed, ...allNames);
   }
 
-  test("diagnoses a member without problems as joined", () => {
+  test("reports 'joined' for a member that has had no problems", () => {
     const sim = createCluster();
     sim.cluster.run(60_000);
     expect(sim.diagnose("web")).toMatchObject({ cause: "joined", confidence: "certain" });
@@ -43,7 +43,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(diagnosis?.summary).toContain("stopped or killed");
   });
 
-  test("diagnoses a restart that no member noticed as a failure", () => {
+  test("reports 'restarted' when a node restarts before any member declares it failed", () => {
     const sim = createCluster();
     sim.cluster.kill(sim.node("web"));
     sim.start("web");
@@ -83,7 +83,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(diagnosis?.summary).toContain("at 10.0.0.5:7946 and 10.0.0.99:7946");
   });
 
-  test("diagnoses a paused process as likely from peers and as certain from its own report", () => {
+  test("reports 'paused' as likely based on peer reports alone, and as certain once the member reports the stall itself", () => {
     const sim = createCluster();
     const web = sim.node("web");
     sim.cluster.pause(web);
@@ -106,7 +106,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(sim.diagnose("web")).toMatchObject({ cause: "overloaded", confidence: "certain" });
   });
 
-  test("diagnoses an unreachable host as host-gone, and as isolated once it reports back", () => {
+  test("reports 'host-gone' for an unreachable member, and 'cut-off' once it is reachable again", () => {
     const sim = createCluster();
     const web = sim.node("web");
     sim.cluster.isolate(web);
@@ -127,7 +127,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(sim.diagnose("web", peers)).toMatchObject({ cause: "udp-blocked", members: [] });
   });
 
-  test("blames the prober when its own UDP is blocked", () => {
+  test("attributes the failed probes to the probing member when its own UDP is blocked", () => {
     const sim = createCluster();
     const a = sim.node("a");
     sim.cluster.udp = (from, to) => from !== a && to !== a;
@@ -194,7 +194,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(sim.diagnose("web")).toMatchObject({ cause: "partition", confidence: "certain" });
   });
 
-  test("blames the suspecting member when it was paused itself", () => {
+  test("attributes a suspicion to the suspecting member when that member was paused", () => {
     const sim = createCluster();
     sim.pause("a", 12_000);
     sim.cluster.run(2_000);
@@ -206,7 +206,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(sim.diagnose("a")).toMatchObject({ cause: "paused" });
   });
 
-  test("blames the suspecting member when it was isolated itself", () => {
+  test("attributes a suspicion to the suspecting member when that member was isolated", () => {
     const sim = createCluster();
     const a = sim.node("a");
     sim.cluster.isolate(a);
@@ -218,7 +218,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
 });
 
 describe("timeline", () => {
-  test("merges reports of one event into one row, in order, with its reporters", () => {
+  test("merges several members' reports of the same event into one row and sorts the rows by time", () => {
     const sim = new ReportingCluster(1, ...allNames);
     sim.cluster.kill(sim.node("web"));
     sim.cluster.run(20_000);
@@ -238,7 +238,7 @@ describe("timeline", () => {
     expect(rows.map(({ at }) => at)).toEqual(rows.map(({ at }) => at).sort((x, y) => x - y));
   });
 
-  test("omits a reporter's stall that is unrelated to any incident", () => {
+  test("omits a reporting member's stall from the timeline when it is unrelated to any incident", () => {
     const sim = new ReportingCluster(1, ...allNames);
     sim.cluster.run(200_000);
     sim.record("a", { kind: "stalled", node: "a", how: "busy", took: 900 });

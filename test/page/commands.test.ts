@@ -33,7 +33,7 @@ test.for<[Partial<typeof agent>, string]>([
   expect(suggestJoinCommand({ ...agent, ...overrides }).command).toBe(command);
 });
 
-test("adds hints for the RPC token and the encryption key", () => {
+test("adds hints about the RPC token and the encryption key to the suggested commands", () => {
   expect(suggestWhyCommand({ ...agent, rpcAuth: true }, "a")?.hints.join()).toContain(
     "SERF_RPC_AUTH",
   );

@@ -67,7 +67,7 @@ test("lists the most recent of several failures first", () => {
   ]);
 });
 
-test("orders failures before suspicions and shows the all-clear only without problems", () => {
+test('lists failures before suspicions and shows "All members are alive" only when there are no problems', () => {
   const suspected = { ...c, suspectedBy: ["a", "b"] };
   const leaving: MemberInfo = { ...a, status: "leaving" };
   expect(headlines([leaving, failed(b), suspected])).toEqual([
@@ -99,7 +99,7 @@ function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerSt
   return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };
 }
 
-test("reports a failed handler until it succeeds or an hour has passed", () => {
+test("shows a headline for a failed handler until it succeeds or an hour has passed", () => {
   const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
   const good: AgentEvent = { ...ran, script: "lb.sh" };
   expect(headlines([a, b], [[9, bad]])).toEqual([
@@ -114,13 +114,13 @@ test("reports a failed handler until it succeeds or an hour has passed", () => {
   expect(headlines([a, b], [[4_000, bad]])).toEqual(allClear);
 });
 
-test("omits relative times when now is not given", () => {
+test("omits relative times from headlines when the current time is not given", () => {
   const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
   const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
   expect(toPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
 });
 
-test("reports a completed drain and maintenance below the all-clear", () => {
+test('lists drained members and members in maintenance below the "All members are alive" headline', () => {
   const drained = { ...b, tags: { state: "draining" }, isDrained: true };
   const state = withBalancer(
     pool({ desired: { admission: "drain", cause: "draining" }, served: null }),

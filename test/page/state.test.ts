@@ -39,7 +39,7 @@ const suspected = (by: string): AgentEvent => ({
   unheard: false,
 });
 
-test("a full update replaces members, a partial one upserts and a reap removes", () => {
+test("a full update replaces the member list, a partial update merges into it, and a reap removes the member", () => {
   const state = reduceAll(
     setMembers(memberInfo("a"), memberInfo("b")),
     setMembers(memberInfo("b")),
@@ -88,7 +88,7 @@ test("applies suspicion, refutation and failure events to the member immediately
   expect(advance(leaving, streamEvent(3, gone)).members.get("web")?.info.status).toBe("left");
 });
 
-test("deduplicates entries from the history and the stream, and resets after an agent restart", () => {
+test("deduplicates entries that arrive from both the history and the stream, and clears the history after an agent restart", () => {
   const loadHistory: Update = (state) =>
     applyHistoryEntries(state, 0, [toEntry(7, suspected("a"))]);
   const state = reduceAll(
@@ -102,14 +102,14 @@ test("deduplicates entries from the history and the stream, and resets after an 
   expect(advance(restarted, streamEvent(1, started)).history.length).toBe(1);
 });
 
-test("appends missed entries after the known ones", () => {
+test("appends missed history entries after those already received", () => {
   const missed = [9, 10].map((seq) => toEntry(seq, suspected("b")));
   const known = reduceAll(streamEvent(7, suspected("a")), streamEvent(8, suspected("b")));
   const state = applyHistoryEntries(known, 8, missed);
   expect(state.history.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
 });
 
-test("caps the history and the RTT samples", () => {
+test("limits the number of stored history entries and RTT samples", () => {
   const loadHistory: Update = (state) =>
     applyHistoryEntries(
       state,

@@ -284,7 +284,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       { elder: "gossipd", newcomer: "serf", code: 0 },
       { elder: "gossipd", newcomer: "gossipd", code: 1 },
     ])(
-      "a new $newcomer agent that claims the name of a live $elder agent exits and the original stays",
+      "a new $newcomer agent exits when it claims the name of a live $elder agent, which keeps running",
       async (row) => {
         const name = `${row.elder}-${row.newcomer}`;
         const original = await start(row.elder, name, [`-join=${firstPeer()}`]);

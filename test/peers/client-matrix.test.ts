@@ -265,7 +265,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       }
     });
 
-    test("keys lists, installs, uses and removes keys with the same output and errors", async () => {
+    test("the keys command lists, installs, uses and removes keys with the same output and errors for every client and agent", async () => {
       const expectSameSequentially = (args: readonly string[]) =>
         expectSameOutput(args, (commandArgs) => matrix.runSequentially(commandArgs));
       const listed = (key: string): object => ({

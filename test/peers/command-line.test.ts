@@ -237,7 +237,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
   });
 
   test.each(kinds)(
-    "%s query exits with 1 and prints no totals when interrupted",
+    "the %s client's query command exits with status 1 and prints no totals on SIGINT",
     async (client) => {
       for (const agent of agents.values()) {
         const args = ["query", `-rpc-addr=${agent.rpc}`, "-timeout=1h", "load"];
@@ -361,7 +361,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     await agent.cli(["tags", "-delete=seen", "-delete=long"]);
   });
 
-  test("keys prints the same output for every client and agent in an encrypted cluster", async () => {
+  test("the keys command prints the same output for every client and agent in an encrypted cluster", async () => {
     const key = (letter: string): string => Buffer.from(letter.repeat(32)).toString("base64");
     const encrypted = new Map<AgentKind, Agent>();
     const first = [`-encrypt=${key("a")}`];

@@ -43,11 +43,14 @@ describe.runIf(canRunPages)("shell commands in the documentation", () => {
 describe.runIf(missingPrograms("zsh").length === 0)("pasting into zsh", () => {
   const pages = docPages.filter((page) => readCodeBlocks(page, "sh").length > 0);
 
-  test.for(pages)("all shell blocks in %s parse without interactive comments", async (page) => {
-    for (const block of readCodeBlocks(page, "sh")) {
-      expect.soft(await pastesIntoZsh(block), block).toBe(true);
-    }
-  });
+  test.for(pages)(
+    "all shell blocks in %s parse in zsh when interactive comments are disabled",
+    async (page) => {
+      for (const block of readCodeBlocks(page, "sh")) {
+        expect.soft(await pastesIntoZsh(block), block).toBe(true);
+      }
+    },
+  );
 
   test.for([
     ["a trailing comment", "gossipd members # all of them\n", false],

@@ -83,7 +83,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   const diagnoseRunning = async (): Promise<DoctorResult> =>
     await runDoctor([`-rpc-addr=${lb.rpc}`]);
 
-  test("explains an empty pool when no member has the role tag or a port", async () => {
+  test("explains that a pool is empty because no member matches its selector or the matching member has no port", async () => {
     const none = await diagnoseRunning();
     expect(listFailures(none).join("\n")).toContain('no member matches the selector "role=web"');
     expect(formatFindings(none)).toContain("web1 has role=cache");

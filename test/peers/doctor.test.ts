@@ -204,7 +204,7 @@ backend cache
         remedy: "mkdir -p",
       },
     ])(
-      "reports services $name before the resulting 503",
+      "for services $name, reports the cause before the resulting 503",
       async ({ first, remedy, breakService }) => {
         const flags = await startServices(breakService);
         const result = await runDoctor([...rpcFlags(), ...flags]);
@@ -230,7 +230,7 @@ backend cache
       expect(second?.about).toContain("cache/cache2");
     });
 
-    test("starts the report with the 503 and its remedies when all services are down", async () => {
+    test("starts the report with HAProxy's 503 error and the suggested fixes when all services are down", async () => {
       const text = await runDoctorText(rpcFlags());
       expect(text).toMatch(
         /^backend cache of \S+: HAProxy returns 503 because none of its 2 servers accepts connections\n/,
@@ -319,7 +319,7 @@ backend cache
       await Promise.all([none, broken].map((agent) => agent.cli(["leave"])));
     });
 
-    test("runs the supported checks against a Serf agent", async () => {
+    test("runs the checks that Serf supports when the agent is a Serf agent", async () => {
       const agent = await Agent.start({
         kind: "serf",
         name: "serf",

@@ -202,7 +202,7 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
   });
 
   test.for(["socket", "signal"] as const)(
-    "writes the config while the proxy is down so that it is used at startup (reload by %s)",
+    "writes the config while HAProxy is down, so that HAProxy loads it at startup (reload by %s)",
     async (reloadMethod) => {
       const sandbox = new HaproxySandbox(reloadMethod);
       const a = await startWebMember("web-a");

@@ -177,7 +177,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     await waitUntilServedBy(sandbox.target, ["web-a"]);
   });
 
-  test("writes the config while the proxy is down so that it is used at startup", async () => {
+  test("writes the config while nginx is down, so that nginx loads it at startup", async () => {
     const sandbox = new NginxSandbox();
     sandbox.configure();
     const a = await startWebMember("web-a");

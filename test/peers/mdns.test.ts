@@ -53,7 +53,7 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
   });
 
   test.each(["-mdns-disable-ipv4", "-mdns-disable-ipv6", "-mdns-iface=eth0", "-iface=eth0"])(
-    "discovers and is discovered with %s",
+    "a gossipd agent started with %s discovers peers and is discovered by them",
     async (flag) => {
       const [hostA, hostB] = [network.host(0), network.host(1)];
       const gossipdAgent = await start("gossipd", "ours", hostA, { args: [flag] });

@@ -58,7 +58,7 @@ async function waitForTimeline(page: Page, text: RegExp): Promise<void> {
   await eventually(`the timeline shows ${text}`, read, { last: () => lines });
 }
 
-test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {
+test("the page shows joins, tag changes, graceful leaves and failures (with their cause) in real time", async () => {
   await startHttpAgent();
   const page = await openPage(browser, url);
   await page.locator("h2.headline", { hasText: "This agent is the only live member" }).waitFor();

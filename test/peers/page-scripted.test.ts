@@ -37,7 +37,7 @@ async function open(
 
 const memberSelector = (name: string) => `.board [data-member="${name}"]`;
 
-test("lists headlines by member at the top and removes them when they are resolved", async () => {
+test("shows a headline for each problem at the top of the page and removes it once the problem is resolved", async () => {
   const page = await open(createDegradedAgent());
   await page.waitForSelector(`${memberSelector("web-3")}[data-status="suspected"]`);
   const headlines = () => page.locator(".headline").allTextContents();
@@ -109,7 +109,7 @@ test.for([
   { count: 200, width: 360 },
   { count: 1_000, width: 1_440 },
 ])(
-  "keeps failed and suspected members legible among $count at $width pixels",
+  "keeps failed and suspected members legible in a cluster of $count at a width of $width pixels",
   async ({ count, width }) => {
     const page = await open(createOutageAgent(count), { viewport: { width, height: 900 } });
     await page.getByRole("button", { name: "Groups" }).click();
@@ -395,7 +395,7 @@ test("renders hostile names, tags and reasons as plain text", async () => {
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
-test("reloads its state after an agent restart and corrects for clock skew", async () => {
+test("after an agent restart, the page refetches its state and corrects for the agent's clock skew", async () => {
   const scripted = createDegradedAgent();
   const page = await open(scripted);
   await page.waitForSelector(memberSelector("web-1"));

@@ -317,7 +317,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       await Promise.all(clusters.map((cluster) => cluster.stop()));
     });
 
-    test("both reject key operations with the same message when encryption is disabled", async () => {
+    test("Serf and gossipd reject key operations with the same message when encryption is disabled", async () => {
       const agents = await startPair((cluster, kind) => cluster.start(kind, kind));
       for (const agent of agents) {
         for (const { option, words } of [
@@ -336,7 +336,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       }
     });
 
-    test("both truncate a list of 50 keys to the same length", async () => {
+    test("Serf and gossipd truncate a list of 50 keys to the same length", async () => {
       const keyring = Array.from({ length: 50 }, (_, fill) =>
         Buffer.alloc(16, fill).toString("base64"),
       );

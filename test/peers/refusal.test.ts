@@ -57,7 +57,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     });
 
     test.for(["s3", "g3"])(
-      "gossipd declares killed %s failed on connection refusal and Serf accepts it",
+      "gossipd declares the killed agent %s failed when its connection is refused, and the Serf agents accept the failure",
       async (name) => {
         await kill(name);
         await waitForStatuses({ [name]: "failed" });
@@ -72,7 +72,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       },
     );
 
-    test("a suspended agent gets the full suspicion timeout", async () => {
+    test("an agent paused with SIGSTOP is only suspected, and is alive again after SIGCONT", async () => {
       const stopped = agents.get("g2") as Agent;
       stopped.signal("SIGSTOP");
       try {

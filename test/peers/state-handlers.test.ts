@@ -69,18 +69,18 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       rmSync(directory, { recursive: true, force: true });
     });
 
-    test("runs at startup with an empty list", async () => {
+    test("runs the state handler with an empty member list at startup", async () => {
       await waitForLines("web");
     });
 
-    test("receives matching members of both implementations and no others", async () => {
+    test("passes only matching gossipd and Serf members to the state handler", async () => {
       await startWeb("serf", "web1", 2);
       await startWeb("gossipd", "web2", 3);
       await start({ kind: "serf", name: "db1", ip: ip(4), args: [`-join=${balancer.gossip}`] });
       await waitForLines("web", line("web1", 2), line("web2", 3));
     });
 
-    test("receives a Serf agent that joins later", async () => {
+    test("passes a Serf agent that joins later to the state handler", async () => {
       const startedAt = performance.now();
       await startWeb("serf", "web3", 5);
       const joinedAt = performance.now();
@@ -91,7 +91,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       );
     });
 
-    test("receives tag changes from a Serf agent", async () => {
+    test("passes a Serf agent's tag changes to the state handler", async () => {
       await web.get("web1")?.cli(["tags", "-set", "state=draining"]);
       const draining = line("web1", 2, "port=80,role=web,state=draining");
       await waitForLines("web", draining, line("web2", 3), line("web3", 5));
@@ -101,14 +101,14 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       await waitForLines("web", line("web1", 2), line("web2", 3), line("web3", 5));
     });
 
-    test("drops members that leave or fail", async () => {
+    test("omits left and failed members from the state handler's input", async () => {
       await web.get("web2")?.cli(["leave"]);
       await waitForLines("web", line("web1", 2), line("web3", 5));
       web.get("web3")?.signal("SIGKILL");
       await waitForLines("web", line("web1", 2));
     });
 
-    test("retries after a failure until it has applied the latest state", async () => {
+    test("retries a failed state handler until it has applied the latest state", async () => {
       writeFileSync(join(directory, "broken"), "");
       const runs = readLines("web.runs").length;
       await web.get("web1")?.cli(["tags", "-set", "port=81"]);

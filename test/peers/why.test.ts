@@ -189,7 +189,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     expect(cause.summary).toContain("stopped or killed");
   });
 
-  test("reports a suspended process as likely paused, and as certain after it resumes", async ({
+  test("reports 'paused' as likely while a process is stopped by SIGSTOP, and as certain after it resumes", async ({
     open,
   }) => {
     const cluster = await open(["a", "b", "c", "web"]);
@@ -208,7 +208,9 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     await cluster.waitForCause("web", { cause: "moved" });
   });
 
-  test("reports host-gone while a link is down and cut-off after it returns", async ({ open }) => {
+  test("reports 'host-gone' while a member's link is down, and 'cut-off' once the link is restored", async ({
+    open,
+  }) => {
     const cluster = await open(["a", "b", "c", "web"]);
     const host = cluster.network.host(3);
     cluster.network.setLink(host, false);
@@ -269,7 +271,9 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     expect(cause.summary).toContain("its outgoing packets were lost");
   });
 
-  test("reports a partition from both sides and after it heals", async ({ open }) => {
+  test("diagnoses a partition on both sides while it lasts and after it heals", async ({
+    open,
+  }) => {
     const cluster = await open(["a", "b", "c", "d", "e"]);
     const { hosts } = cluster.network;
     const majority = hosts.slice(0, 3);

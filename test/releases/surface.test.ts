@@ -34,11 +34,11 @@ describe.for(readdirSync(releases))("release %s", (release) => {
     return recorded.filter((line) => !offered.has(line));
   }
 
-  test("keeps its flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
+  test("the current build still supports the release's flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
     expect(findLostLines("surface.txt", observed)).toEqual([]);
   });
 
-  test("keeps every field and enum value of its public JSON", () => {
+  test("the current build still has every field and enum value of the release's public JSON", () => {
     expect(findLostLines("json.txt", json.lines)).toEqual([]);
   });
 });
@@ -48,7 +48,7 @@ describe("derived JSON surface", () => {
     expect(findCoverageGaps(json, observed)).toEqual([]);
   });
 
-  test("has lines for every listed output", () => {
+  test("derives JSON surface entries for every listed output", () => {
     const isFound = (name: string) => json.lines.some((line) => line.startsWith(`${name} | `));
     expect(jsonOutputs.filter(({ name }) => !isFound(name))).toEqual([]);
   });

@@ -128,7 +128,7 @@ test("multiplexes streams, the monitor and query responses on one connection", a
 });
 
 describe("RpcClient.query", () => {
-  test("delivers acks and responses and resolves done at the end", async () => {
+  test("delivers a query's acks and responses and resolves its done promise when the query ends", async () => {
     const fixture = await TestRpcServer.start();
     const client = await connect(fixture.port);
     const replies: RpcQueryReply[] = [];
@@ -157,7 +157,7 @@ describe("RpcClient.query", () => {
     expect(await client.members()).toEqual([]);
   });
 
-  test("delivers replies that arrive in the same packet as the confirmation", async () => {
+  test("delivers query replies that arrive in the same packet as the agent's response to the query command", async () => {
     const fixture = await TestRpcServer.start();
     fixture.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
     const client = await connect(fixture.port);
@@ -166,7 +166,7 @@ describe("RpcClient.query", () => {
     expect(replies).toEqual([{ kind: "ack", from: "a" }]);
   });
 
-  test("stop ends the query on the agent", async () => {
+  test("ends a query on the agent when the client calls stop", async () => {
     const fixture = await TestRpcServer.start();
     const client = await connect(fixture.port);
     const { done, stop } = await client.query(queryParams, () => {});
@@ -187,7 +187,7 @@ describe("RpcClient.query", () => {
     { timeout: undefined, timeouts: { ...shortTimeouts, answer: 10_000 } },
     { timeout: 1, timeouts: { ...shortTimeouts, cluster: 10_000 } },
   ])(
-    "times out if the agent never ends a query with timeout $timeout",
+    "rejects the done promise with a timeout error if the agent never finishes the query (query timeout: $timeout)",
     async ({ timeout, timeouts }) => {
       const port = await fakeAgent((socket) =>
         socket.write(packMsgpackValues({ Error: "", Seq: 2 })),
@@ -198,7 +198,7 @@ describe("RpcClient.query", () => {
     },
   );
 
-  test("rejects done when the connection closes", async () => {
+  test("rejects a query's done promise when the connection closes", async () => {
     const fixture = await TestRpcServer.start();
     const client = await connect(fixture.port);
     const { done } = await client.query(queryParams, () => {});
@@ -222,7 +222,7 @@ describe("RpcClient.query", () => {
     expect(replies).toHaveLength(answers);
   });
 
-  test("rejects done on a record of an unknown type", async () => {
+  test("rejects a query's done promise when a record has an unknown type", async () => {
     const header = { Error: "", Seq: 2 };
     const port = await fakeAgent((socket) => {
       socket.write(packMsgpackValues(header, header, { Type: "nack", From: "a" }));
@@ -352,7 +352,7 @@ test.for<{ command: string; call: (client: RpcClient) => Promise<unknown>; timeo
   await expect(call(client)).rejects.toThrow(`no response from the agent within ${timeout}`);
 });
 
-test("rejects ask for a Serf agent without sending the command", async () => {
+test("rejects an ask request without sending it when connected to a Serf agent", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.topics = undefined;
   const client = await connect(fixture.port);
@@ -361,7 +361,7 @@ test("rejects ask for a Serf agent without sending the command", async () => {
   expect(await client.members()).toEqual([]);
 });
 
-test("throws UnknownTopicError if the agent responds to ask with Unsupported command", async () => {
+test("throws UnknownTopicError if the agent answers an ask request with 'Unsupported command'", async () => {
   const port = await fakeAgent((socket) => {
     socket.write(packMsgpackValues({ Error: "", Seq: 2 }, { runtime: { version: "v20.19.0" } }));
     socket.once("data", () =>

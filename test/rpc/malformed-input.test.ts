@@ -34,7 +34,7 @@ async function expectServerSurvives(fixture: TestRpcServer, bytes: Uint8Array): 
   expect(fixture.logged.filter((line) => line.startsWith("error"))).toEqual([]);
 }
 
-test("random bytes close only their own connection", async () => {
+test("closes only the offending connection when a client sends random bytes", async () => {
   const fixture = await TestRpcServer.start();
   const junk = fc.uint8Array({ minLength: 1, maxLength: 600 });
   await fc.assert(
@@ -48,7 +48,7 @@ test("random bytes close only their own connection", async () => {
   );
 });
 
-test("corrupted and truncated requests close only their own connection", async () => {
+test("closes only the offending connection when a client sends a corrupted or truncated request", async () => {
   const fixture = await TestRpcServer.start();
   const flip = fc.tuple(fc.nat(validRequests.length - 1), fc.integer({ min: 1, max: 255 }));
   await fc.assert(

@@ -16,7 +16,7 @@ async function startQuery(fixture: TestRpcServer, body: object, seq = 2): Promis
   return client.request("query", seq, body);
 }
 
-test("streams acks and responses after the query response and ends with done", async () => {
+test("confirms a query command, then streams its acks and responses, then sends a done record", async () => {
   const fixture = await TestRpcServer.start();
   const client = await startQuery(fixture, { Name: "load", RequestAck: true });
   expect(await client.read(1)).toEqual([ok(2)]);
@@ -70,7 +70,7 @@ test.for([-1, 256])("rejects a relay factor of %i", async (RelayFactor) => {
   expect(await client.read(1)).toEqual([{ Error: error, Seq: 2 }]);
 });
 
-test("sends only an error for a rejected query", async () => {
+test("sends an error and no further records when a query is rejected", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.failure = "query exceeds limit of 1024 bytes";
   const client = await startQuery(fixture, { Name: "q" });
@@ -87,7 +87,7 @@ test("cancels a query when its client disconnects", async () => {
   await eventually("the query to end", () => fixture.api.runningQueries.length === 0);
 });
 
-test("stop ends a query before its timeout", async () => {
+test("ends a query before its timeout when the client sends the stop command", async () => {
   const fixture = await TestRpcServer.start();
   const client = await startQuery(fixture, { Name: "one" });
   client.request("query", 3, { Name: "other" }).request("stop", 4, { Stop: 2 });

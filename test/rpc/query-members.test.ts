@@ -66,7 +66,7 @@ test("treats acks as final replies for Serf's internal queries", async () => {
   expect(senders).toEqual(["a", "b"]);
 });
 
-test("waits until the query ends when no members are awaited", async () => {
+test("waits until the query ends if the caller names no members to wait for", async () => {
   const responses = await collectQueryResponses(
     createFakeAgent(response("a"), response("b"), { kind: "done" }),
     {

@@ -33,7 +33,7 @@ test("allows a retry after an unsupported version and rejects a second handshake
   ]);
 });
 
-test("rejects commands before authentication and consumes their bodies", async () => {
+test("rejects commands before authentication and skips their bodies so that later requests still parse", async () => {
   const fixture = await TestRpcServer.start({ authKey: "secret" });
   const client = await (await fixture.client()).handshake();
   client.request("event", 2, { Name: "deploy", Payload: null, Coalesce: false });
@@ -95,7 +95,7 @@ test.for([
   expect(fixture.api.calls).toEqual([]);
 });
 
-test("accepts fields in any order, with compatible types, or missing", async () => {
+test("accepts a request whose fields are reordered, missing or of a compatible type", async () => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();
   const bytes = (text: string): Buffer => Buffer.from(text);
@@ -228,7 +228,7 @@ test("replaces invalid UTF-8 in names and tags with U+FFFD", async () => {
   ]);
 });
 
-test("times out connections without a handshake or with an incomplete request, but not idle ones", async () => {
+test("times out a connection that has no handshake or an incomplete request, but keeps an established idle one", async () => {
   const fixture = await TestRpcServer.start({ limits: { requestTimeout: 40 } });
   const silent = await fixture.client();
   const half = await (await fixture.client()).handshake();
@@ -327,7 +327,7 @@ test("evicts clients without a handshake at the connection limit", async () => {
   expect(fixture.server.connections).toBe(2);
 });
 
-test("rate-limits the Accepted client log line", async () => {
+test("rate-limits the 'Accepted client' log message", async () => {
   const fixture = await TestRpcServer.start();
   for (let number = 0; number < 22; number += 1) await (await fixture.client()).handshake();
   expect(fixture.logged).toHaveLength(20);

@@ -22,7 +22,7 @@ const deployRecord = {
   Payload: "hex:7632",
 };
 
-test("stream sends its response and then each event with the request's Seq", async () => {
+test("the stream command sends its response first and then each event with the request's Seq", async () => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();
   client.request("stream", 2, { Type: "*" });
@@ -86,7 +86,7 @@ test("limits the number of streams per connection", async () => {
   ]);
 });
 
-test("monitor sends its response, then buffered lines, then new lines", async () => {
+test("the monitor command sends its response, then buffered log lines, then new ones", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.backlog = ["one", "two"];
   const client = await (await fixture.client()).handshake();
@@ -96,7 +96,7 @@ test("monitor sends its response, then buffered lines, then new lines", async ()
   expect(await client.read(2)).toEqual([ok(2), { Log: "three" }]);
 });
 
-test("allows one monitor per connection until it is stopped", async () => {
+test("rejects a second monitor on a connection until the first is stopped", async () => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();
   client.request("monitor", 2, { LogLevel: "info" }).request("monitor", 3, { LogLevel: "info" });
@@ -110,7 +110,7 @@ test("allows one monitor per connection until it is stopped", async () => {
   expect(fixture.api.subscriptions).toBe(0);
 });
 
-test("respond accepts only unexpired query IDs of the same connection", async () => {
+test("the respond command accepts only unexpired query IDs that were delivered on the same connection", async () => {
   const fixture = await TestRpcServer.start();
   const client = await (await fixture.client()).handshake();
   const otherClient = await (await fixture.client()).handshake();
@@ -134,7 +134,7 @@ test("respond accepts only unexpired query IDs of the same connection", async ()
   expect(fixture.api.calls).toEqual(["respond 42 6869"]);
 });
 
-test("evicts the oldest pending query at the limit", async () => {
+test("evicts the oldest query awaiting a response when the pending query limit is reached", async () => {
   const fixture = await TestRpcServer.start({ limits: { pendingQueries: 2 } });
   const client = await (await fixture.client()).handshake();
   client.request("stream", 2, { Type: "query" });
@@ -209,7 +209,7 @@ test("stops reading requests from a client that does not read its responses", as
   expect(await client.read(2 * requestCount)).toHaveLength(2 * requestCount);
 });
 
-test("close ends all connections without waiting for a client that does not read", async () => {
+test("closing the server ends all connections without waiting for a client that has stopped reading", async () => {
   const fixture = await TestRpcServer.start({ limits: { flushTimeout: 30 } });
   const slow = await (await fixture.client()).handshake();
   const idle = await (await fixture.client()).handshake();

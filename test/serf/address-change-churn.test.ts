@@ -144,7 +144,7 @@ function eventsForAddress(
 
 describe("restarting at a new address under churn", () => {
   test.for(seeds(10))(
-    "accepts the new address everywhere with exactly one event, and stops no node (SEED=%i)",
+    "every member accepts the new address with exactly one event, and no node shuts down (SEED=%i)",
     { timeout: 120_000 },
     (seed) => {
       const churn = new Churn(seed);

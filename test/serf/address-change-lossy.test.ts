@@ -104,7 +104,7 @@ describe.for(sizes)("address changes on a lossy network with %i peers", (size) =
   });
 
   test.for(seeds(5))(
-    "stops a paused node that resumes after its name was taken over (SEED=%i)",
+    "shuts down a paused node that resumes after another node took over its name (SEED=%i)",
     (seed) => {
       const scenario = new LossyCluster(seed, size);
       const { cluster, n } = scenario;

@@ -28,7 +28,7 @@ class Fixture {
 
 const message = (mark: number, length = 10): Uint8Array => new Uint8Array(length).fill(mark);
 
-test("takes intents, then queries, then events, within one budget", () => {
+test("fills a packet's byte budget with intents first, then queries, then user events", () => {
   const { broadcasts, take } = bindFixture(new Fixture());
   broadcasts.add("event", message(3));
   broadcasts.add("query", message(2));
@@ -42,7 +42,7 @@ test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
 ])(
-  "in a cluster of $population, transmits a message $copies times",
+  "in a cluster of $population nodes, transmits a broadcast $copies times",
   ({ population: clusterSize, copies }) => {
     const { broadcasts, take } = bindFixture(new Fixture(clusterSize));
     let finished = 0;
@@ -62,7 +62,7 @@ test.for([
   { encrypted: false, longest: 1_395 },
   { encrypted: true, longest: 1_366 },
 ])(
-  "with encryption $encrypted, queues up to $longest bytes and drops larger messages",
+  "with encryption=$encrypted, queues a message of up to $longest bytes and drops a larger one",
   ({ encrypted, longest }) => {
     const keyring = encrypted ? new Keyring([new Uint8Array(16)]) : undefined;
     const { broadcasts, counters } = new Fixture(1, keyring);
@@ -97,7 +97,7 @@ test.for([
   expect(broadcasts.depth("intent")).toBe(kept);
 });
 
-test("caps a queue at twice maxQueueDepth between checks", () => {
+test("caps a broadcast queue at twice maxQueueDepth between periodic depth checks", () => {
   const { broadcasts } = new Fixture();
   for (let index = 0; index < 10_000; index += 1) broadcasts.add("event", message(1));
   expect(broadcasts.depth("event")).toBe(8_192);

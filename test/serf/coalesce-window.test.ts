@@ -30,7 +30,7 @@ test.for([
   { times: [0, 1_001], flushed: [1_000, 2_001] },
   { times: [0, 900, 1_800, 2_700, 3_500], flushed: [3_000, 4_500] },
   { times: [0, 1_000, 2_000, 3_000], flushed: [3_000] },
-])("given changes at $times, flushes at $flushed", ({ times, flushed }) => {
+])("flushes changes made at times $times at times $flushed", ({ times, flushed }) => {
   // A change exactly at the deadline still belongs to the window.
   expect(flushTimes(times)).toEqual(flushed);
 });
@@ -39,7 +39,7 @@ test("flushes every change immediately if the coalesce period is 0", () => {
   expect(flushTimes([0, 5, 5], { coalesce: 0, quiescent: 1_000 })).toEqual([0, 5, 5]);
 });
 
-test("flushes once when closed early and leaves no timers behind", () => {
+test("flushes once and leaves no timers behind when the coalescing window is closed early", () => {
   const timers = new TimerQueue();
   const flushed: number[] = [];
   const periods = { coalesce: 3_000, quiescent: 1_000 };

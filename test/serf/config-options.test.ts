@@ -41,6 +41,6 @@ test.for([
   { name: "a_b", valid: false },
   { name: "a b", valid: false },
   { name: "bär", valid: false },
-])("the node name check for $name returns $valid", ({ name, valid }) => {
+])("treats the node name $name as valid=$valid", ({ name, valid }) => {
   expect(validateNodeName(name) === undefined).toBe(valid);
 });

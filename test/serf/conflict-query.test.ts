@@ -61,20 +61,23 @@ test.for<{ there: readonly Address[]; answer: string | undefined; where: string 
   { where: "only at its recorded address", there: [oldAddress], answer: undefined },
   { where: "at both addresses", there: [oldAddress, newAddress], answer: undefined },
   { where: "at neither address", there: [], answer: undefined },
-])("a claimant that responds $where is resolved to $answer", ({ there, answer }) => {
-  expect(runVerification(conflictQuery(), there)).toEqual({
-    asked: 2,
-    exchanged: answer === undefined ? [] : [answer],
-    answers: [answer],
-  });
-});
+])(
+  "when the member responds $where, answers its conflict query with the address $answer",
+  ({ there, answer }) => {
+    expect(runVerification(conflictQuery(), there)).toEqual({
+      asked: 2,
+      exchanged: answer === undefined ? [] : [answer],
+      answers: [answer],
+    });
+  },
+);
 
 test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
   { why: "sent by another member", query: conflictQuery({ sourceNode: "other" }) },
   { why: "about an unknown member", query: conflictQuery({ payload: text("x"), sourceNode: "x" }) },
   { why: "sent from the member's recorded address", query: conflictQuery(oldAddress) },
   { why: "if address verification is disabled", query: conflictQuery(), inquires: false },
-])("skips verification for a conflict query $why", ({ query, inquires = true }) => {
+])("skips address verification for a conflict query $why", ({ query, inquires = true }) => {
   expect(runVerification(query, [newAddress], inquires)).toEqual({
     asked: 0,
     exchanged: [],

@@ -72,7 +72,7 @@ describe("Serf conformance", () => {
     expect(local.pushPull(remoteState()).events).toHaveLength(512);
   });
 
-  test("stamps the first user event with LTime 1 and witnesses a repeated time only once", () => {
+  test("stamps the first user event with LTime 1, and does not advance a Lamport clock again for a repeated time", () => {
     const local = new SerfHarness();
     local.receiveAlive("peer", 2);
     local.serf.userEvent(local.cluster.now, "deploy", text(""), false);
@@ -124,7 +124,7 @@ describe("Serf conformance", () => {
     for (const copy of transmissions) expect(hex(copy.payload)).toBe(hex(payload));
   });
 
-  test("rebroadcasts a query whose filters do not match, and matches filters unanchored", () => {
+  test("rebroadcasts a query even if its filters do not match, and treats filter expressions as unanchored", () => {
     const local = new SerfHarness({ tags: new Map([["role", "web-frontend"]]) });
     const filter = (expr: string) => [encodeQueryFilter({ kind: "tag", tag: "role", expr })];
     local.receiveSerf(query({ id: 1, filters: filter("^web$") }));
@@ -143,7 +143,7 @@ describe("Serf conformance", () => {
     expect(local.takeSent()).toHaveLength(1);
   });
 
-  test("witnesses EventLTime - 1 in a push/pull, and ignores past events on a join without replay", () => {
+  test("catches up to the peer's event clock in a push/pull, and delivers no past events on a join without replay", () => {
     const local = new SerfHarness();
     local.pushPull(remoteState({ eventLtime: 20 }));
     expect(local.serf.stats().eventTime).toBe(20);

@@ -99,7 +99,7 @@ describe("invalid observations", () => {
   });
 });
 
-test("accepts a zero RTT and counts it", () => {
+test("accepts an RTT of zero and increments the zero-RTT counter", () => {
   const client = warmedUpClient();
   const before = client.coordinate;
   client.update("a", remoteCoordinate(), 0);

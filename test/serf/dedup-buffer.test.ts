@@ -13,7 +13,7 @@ function setupBuffer({ length = 8, capacity = 1_000 } = {}) {
   return { clock, recent, add };
 }
 
-test("reports a duplicate only for the same key at the same time", () => {
+test("reports a duplicate only for the same key at the same Lamport time", () => {
   const { add } = setupBuffer();
   expect(add(3, "x")).toBe("new");
   expect(add(3, "x")).toBe("duplicate");
@@ -25,7 +25,7 @@ test.for([
   { ltime: 12, novelty: "new" },
   { ltime: 11, novelty: "old" },
 ] as const)(
-  "with 8 slots and the clock at 20, reports time $ltime as $novelty",
+  "with 8 slots and the clock at 20, classifies Lamport time $ltime as $novelty",
   ({ ltime, novelty }) => {
     const { add } = setupBuffer();
     add(19, "latest");
@@ -33,20 +33,20 @@ test.for([
   },
 );
 
-test("accepts any time until the ring has wrapped", () => {
+test("accepts any Lamport time until the ring buffer has wrapped around", () => {
   const { add } = setupBuffer();
   add(7, "latest");
   expect(add(0, "x")).toBe("new");
 });
 
-test("replaces a slot's entries when a later time maps to it", () => {
+test("replaces a slot's entries when a later Lamport time maps to the same slot", () => {
   const { add, recent } = setupBuffer();
   add(3, "x");
   add(11, "x");
   expect(recent.latest(8)[3]).toMatchObject({ ltime: 11 });
 });
 
-test("returns the latest times as a ring of the requested length", () => {
+test("returns the slots of the latest Lamport times as a ring buffer of the requested length", () => {
   const { add, recent } = setupBuffer();
   for (const ltime of [1, 2, 3, 5, 6]) add(ltime, "x");
   expect(recent.latest(4).map((slot) => slot?.ltime)).toEqual([undefined, 5, 6, 3]);
@@ -61,7 +61,7 @@ test("never lowers the ignoreBefore threshold", () => {
   expect(add(5, "x")).toBe("new");
 });
 
-test("evicts the oldest times at capacity and then rejects them as old", () => {
+test("evicts the oldest Lamport times at capacity and then classifies their entries as 'old'", () => {
   const { add, recent } = setupBuffer({ capacity: 10 });
   add(1, "a", 4);
   add(2, "b", 4);
@@ -71,21 +71,21 @@ test("evicts the oldest times at capacity and then rejects them as old", () => {
   expect(recent.latest(8)[1]).toBeUndefined();
 });
 
-test("reports full if a single time exceeds the capacity", () => {
+test("returns 'full' if the entries of a single Lamport time exceed the capacity", () => {
   const { add } = setupBuffer({ capacity: 10 });
   expect(add(1, "a", 6)).toBe("new");
   expect(add(1, "b", 6)).toBe("full");
   expect(add(1, "a", 6)).toBe("duplicate");
 });
 
-test("does not evict a later time to make room for an earlier one", () => {
+test("does not evict a later Lamport time to make room for an earlier one", () => {
   const { add } = setupBuffer({ capacity: 10 });
   add(5, "later", 8);
   expect(add(4, "earlier", 8)).toBe("full");
   expect(add(5, "later", 8)).toBe("duplicate");
 });
 
-test("never accepts an entry twice or exceeds its capacity", () => {
+test("never accepts the same entry twice and never exceeds its capacity", () => {
   const entry = fc.record({
     ltime: fc.nat(40),
     identity: fc.constantFrom("a", "b", "c"),

@@ -17,7 +17,7 @@ function expectStillAlive(local: SerfHarness): void {
   expect(local.serf.local).toMatchObject({ name: "self", status: "alive" });
 }
 
-test("survives user messages of random bytes", () => {
+test("does not throw on user messages of random bytes", () => {
   const payload = fc
     .tuple(fc.nat(12), fc.uint8Array({ maxLength: 80 }))
     .map(([type, rest]) => Uint8Array.of(type, ...rest));
@@ -31,7 +31,7 @@ test("survives user messages of random bytes", () => {
   );
 });
 
-test("survives corrupted and truncated copies of recorded messages", () => {
+test("does not throw on corrupted or truncated copies of recorded messages", () => {
   const mutated = fc
     .tuple(
       fc.constantFrom(...recorded),
@@ -121,7 +121,7 @@ const message: fc.Arbitrary<SerfMessage> = fc.oneof(
   fc.constant({ kind: "key-request", key: undefined } as const),
 );
 
-test("survives well-formed messages with extreme field values", () => {
+test("does not throw on well-formed messages with extreme field values", () => {
   fc.assert(
     fc.property(fc.array(message, { maxLength: 60 }), (messages) => {
       const local = new SerfHarness();

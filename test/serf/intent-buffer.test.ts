@@ -13,7 +13,7 @@ test("accepts only intents that are newer than the buffered one", () => {
   expect(intents.take(0, "a")).toMatchObject({ kind: "leave", ltime: 6 });
 });
 
-test("removes an intent when it is taken", () => {
+test("removes an intent from the buffer once take has returned it", () => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "join", ltime: 5 });
   intents.take(0, "a");
@@ -23,13 +23,13 @@ test("removes an intent when it is taken", () => {
 test.for([
   { age: timeout, kept: true },
   { age: timeout + 1, kept: false },
-])("the buffer lookup for an intent that is $age ms old returns $kept", ({ age, kept }) => {
+])("looking up a buffered intent after $age ms yields found=$kept", ({ age, kept }) => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "leave", ltime: 1 });
   expect(intents.take(age, "a") !== undefined).toBe(kept);
 });
 
-test("removes old intents on expire", () => {
+test("removes intents older than the timeout when expire is called", () => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "leave", ltime: 1 });
   intents.add(1, "b", { kind: "leave", ltime: 1 });
@@ -37,7 +37,7 @@ test("removes old intents on expire", () => {
   expect(intents.size).toBe(1);
 });
 
-test("rejects new names when full but still updates existing ones", () => {
+test("rejects intents for new members when the buffer is full, but still updates buffered ones", () => {
   const intents = new IntentBuffer(timeout);
   let names = 0;
   while (intents.add(0, `n${names}`, { kind: "join", ltime: 1 })) names += 1;

@@ -86,7 +86,7 @@ describe("key rotation", () => {
 });
 
 describe("key reports", () => {
-  test("reports as soon as all members have responded", () => {
+  test("delivers the key report as soon as all members have responded", () => {
     const encrypted = startThreeNodes();
     const result = encrypted.startKeyOperation("list");
     expect(result.report).toBeUndefined();
@@ -94,7 +94,7 @@ describe("key reports", () => {
     expect(result.report).toMatchObject(allSucceeded);
   });
 
-  test("reports at the deadline with the response count if a member is unreachable", () => {
+  test("delivers the key report at the deadline, with the response count, if a member is unreachable", () => {
     const encrypted = startThreeNodes();
     const [, silent] = encrypted.holders;
     if (silent !== undefined) encrypted.cluster.isolate(silent.node);
@@ -172,19 +172,22 @@ describe("key operations without encryption", () => {
     { operation: "use", message: "No keyring to modify (encryption not enabled)" },
     { operation: "remove", message: "No keyring to modify (encryption not enabled)" },
     { operation: "list", message: "Keyring is empty (encryption not enabled)" },
-  ] as const)("fails $operation on every node", ({ operation, message }) => {
-    const encrypted = new EncryptedCluster();
-    for (const name of ["a", "b"]) encrypted.add(name, []);
-    expect(encrypted.runKeyOperation(operation, newKey)).toMatchObject({
-      error: "2/2 nodes reported failure",
-      messages: new Map([
-        ["a", message],
-        ["b", message],
-      ]),
-    });
-    for (const { node } of encrypted.holders)
-      expect(node.log.messagesAt("error")).toEqual([message]);
-  });
+  ] as const)(
+    "fails the $operation operation on every node when encryption is disabled",
+    ({ operation, message }) => {
+      const encrypted = new EncryptedCluster();
+      for (const name of ["a", "b"]) encrypted.add(name, []);
+      expect(encrypted.runKeyOperation(operation, newKey)).toMatchObject({
+        error: "2/2 nodes reported failure",
+        messages: new Map([
+          ["a", message],
+          ["b", message],
+        ]),
+      });
+      for (const { node } of encrypted.holders)
+        expect(node.log.messagesAt("error")).toEqual([message]);
+    },
+  );
 });
 
 describe("key operation queue", () => {

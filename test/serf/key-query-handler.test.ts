@@ -144,29 +144,32 @@ describe("handleListKeys", () => {
   test.for([
     { what: "more keys than the initial estimate", count: 60, size: 16 },
     { what: "fewer keys than the initial estimate, which crashes Serf 0.9.4", count: 30, size: 32 },
-  ])("truncates the list to fit and says so, given $what", ({ count, size }) => {
-    const ring = Array.from({ length: count }, (_, index) => createKey(index, size));
-    const { parts, log } = setupKeyring(ring);
-    const response = decode(handleListKeys(parts, fitsIn(950)));
-    const shown = response.keys ?? [];
-    const message = `truncated key list response, showing first ${shown.length} of ${count} keys`;
-    expect(response).toMatchObject({
-      result: true,
-      message,
-      primaryKey: base64(createKey(0, size)),
-    });
-    expect(shown).toEqual(ring.slice(0, shown.length).map(base64));
-    expect(log.messagesAt("warn")).toEqual([message]);
-    // One more key would not have fit.
-    const longer = encodeSerfMessage({
-      ...response,
-      message: message.replace(`${shown.length}`, `${shown.length + 1}`),
-      keys: ring.slice(0, shown.length + 1).map(base64),
-    });
-    expect(longer.length).toBeGreaterThan(950);
-  });
+  ])(
+    "truncates the key list to fit the response and reports the truncation, given $what",
+    ({ count, size }) => {
+      const ring = Array.from({ length: count }, (_, index) => createKey(index, size));
+      const { parts, log } = setupKeyring(ring);
+      const response = decode(handleListKeys(parts, fitsIn(950)));
+      const shown = response.keys ?? [];
+      const message = `truncated key list response, showing first ${shown.length} of ${count} keys`;
+      expect(response).toMatchObject({
+        result: true,
+        message,
+        primaryKey: base64(createKey(0, size)),
+      });
+      expect(shown).toEqual(ring.slice(0, shown.length).map(base64));
+      expect(log.messagesAt("warn")).toEqual([message]);
+      // One more key would not have fit.
+      const longer = encodeSerfMessage({
+        ...response,
+        message: message.replace(`${shown.length}`, `${shown.length + 1}`),
+        keys: ring.slice(0, shown.length + 1).map(base64),
+      });
+      expect(longer.length).toBeGreaterThan(950);
+    },
+  );
 
-  test("starts truncating at the number of minimum-size keys that could fit", () => {
+  test("limits the first truncation attempt to the number of minimum-size keys that fit in a response", () => {
     const ring = Array.from({ length: 60 }, (_, index) => createKey(index));
     let first = 0;
     handleListKeys(setupKeyring(ring).parts, (response) => {

@@ -14,7 +14,7 @@ test.for([
   { seen: 5, time: 6 },
   { seen: 9, time: 10 },
   { seen: Number.MAX_SAFE_INTEGER, time: Number.MAX_SAFE_INTEGER },
-])("a clock at 5 that witnesses $seen advances to $time", ({ seen, time }) => {
+])("after witnessing $seen, a clock that was at 5 reads $time", ({ seen, time }) => {
   const clock = new LamportClock();
   clock.witness(4);
   clock.witness(seen);

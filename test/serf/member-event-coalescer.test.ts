@@ -60,7 +60,7 @@ describe("cases that Serf's coalescer mishandles", () => {
     ).toEqual(["member-failed a@10.0.1.2:7946", "member-join a@10.0.1.1:7947"]);
   });
 
-  test("emits a failure with the old tags and a join with the new ones for an undetected move", () => {
+  test("emits a failure with the old tags and a join with the new tags when an update changes a member's address", () => {
     const fixture = new Fixture();
     fixture.window([["member-join", tagged]]);
     expect(fixture.window([["member-update", moved]])).toEqual([
@@ -162,7 +162,7 @@ test("emits an update for a member that returns at the same address with new tag
   ).toEqual(["member-update a@10.0.1.1:7946 role=db"]);
 });
 
-test("gives status alive to the join event of a member that fails within the same window", () => {
+test("reports status 'alive' in the join event of a member that joins and fails within one window", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
   fixture.change("member-failed", makeSerfMember("a", { status: "failed" }));

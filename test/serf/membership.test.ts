@@ -74,7 +74,7 @@ test.for([
   { before: "failed", after: "left", verdict: "rebroadcast", events: ["member-leave x"] },
   { before: "left", after: "left", verdict: "rebroadcast", events: [] },
 ] as const)(
-  "a leave intent moves a member from $before to $after",
+  "a leave intent changes a member's status from $before to $after",
   ({ before, after, verdict, events }) => {
     const fixture = new Fixture();
     fixture.setupMember(before);
@@ -92,7 +92,7 @@ test.for([
   { before: "failed", after: "failed" },
   { before: "left", after: "left" },
 ] as const)(
-  "a join intent moves a member from $before to $after without an event",
+  "a join intent changes a member's status from $before to $after without emitting an event",
   ({ before, after }) => {
     const fixture = new Fixture();
     fixture.setupMember(before);
@@ -103,30 +103,36 @@ test.for([
   },
 );
 
-test.for(["leave", "join"] as const)("ignores a %s intent that is not newer", (kind) => {
-  const fixture = new Fixture();
-  fixture.setupMember("alive");
-  const rebroadcast =
-    kind === "leave"
-      ? fixture.leaveIntent(1, "x", 5) === "rebroadcast"
-      : fixture.joinIntent(1, "x", 5);
-  expect(rebroadcast).toBe(false);
-  expect(fixture.status("x")).toBe("alive");
-});
+test.for(["leave", "join"] as const)(
+  "ignores a %s intent that is not newer than the member's status time",
+  (kind) => {
+    const fixture = new Fixture();
+    fixture.setupMember("alive");
+    const rebroadcast =
+      kind === "leave"
+        ? fixture.leaveIntent(1, "x", 5) === "rebroadcast"
+        : fixture.joinIntent(1, "x", 5);
+    expect(rebroadcast).toBe(false);
+    expect(fixture.status("x")).toBe("alive");
+  },
+);
 
 test.for([
   { before: "alive", after: "failed", line: "EventMemberFailed: x 10.0.1.1" },
   { before: "leaving", after: "left", line: "EventMemberLeave: x 10.0.1.1" },
-] as const)("a SWIM death moves a member from $before to $after", ({ before, after, line }) => {
-  const fixture = new Fixture();
-  fixture.setupMember(before);
-  fixture.markDead(1, "x");
-  expect(fixture.status("x")).toBe(after);
-  expect(fixture.log.messagesAt("info")).toEqual([line]);
-});
+] as const)(
+  "changes a member's status from $before to $after when SWIM declares it dead",
+  ({ before, after, line }) => {
+    const fixture = new Fixture();
+    fixture.setupMember(before);
+    fixture.markDead(1, "x");
+    expect(fixture.status("x")).toBe(after);
+    expect(fixture.log.messagesAt("info")).toEqual([line]);
+  },
+);
 
 test.for(["failed", "left"] as const)(
-  "only logs a warning on a SWIM death of a member that has already %s",
+  "logs a warning and changes nothing when SWIM declares dead a member that has already %s",
   (before) => {
     const fixture = new Fixture();
     fixture.setupMember(before);
@@ -230,7 +236,7 @@ test.for([
   },
 );
 
-test("ignores SWIM deaths and updates for unknown members", () => {
+test("ignores SWIM dead and update notifications for unknown members", () => {
   const fixture = new Fixture();
   fixture.markDead(0, "x");
   fixture.membership.handleUpdate(0, swimMember("x"));
@@ -240,12 +246,15 @@ test("ignores SWIM deaths and updates for unknown members", () => {
 test.for([
   { away: seconds(60) - 1, flaps: 1 },
   { away: seconds(60), flaps: 0 },
-])("a member that rejoins after $away ms counts $flaps flaps", ({ away, flaps }) => {
-  const fixture = new Fixture();
-  fixture.setupMember("failed");
-  fixture.join(away, "x");
-  expect(fixture.counters.flaps).toBe(flaps);
-});
+])(
+  "rejoining $away ms after a failure increments the flap counter by $flaps",
+  ({ away, flaps }) => {
+    const fixture = new Fixture();
+    fixture.setupMember("failed");
+    fixture.join(away, "x");
+    expect(fixture.counters.flaps).toBe(flaps);
+  },
+);
 
 test.for([
   { status: "failed", after: hours(24), kept: true },
@@ -336,7 +345,7 @@ test("never prunes the local node", () => {
   expect(fixture.status("self")).toBe("leaving");
 });
 
-test("evicts the oldest departed member when full, and never an active one", () => {
+test("evicts the oldest departed member when the member list is full, and never evicts an active one", () => {
   const fixture = new Fixture(3);
   fixture.join(0, "a");
   fixture.join(0, "b");

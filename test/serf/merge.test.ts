@@ -19,19 +19,19 @@ test("sends the local clocks, status times and left members in a push/pull", () 
   expect(Object.fromEntries(statusLtimes)).toEqual({ self: 0, here: 4, gone: 6 });
 });
 
-test("witnesses each remote clock at one less than its value", () => {
+test("witnesses each remote Lamport clock minus one in a push/pull", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 10, eventLtime: 20, queryLtime: 30 }));
   expect(local.serf.stats()).toMatchObject({ memberTime: 10, eventTime: 20, queryTime: 30 });
 });
 
-test("does not witness remote clocks at 0", () => {
+test("leaves the local Lamport clocks unchanged when a peer's clocks are 0", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 0, eventLtime: 0, queryLtime: 0 }));
   expect(local.serf.stats()).toMatchObject({ memberTime: 1, eventTime: 1, queryTime: 1 });
 });
 
-test("marks a suspect as left when it dies if a peer reported that it left", () => {
+test("marks a suspect as left rather than failed if a peer reported its leave before it was declared dead", () => {
   const local = new SerfHarness();
   local.receiveAlive("a", 2);
   local.receiveAlive("b", 3);
@@ -59,7 +59,7 @@ test("discards a peer's leave report if the suspect refutes", () => {
   expect(local.node.view).toEqual({ self: "alive", a: "failed" });
 });
 
-test("ignores a peer's leave report for an alive member unless it is already leaving", () => {
+test("ignores a peer's report that an alive member left, unless that member is already leaving", () => {
   const local = new SerfHarness();
   local.receiveAlive("a", 2);
   local.receiveAlive("b", 3);
@@ -74,7 +74,7 @@ test("ignores a peer's leave report for an alive member unless it is already lea
   expect(local.node.view).toEqual({ self: "alive", a: "alive", b: "left" });
 });
 
-test("clears the leaving status of a rejoined member whose leave was reported before it was known", () => {
+test("changes a member from leaving to alive when a later push/pull has the same status time but no longer lists it as left", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   local.receiveAlive("a", 2);
@@ -102,7 +102,7 @@ test("marks a failed member as left if a peer reports that it left", () => {
   expect(local.node.view).toMatchObject({ a: "left" });
 });
 
-test("cancels a leave only if the peer's status time is later", () => {
+test("changes a leaving member back to alive only if a peer reports a later status time", () => {
   const local = new SerfHarness();
   local.receiveAlive("a", 2);
   local.receiveSerf({ kind: "leave", ltime: 6, node: "a", prune: false });
@@ -120,7 +120,7 @@ test("refutes a peer's report that the local node left", () => {
   expect(local.serf.stats()).toMatchObject({ intentQueue: 1, memberTime: 10 });
 });
 
-test("refutes a leave intent at the status time that peers reported for the local node", () => {
+test("refutes a leave intent whose Lamport time equals the status time that a peer reported for the local node", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 6, statusLtimes: new Map([["self", 5]]) }));
   local.receiveSerf({ kind: "leave", ltime: 4, node: "self", prune: false });
@@ -135,7 +135,7 @@ test.for([
   { what: "covered by the snapshot", snapshot: 5, contradicted: 0 },
   { what: "later than the snapshot", snapshot: 4, contradicted: 1 },
 ])(
-  "decides whether to refute a status time of the local node that is $what",
+  "refutes a peer's status time for the local node only if it is newer than any known intent (time is $what)",
   ({ snapshot, contradicted }) => {
     const clock = { clock: snapshot ?? 0 };
     const local = new SerfHarness(

@@ -34,7 +34,7 @@ function startDuplicate(cluster: SerfCluster, seedNode: ClusterNode): ClusterNod
 
 describe("a new node that joins under an existing name", () => {
   test.for([0, 1, 2, 5, 12])(
-    "stops the duplicate and keeps the existing node, with %i other members",
+    "shuts down the duplicate node and keeps the existing one, with %i other members",
     (count) => {
       const { cluster, elder, others: peers } = startClusterWithOwner({ others: count });
       const duplicate = startDuplicate(cluster, peers[0] ?? elder);
@@ -58,7 +58,7 @@ describe("a new node that joins under an existing name", () => {
     },
   );
 
-  test("stops the duplicate within one query timeout if nobody votes", () => {
+  test("shuts down the duplicate node within one query timeout if no member votes", () => {
     const { cluster, elder } = startClusterWithOwner({ others: 0 });
     const duplicate = startDuplicate(cluster, elder);
     cluster.run(seconds(5));
@@ -66,7 +66,7 @@ describe("a new node that joins under an existing name", () => {
     expect(elder.stopped).toBeUndefined();
   });
 
-  test("logs both addresses on the other members", () => {
+  test("other members log both addresses of the conflicting name", () => {
     const { cluster, others: peers } = startClusterWithOwner({ others: 3 });
     startDuplicate(cluster, peers[0] as ClusterNode);
     cluster.run(seconds(10));
@@ -75,7 +75,7 @@ describe("a new node that joins under an existing name", () => {
     ]);
   });
 
-  test("stops the duplicate even if it cannot reach the existing node", () => {
+  test("shuts down the duplicate node even if it cannot reach the existing one", () => {
     const { cluster, elder, others: peers } = startClusterWithOwner({ others: 5 });
     const isBetween = (first: ClusterNode, second: ClusterNode): boolean =>
       first === elder && second.address.ip[3] === 99;
@@ -87,7 +87,7 @@ describe("a new node that joins under an existing name", () => {
     for (const node of peers) expect(node.memberEvents).toEqual([]);
   });
 
-  test("rejects the duplicate on a member that cannot reach the existing node directly", () => {
+  test("a member that cannot reach the existing node directly still rejects the duplicate", () => {
     const { cluster, elder, others: peers } = startClusterWithOwner({ others: 5 });
     const [partitioned] = peers as [ClusterNode];
     cluster.link = (from, to) =>

@@ -180,7 +180,7 @@ describe("reclaiming a name from Serf agents", () => {
   );
 
   test.for(seeds(5))(
-    "keeps the leave and the join separate despite a push/pull in between (SEED=%i)",
+    "Serf members end with a join event for the new address even if a push/pull follows the leave for the old one (SEED=%i)",
     (seed) => {
       const mixed = startCluster({ serfs: 4, seed });
       mixed.cluster.crash(mixed.n);
@@ -200,7 +200,7 @@ describe("reclaiming a name from Serf agents", () => {
     },
   );
 
-  test("converges on the final address after repeated moves", () => {
+  test("converges on a node's final address after repeated address changes", () => {
     const mixed = startCluster({ serfs: 4 });
     let node = mixed.n;
     for (const host of [71, 72, 73, 77]) {
@@ -276,7 +276,7 @@ describe("a node that rejoins", () => {
     expect(timeUntilConverged(mixed, 400)).toBeLessThanOrEqual(400);
   });
 
-  test("announces itself at most once per gossip interval for repeated left entries", () => {
+  test("announces the local node at most once per gossip interval when push/pulls repeatedly list it as left", () => {
     const local = new SerfHarness();
     local.receiveAlive("m1", 1);
     local.run(seconds(30));

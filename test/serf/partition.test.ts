@@ -79,7 +79,7 @@ test.for(seeds)("reconnects a single node that was partitioned (SEED=%i)", (seed
 });
 
 test.for(seeds)(
-  "needs an explicit join once both sides have reaped each other (SEED=%i)",
+  "stays partitioned until an explicit join once both sides have reaped each other (SEED=%i)",
   (seed) => {
     const { cluster, nodes, sideA, sideB } = startTwoSides(seed, { reconnectTimeout: minutes(5) });
     cluster.partition(sideA, sideB);
@@ -95,7 +95,7 @@ test.for(seeds)(
 );
 
 test.for(seeds)(
-  "merges a side that restarted at new addresses after one join (SEED=%i)",
+  "merges the cluster with a single join after one side restarts at new addresses (SEED=%i)",
   (seed) => {
     const { cluster, sideA, sideB } = startTwoSides(seed);
     cluster.partition(sideA, sideB);

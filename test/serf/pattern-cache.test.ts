@@ -34,7 +34,7 @@ test.for([
   expect(patterns.compile(expression)).toBeUndefined();
 });
 
-test("evaluates an expression that would cause catastrophic backtracking", () => {
+test("evaluates a pathological expression without catastrophic backtracking", () => {
   const pattern = new PatternCache().compile("^(a+)+$");
   expect(pattern?.test(`${"a".repeat(500)}!`)).toBe(false);
 });

@@ -41,7 +41,7 @@ test.for<{ filters: QueryFilter[]; matched: boolean }>([
   },
 );
 
-test("does not match an invalid expression and logs a warning", () => {
+test("logs a warning and reports no match for an invalid filter expression", () => {
   expect(match([encodeQueryFilter({ kind: "tag", tag: "role", expr: "(" })])).toEqual({
     matched: false,
     warned: ["failed to compile filter regex (()"],
@@ -52,7 +52,7 @@ test.for([
   { what: "an empty filter", hex: "" },
   { what: "a filter of an unknown type", hex: "0590" },
   { what: "a truncated filter", hex: "0092a573656c66" },
-])("does not match $what", ({ hex }) => {
+])("reports no match for $what", ({ hex }) => {
   expect(match([Buffer.from(hex, "hex")]).matched).toBe(false);
 });
 

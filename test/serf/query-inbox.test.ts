@@ -101,14 +101,14 @@ test.for([
   },
 );
 
-test("neither delivers nor accepts a response to a query whose filters do not match", () => {
+test("does not deliver a query whose filters do not match, and rejects a response to it", () => {
   const local = new SerfHarness();
   local.receiveSerf(query({}, nonMatchingFilters));
   expect(delivered(local)).toEqual([]);
   expect(() => local.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
 });
 
-test("drops a query with an empty filter, which would crash stock agents", () => {
+test("drops a query with an empty filter, which would crash Serf", () => {
   const local = new SerfHarness();
   const encoded = encodeSerfMessage(query({ filters: [Uint8Array.of(0x5a)] }));
   const at = Buffer.from(encoded).indexOf(Buffer.from("91a15a", "hex"));
@@ -154,7 +154,7 @@ describe("responding to a query", () => {
     );
   });
 
-  test("rejects a response above 1024 encoded bytes and allows a smaller retry", () => {
+  test("rejects a response larger than 1024 encoded bytes and allows a retry with a smaller one", () => {
     const local = new SerfHarness();
     local.receiveSerf(query());
     const overhead =
@@ -172,7 +172,7 @@ describe("responding to a query", () => {
     local.serf.respond(0, 1, new Uint8Array(1_024 - overhead));
   });
 
-  test("evicts the oldest pending query beyond 1024", () => {
+  test("evicts the oldest pending query when more than 1024 await a response", () => {
     const local = new SerfHarness();
     for (let id = 0; id < 1_025; id += 1) local.receiveSerf(query({ id, timeout: minutes(60) }));
     expect(() => local.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
@@ -272,7 +272,7 @@ describe("relayed responses", () => {
     { ip: new Uint8Array(3), port: 7_946 },
     { ip: new Uint8Array(0), port: 7_946 },
     { ip: Uint8Array.of(1, 2, 3, 4), port: 0 },
-  ])("sends nothing to the invalid address $ip port $port", ({ ip, port }) => {
+  ])("does not forward a relay message to the invalid address $ip, port $port", ({ ip, port }) => {
     const local = startWithPeers(3);
     local.receiveSerf(query({ flags: 1, relayFactor: 2, ip, port }));
     const message = Uint8Array.of(5);
@@ -344,7 +344,7 @@ describe("internal queries", () => {
   });
 });
 
-test("accepts a query on a stream only up to the maximum packet size", () => {
+test("accepts a query received over TCP only if it is within the maximum packet size", () => {
   const local = new SerfHarness();
   const payload = new Uint8Array(65_000);
   local.receiveSerfOnStream(query({ payload }));

@@ -69,7 +69,7 @@ describe("queries in a cluster", () => {
     expect(results.done).toHaveLength(1);
   });
 
-  test("stops collecting responses when ended early", () => {
+  test("stops collecting responses when the caller ends the query early", () => {
     const { cluster, nodes, first } = startCluster();
     const results = startRecordedQuery(cluster, first);
     cluster.run(seconds(1));
@@ -187,7 +187,7 @@ describe("queries in a cluster", () => {
     }
   });
 
-  test("delivers the payload, and an empty one if it is undefined", () => {
+  test("delivers the query payload, and treats an undefined payload as empty", () => {
     const { cluster, nodes, first } = startCluster();
     startRecordedQuery(cluster, first, { payload: Uint8Array.of(0, 255, 10) });
     startRecordedQuery(cluster, first);
@@ -331,7 +331,7 @@ describe("query responses", () => {
     expect(second.done).toHaveLength(1);
   });
 
-  test("delivers at most one ack and response per sender and ends once, for arbitrary replies", () => {
+  test("for arbitrary replies, delivers at most one ack and one response per sender and ends the query once", () => {
     const reply = fc.record({
       right: fc.constantFrom("none", "ltime", "id", "both", "both"),
       from: fc.constantFrom("self", "peer2", "peer3", "", "long".repeat(60)),

@@ -85,7 +85,7 @@ describe("query encoding", () => {
     expect(sender.broadcast.map(hex)).toEqual([vector("query_filters_ack")]);
   });
 
-  test("handles the same query locally that it broadcasts", () => {
+  test("delivers locally the same query that it broadcasts", () => {
     const sender = new QuerySender();
     sender.start({ payload: unhex("70") });
     expect(sender.handled).toEqual(sender.broadcast.map((payload) => decodeSerfMessage(payload)));
@@ -149,17 +149,20 @@ describe("query timeout", () => {
     { peers: 8, dead: 0, timeout: 3_200 },
     { peers: 9, dead: 0, timeout: 6_400 },
     { peers: 9, dead: 1, timeout: 3_200 },
-  ])("scales with active members only ($peers peers, $dead dead)", (row) => {
-    const local = new SerfHarness();
-    for (let peer = 0; peer < row.peers; peer += 1) local.receiveAlive(`peer${peer}`, peer + 1);
-    for (let peer = 0; peer < row.dead; peer += 1) local.receiveDead(`peer${peer}`);
-    const { deadline } = local.serf.query(
-      local.cluster.now,
-      makeQueryParams(),
-      new QueryRecorder(),
-    );
-    expect(deadline - local.cluster.now).toBe(row.timeout);
-  });
+  ])(
+    "scales the default query timeout by active members only ($peers peers, $dead dead)",
+    (row) => {
+      const local = new SerfHarness();
+      for (let peer = 0; peer < row.peers; peer += 1) local.receiveAlive(`peer${peer}`, peer + 1);
+      for (let peer = 0; peer < row.dead; peer += 1) local.receiveDead(`peer${peer}`);
+      const { deadline } = local.serf.query(
+        local.cluster.now,
+        makeQueryParams(),
+        new QueryRecorder(),
+      );
+      expect(deadline - local.cluster.now).toBe(row.timeout);
+    },
+  );
 
   test("accepts fractional and very large explicit timeouts", () => {
     const sender = new QuerySender();

@@ -65,7 +65,7 @@ test("skips the local name and the local address in the snapshot", () => {
   expect([...rejoinAttempts(node), ...rejoinAttempts(node, "debug")]).toEqual([]);
 });
 
-test("retries all snapshot members every reconnect interval while alone", () => {
+test("retries all snapshot members every reconnect interval while the node has no peers", () => {
   const cluster = new SerfCluster();
   addEmptyHosts(cluster, 8, 9);
   const node = cluster.add("self", { host: 1, snapshot: snapshotWith({ x: 8, y: 9 }) });

@@ -61,7 +61,7 @@ class SeedFixture {
 
 const silentSource: SeedSource = { text: "silent.example", resolve: () => {} };
 
-test("retries an unreachable seed immediately, then backs off to once per interval", () => {
+test("retries an unreachable seed quickly at first, then backs off to the retry interval", () => {
   const bench = new SeedFixture();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { required: [bench.createSource(seed)] });
@@ -90,7 +90,7 @@ test("joins within a second of a late seed starting", () => {
   expect(bench.log.messagesAt("info").at(-1)).toBe("Join completed. Synced with 1 initial agents");
 });
 
-test("gives up once after maxRetries intervals", () => {
+test("reports failure once and stops retrying after maxRetries intervals", () => {
   const bench = new SeedFixture();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { required: [bench.createSource(seed)], maxRetries: 2 });
@@ -101,7 +101,7 @@ test("gives up once after maxRetries intervals", () => {
   expect(bench.log.messagesAt("error")).toEqual(["maximum retry join attempts made, exiting"]);
 });
 
-test("gives up if only optional seeds are reachable", () => {
+test("gives up on an unreachable required seed even if it joined an optional one", () => {
   const bench = new SeedFixture();
   const [me, seed, peer] = ["me", "seed", "other"].map((name) => bench.world.add(name));
   if (me === undefined || seed === undefined || peer === undefined) return expect.unreachable();
@@ -117,7 +117,7 @@ test("gives up if only optional seeds are reachable", () => {
   expect(bench.gaveUpAt).toHaveLength(1);
 });
 
-test("joins other seeds while one source never resolves", () => {
+test("joins other seeds while one seed source never resolves", () => {
   const bench = new SeedFixture();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(seed, {});
@@ -126,7 +126,7 @@ test("joins other seeds while one source never resolves", () => {
   expect(bench.aliveMembers(me)).toEqual(["me", "seed"]);
 });
 
-test("logs a failing source and retries it", () => {
+test("logs an error from a seed source and retries that source", () => {
   const bench = new SeedFixture();
   const failing: SeedSource = {
     text: "x",

@@ -52,7 +52,7 @@ describe("membership", () => {
     expect(a.memberEvents).toEqual(["member-join a b c"]);
   });
 
-  test("reports the failure and changes nothing if a join reaches no node", () => {
+  test("reports an error and leaves the membership unchanged if a join reaches no node", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     const results: unknown[] = [];
@@ -144,7 +144,7 @@ describe("graceful leave", () => {
     expect(emitted.at(-1)).toBe("member-leave c");
   });
 
-  test("completes after leavePropagateDelay if there are no peers", () => {
+  test("completes a leave after leavePropagateDelay if there are no peers", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     let left: number | undefined;
@@ -172,7 +172,7 @@ describe("graceful leave", () => {
     expect(left).toBe(true);
   });
 
-  test("waits at most two broadcast timeouts and logs a warning for each", () => {
+  test("waits at most two broadcast timeouts during a leave and logs a warning for each", () => {
     const local = createStalledSerf();
     local.receiveAlive("peer", 2);
     let left: number | undefined;
@@ -366,19 +366,19 @@ describe("force-leave", () => {
     expect(a.memberEvents.join(" ")).not.toContain("member-reap");
   });
 
-  test("succeeds for an unknown member", () => {
+  test("force-leave succeeds for an unknown member", () => {
     const [cluster, a, b] = startThreeNodes();
     expect(forceLeave(cluster, a, "nobody")).toEqual([undefined]);
     expect(b.view).toEqual({ a: "alive", b: "alive", c: "alive" });
   });
 
-  test("succeeds without waiting if there are no peers", () => {
+  test("force-leave succeeds without waiting if there are no peers", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     expect(forceLeave(cluster, node, "nobody")).toEqual([undefined]);
   });
 
-  test("reports an error if the broadcast times out", () => {
+  test("force-leave reports an error if its broadcast times out", () => {
     const local = createStalledSerf();
     local.receiveAlive("peer", 2);
     const results: (string | undefined)[] = [];

@@ -79,7 +79,7 @@ test("records a member's new address, unlike Serf", () => {
   ]);
 });
 
-test("records the last witnessed member time once, within 500 ms", () => {
+test("records the member clock once, within 500 ms after it advances", () => {
   const local = startRecording();
   local.receiveSerf({ kind: "join", ltime: 41, node: "x" });
   expect(takeLines(local)).toEqual([]);
@@ -120,7 +120,7 @@ test("records the query clock for matching queries, including internal ones", ()
   expect(takeLines(local)).toEqual(["query-clock: 4", "query-clock: 6"]);
 });
 
-test("records only the member clock after a leave record", () => {
+test("records nothing but the member clock after the local node leaves", () => {
   const local = startRecording();
   local.receiveAlive("a", 1);
   takeLines(local);
@@ -157,7 +157,7 @@ test("delivers only user events that are newer than the snapshot", () => {
   expect(takeLines(local)).toEqual(["alive: self 10.0.0.1:7946", "event-clock: 8"]);
 });
 
-test("neither delivers nor rebroadcasts a query that the snapshot has already seen", () => {
+test("neither delivers nor rebroadcasts a query that predates the snapshot's query clock", () => {
   const snapshot = { ...emptySnapshot, queryClock: 3 };
   const local = new SerfHarness({ snapshot });
   const query = {

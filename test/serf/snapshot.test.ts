@@ -64,7 +64,7 @@ test.for([
   { line: "alive: a b c 10.0.0.1:7946", alive: { "a b c": "10.0.0.1:7946" } },
   { line: "alive:  10.0.0.1:7946", alive: { "": "10.0.0.1:7946" } },
   { line: "alive: six [fe80::1]:80", alive: { six: "[fe80::1]:80" } },
-])("parses $line as $alive", ({ line, alive }) => {
+])("parses the snapshot line $line as the alive members $alive", ({ line, alive }) => {
   expect(replay([line])).toMatchObject({ alive, unknown: [] });
 });
 
@@ -124,9 +124,12 @@ test.for([
   { alive: 0, bytes: 131_072 },
   { alive: 512, bytes: 131_072 },
   { alive: 513, bytes: 131_328 },
-])("with $alive members, compacts above $bytes bytes", ({ alive, bytes }) => {
-  expect(getCompactionThresholdBytes(alive)).toBe(bytes);
-});
+])(
+  "with $alive alive members, compacts a snapshot larger than $bytes bytes",
+  ({ alive, bytes }) => {
+    expect(getCompactionThresholdBytes(alive)).toBe(bytes);
+  },
+);
 
 const name = fc.string({ unit: "grapheme" }).filter((text) => !text.includes("\n"));
 const address = fc

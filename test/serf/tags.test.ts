@@ -41,7 +41,7 @@ test.for([
   { one: { a: "1" }, other: { b: "1" }, same: false },
   { one: { a: "1" }, other: { a: "1", b: "" }, same: false },
   { one: { a: "1", b: "2" }, other: { b: "2", a: "1" }, same: true },
-])("sameTags($one, $other) returns $same", ({ one, other, same }) => {
+])("tagsEqual($one, $other) returns $same", ({ one, other, same }) => {
   const tags = (record: Record<string, string | undefined>): Map<string, string> =>
     new Map(Object.entries(record).map(([name, value]) => [name, value ?? ""]));
   expect(tagsEqual(tags(one), tags(other))).toBe(same);

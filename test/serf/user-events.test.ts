@@ -79,7 +79,7 @@ test("rejects a configured size limit above 9216 bytes", () => {
   );
 });
 
-test("delivers an event that exceeds the packet size locally and warns that it is not gossiped", () => {
+test("delivers an event that exceeds the packet size only locally, and warns that it cannot be gossiped", () => {
   const local = new SerfHarness({ userEventSizeLimit: 9_216 });
   local.serf.userEvent(0, "big", new Uint8Array(5_000), false);
   local.cluster.flush(local.node);
@@ -128,7 +128,7 @@ test("distinguishes events that differ only in the name/payload boundary or in n
   expect(delivered(local)).toHaveLength(4);
 });
 
-test("drops an event older than the buffer and logs a warning", () => {
+test("logs a warning and drops an event that is older than the event buffer", () => {
   const local = new SerfHarness();
   local.receiveSerf(eventMessage(4_184, "new"));
   local.receiveSerf(eventMessage(89, "past"));

@@ -103,7 +103,7 @@ test.for([
   },
   { label: "of a member that moved", before: { address: address2 }, now: 1, mayDecrease: true },
 ] as const)(
-  "incarnationCheck allows a decrease only where permitted: incarnation $label",
+  "incarnationCheck rejects a decrease unless the protocol permits it: incarnation $label",
   ({ before, now, mayDecrease }) => {
     const process = new FakeProcess();
     const check = incarnationCheck(process, 30_000);

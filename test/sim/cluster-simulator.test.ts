@@ -108,7 +108,7 @@ test("a node rejoins from its snapshot unless the disk was lost", () => {
   expect(serf.swimCounters.streamsDialled).toBe(0);
 });
 
-describe("World.pause", () => {
+describe("ClusterSimulator.pause", () => {
   test("a paused process is declared failed and recovers on resume", () => {
     const { world, events, nodes } = createCluster(4);
     world.pause(world.node(3));
@@ -145,7 +145,7 @@ describe("World.pause", () => {
   });
 });
 
-describe("World.block", () => {
+describe("ClusterSimulator.block", () => {
   test("a blocked process is declared failed and refutes that when unblocked", () => {
     const { world, events } = createCluster(4);
     const node = world.node(3);
@@ -216,7 +216,7 @@ describe("simulated TCP", () => {
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
   });
 
-  test("times out a connection to a host that is down, until it restarts", () => {
+  test("times out connections to a host that is down and accepts them again after it restarts", () => {
     const { world } = createCluster(2);
     const [first] = world.nodes as [SimNode];
     world.crash(first, "kept", true);
@@ -295,7 +295,7 @@ test("clock offsets and 1 % drift cause no failures", () => {
   for (const node of world.nodes) expect(getStatuses(node)).toEqual(allAlive(3));
 });
 
-describe("World.populate", () => {
+describe("ClusterSimulator.populate", () => {
   const names = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i + 1}`);
 
   test("a populated cluster starts converged, without events or gossip", () => {

@@ -8,7 +8,7 @@ type Case = Omit<DetectionOptions, "seed" | "members" | "refusals">;
 const cluster = { members: 8, duration: seconds(30) };
 
 test.for(seeds(3))(
-  "refusal detection finds a killed process faster than the suspicion timeout (SEED=%i)",
+  "refusal detection declares a killed process failed before the suspicion timeout (SEED=%i)",
   (seed) => {
     const options = { ...cluster, seed, scenario: { kind: "kill" } } as const;
     const [withRefusals, withoutRefusals] = [true, false].map((refusals) =>

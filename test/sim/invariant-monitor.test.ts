@@ -150,7 +150,7 @@ test("reports a disagreement for wrong tags or a wrong address", () => {
   );
 });
 
-test("finds the components of processes that know of each other", () => {
+test("groups processes into connected components by which members they know", () => {
   const { world, processes } = createFixture(3);
   expect(findComponents(processes)).toHaveLength(1);
   world.observer = undefined;
@@ -176,7 +176,7 @@ test("reports a disagreement for two live processes with the same name", () => {
   expect(findComponents(here).map((component) => component.length)).toEqual([processes.length, 1]);
 });
 
-test("detects a healthy member that stays failed in a healthy member's view", () => {
+test("reports a violation when a healthy node keeps listing a healthy member as failed", () => {
   const { world, monitor, faults } = createFixture(4);
   world.observer = undefined;
   world.crash(world.node(3));

@@ -12,7 +12,7 @@ test.for([{ culprits: [7] }, { culprits: [0, 19] }, { culprits: [3, 4, 11] }, { 
   },
 );
 
-test("stops at its budget and returns a subset that still fails", () => {
+test("stops minimising when its budget is exhausted and returns a subset of steps that still fails", () => {
   let calls = 0;
   const result = minimise(
     steps,

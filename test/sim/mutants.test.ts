@@ -286,6 +286,6 @@ test("the invariant checks catch a mutant that reports healthy members as failed
   expect(failure?.message).toMatch("n1 takes n2 for failed");
 });
 
-test("the unmodified implementation passes the mutant plan", () => {
+test("the unmodified implementation passes the fault plan that is used to catch mutants", () => {
   expect(runTrial(plan).failure).toBeUndefined();
 });

@@ -19,7 +19,7 @@ afterEach(() => {
 });
 
 test.for([1, 2, 3])(
-  "the fault history of seed %i uses the agent's tables and push/pull codecs",
+  "the fault simulation with seed %i uses the production tables and push/pull codecs",
   (seed) => {
     const seal = vi.spyOn(defaultPushPullCodec, "seal");
     const readMembers = vi.spyOn(defaultPushPullCodec, "readMembers");
@@ -38,7 +38,7 @@ test.for([1, 2, 3])(
   },
 );
 
-describe("nodes that share a roster behave identically with the roster's and the default codecs", () => {
+describe("nodes behave identically with the shared roster's codecs and with the default codecs", () => {
   const size = 12;
 
   /** Crashes one node, lets another leave, and stalls a third until it has been declared dead. */
@@ -106,7 +106,7 @@ describe("a node that receives a push/pull identical to its own state", () => {
   const members = ["a", "b", "c", "d"].map((name) => ({ name, address: address("10.0.0.1:1") }));
   const roster = new SharedSerfState(members, { ...serfDefaults, tags: new Map() }, 0);
 
-  test("reads the first two members and skips the rest", () => {
+  test("decodes only the first two members of a push/pull that matches the local state", () => {
     const { codec, records } = roster.createStores().swim;
     const secrets = { keyring: undefined, label: "", isInitiator: true };
     const bytes = codec.seal(
@@ -123,7 +123,7 @@ describe("a node that receives a push/pull identical to its own state", () => {
     expect(message).toMatchObject({ members: [{ node: "a" }, { node: "b" }] });
   });
 
-  test("keeps the status times of members that have left and skips the rest", () => {
+  test("decodes status times only for left members when a push/pull matches the local state", () => {
     const { codec, membership } = roster.createStores();
     const clocks = { ltime: 5, eventLtime: 1, queryLtime: 1 };
     const bytes = codec.encode(

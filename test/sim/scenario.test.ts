@@ -93,7 +93,7 @@ test("counts stalled members separately from false positives", () => {
   expect(falseAlarms.members).toBe(0);
 });
 
-test("steady-state traffic is one ping and one ack per second at any cluster size", () => {
+test("steady-state traffic is one ping and one ack per node per second at any cluster size", () => {
   for (const nodes of [6, 24]) {
     const { steady } = run({ nodes });
     expect(steady.packets).toBeCloseTo(2, 1);
@@ -115,7 +115,7 @@ test("records a healthy member declared failed as a false positive until it is r
   expect(falseAlarms.believedFor.some((time) => time !== undefined)).toBe(true);
 });
 
-test("observes faults for exactly the configured watch time", () => {
+test("ends the fault phase after exactly the configured watch time", () => {
   const { phases, virtualTime } = run({ killed: 3, killSpread: seconds(30), watch: seconds(50) });
   const faults = phases.find(({ name }) => name === "faults");
   expect(virtualTime - (faults?.at ?? 0)).toBeCloseTo(seconds(50));

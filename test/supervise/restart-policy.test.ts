@@ -38,9 +38,12 @@ test.for<{ policy: string; status: number; rest: number | undefined }>([
   { policy: "on-failure", status: 1, rest: 100 },
   { policy: "on-failure", status: 137, rest: 100 },
   { policy: "always", status: 0, rest: 100 },
-])("returns delay $rest for policy $policy and exit status $status", ({ policy, rest, status }) => {
-  expect(restartDelays(policy, [60_000, status])).toEqual([rest]);
-});
+])(
+  "returns restart delay $rest for policy $policy and exit status $status",
+  ({ policy, rest, status }) => {
+    expect(restartDelays(policy, [60_000, status])).toEqual([rest]);
+  },
+);
 
 test("stops restarting after two consecutive failed restarts with on-failure:2", () => {
   expect(restartDelays("on-failure:2", [5, 1], [5, 1], [5, 1])).toEqual([100, 200, undefined]);

@@ -27,7 +27,7 @@ describe("exec checks", () => {
     { command: 'test "$GIVEN" = given', fault: undefined },
     { command: "exit 3", fault: "exit 3: exit status 3" },
     { command: "kill -9 $$", fault: "kill -9 $$: terminated by SIGKILL" },
-  ])("reports $fault for the command $command", async ({ command, fault }) => {
+  ])("returns the check failure $fault for the command $command", async ({ command, fault }) => {
     expect(await runCheck(exec(command))).toBe(fault);
   });
 
@@ -35,7 +35,7 @@ describe("exec checks", () => {
     expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
-  test("kills a command that times out and any process it leaves behind", async () => {
+  test("kills a check command that times out, along with its child processes", async () => {
     const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
     const file = join(directory, "pids");
     expect(await runCheck(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(

@@ -143,7 +143,7 @@ test("reports the phase, last exit and next restart time in its state", async ()
   expect(harness.supervisor.state).toMatchObject(restarted);
 });
 
-test("reports the phase as ended after an exit without restart", async () => {
+test("reports phase 'ended' when the application exits and is not restarted", async () => {
   const harness = await new Harness("no").start();
   await harness.exit(failed);
   const ended = { phase: "ended", lastEnd: "exit status 1", isReady: false };
@@ -157,7 +157,7 @@ test("clears the next restart time when stopped during backoff", async () => {
   expect(harness.supervisor.state).toMatchObject({ phase: "ended", nextStart: null });
 });
 
-test("marks an application without checks ready on start and reports its exit status", async () => {
+test("marks an application that has no checks as ready when it starts, and reports its exit status", async () => {
   const harness = await new Harness("no").start();
   expect(harness.events).toEqual(["0 ready"]);
   await harness.advance(50);
@@ -166,7 +166,7 @@ test("marks an application without checks ready on start and reports its exit st
   expect(harness.supervisor.status).toBe(137);
 });
 
-test("checks every 200 ms until ready and then at the configured interval", async () => {
+test("runs the checks every 200 ms until the application is ready, then at the configured interval", async () => {
   const harness = new Harness("no", { hasChecks: true });
   harness.checkFailure = "TCP 127.0.0.1:80: connection refused";
   await harness.start();
@@ -221,7 +221,7 @@ test("keeps a restarted application in the starting state until its checks pass"
   expect(harness.events.at(-1)).toBe("300 ready");
 });
 
-test("does not mark a crash-looping application without checks as ready", async () => {
+test("does not mark a crash-looping application as ready when it has no checks", async () => {
   const harness = await new Harness("always").start();
   for (const delay of [100, 200, 400, 800]) {
     await harness.exit(failed);
@@ -294,14 +294,14 @@ test("reports the last exit status when stopped during backoff", async () => {
   expect(harness.apps.length).toBe(1);
 });
 
-test("kills an application that is already stopping", async () => {
+test("kills the application when kill is called during a graceful stop", async () => {
   const harness = await new Harness("no").start();
   harness.supervisor.stop("SIGTERM", 2_000);
   harness.supervisor.kill();
   expect(harness.app.received).toEqual(["SIGTERM to all, 2000 ms", "killed"]);
 });
 
-test("forwards other signals to the application", async () => {
+test("forwards SIGHUP to the application", async () => {
   const harness = await new Harness("no").start();
   harness.supervisor.signal("SIGHUP");
   expect(harness.app.received).toEqual(["SIGHUP"]);

@@ -65,7 +65,7 @@ const lastOctet = (bench: SwimHarness): number | undefined =>
 
 describe("an alive message with a new address", () => {
   test.for<NodeState>(["alive", "suspect", "dead"])(
-    "does not move a member that is %s before verification, at any incarnation",
+    "keeps the address of a member that is %s until the new one is verified, at any incarnation",
     (state) => {
       for (const incarnation of [1, 5, 9]) {
         const bench = setup(state);
@@ -79,7 +79,7 @@ describe("an alive message with a new address", () => {
   );
 
   test.for<NodeState>(["left"])(
-    "moves a member that has %s immediately, without verification",
+    "immediately accepts a new address for a member that has %s, without verification",
     (state) => {
       const bench = setup(state);
       bench.receive(from, movedAlive(1));
@@ -89,7 +89,7 @@ describe("an alive message with a new address", () => {
     },
   );
 
-  test("pings both addresses by name over UDP and TCP, without piggybacking", () => {
+  test("pings the old and new addresses with the member's name over UDP and TCP, without piggybacking", () => {
     const bench = setup();
     bench.receive(from, movedAlive(6));
     const outputs = bench.takeOutputs();
@@ -107,7 +107,7 @@ describe("an alive message with a new address", () => {
     expect(packets.map(({ messages }) => messages.length)).toEqual([1, 1]);
   });
 
-  test("repeats both pings halfway to the timeout, also through relays", () => {
+  test("resends both verification pings after half the timeout, directly and through relays", () => {
     const bench = setup();
     bench.receive(from, movedAlive(6));
     bench.takePackets();
@@ -135,7 +135,7 @@ describe("an alive message with a new address", () => {
     { held: false, claimed: true, incarnation: 1, outcome: "moves" },
     { held: false, claimed: true, incarnation: 6, outcome: "moves" },
   ])(
-    "resolves incarnation $incarnation against 5 (old responds: $held, new responds: $claimed) as: $outcome",
+    "given a new address at incarnation $incarnation (stored: 5, old address acks: $held, new address acks: $claimed), the member $outcome",
     (row) => {
       for (const state of ["alive", "suspect", "dead"] as const) {
         const bench = setup(state);
@@ -248,7 +248,7 @@ describe("responses to verification pings", () => {
 });
 
 describe("an unresponsive old address", () => {
-  test("accepts a newer incarnation immediately while the no-response result is cached", () => {
+  test("accepts a new address at a newer incarnation immediately while the old address is cached as unresponsive", () => {
     const bench = setup();
     bench.receive(from, movedAlive(1));
     bench.run(verifyTimeout);
@@ -292,7 +292,7 @@ describe("during a verification", () => {
     expect(lastOctet(bench)).toBe(2);
   });
 
-  test("accepts the new address if the member leaves in the meantime", () => {
+  test("accepts the new address if the member leaves during the verification", () => {
     const bench = setup();
     bench.receive(from, movedAlive(1));
     bench.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m2" });

@@ -12,7 +12,7 @@ function takeStrings(queue: BroadcastQueue, overhead: number, budget: number): s
 }
 
 describe("BroadcastQueue.take", () => {
-  test("selects the longest message that fits, and the newest among equals", () => {
+  test("selects the longest message that fits, and the newest of those with equal length", () => {
     const queue = createQueue(9);
     for (const message of ["aaaa", "bb", "cccccccc", "dd", "eeee"]) queue.add(text(message));
     expect(takeStrings(queue, 2, 14)).toEqual(["cccccccc", "dd"]);
@@ -66,16 +66,19 @@ test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
   { population: 100, copies: 12 },
-])("transmits a message $copies times in a cluster of $population, then finishes it", (row) => {
-  const finished: number[] = [];
-  const queue = createQueue(row.population);
-  queue.add(text("m"), { onFinished: () => finished.push(1) });
-  let transmits = 0;
-  while (queue.length > 0) transmits += queue.take(2, 100).length;
-  expect({ copies: transmits, finished }).toEqual({ copies: row.copies, finished: [1] });
-});
+])(
+  "transmits a message $copies times in a cluster of $population nodes, then calls onFinished",
+  (row) => {
+    const finished: number[] = [];
+    const queue = createQueue(row.population);
+    queue.add(text("m"), { onFinished: () => finished.push(1) });
+    let transmits = 0;
+    while (queue.length > 0) transmits += queue.take(2, 100).length;
+    expect({ copies: transmits, finished }).toEqual({ copies: row.copies, finished: [1] });
+  },
+);
 
-test("finishes a broadcast early when the cluster shrinks", () => {
+test("finishes a broadcast early when a shrinking cluster lowers the retransmit limit", () => {
   let clusterSize = 10;
   const queue = new BroadcastQueue({
     retransmitMult: 4,

@@ -10,7 +10,7 @@ test.for([
   { later: 0, news: false },
   { later: minutes(1) - 1, news: false },
   { later: minutes(1), news: true },
-])("shouldReport returns $news for the same conflict $later ms later", ({ later, news }) => {
+])("tryAcquire returns $news for the same conflict $later ms later", ({ later, news }) => {
   const limiter = new ConflictRateLimiter();
   expect(limiter.tryAcquire(5, swimMember("x"), claimed)).toBe(true);
   expect(limiter.tryAcquire(5 + later, swimMember("x"), claimed)).toBe(news);

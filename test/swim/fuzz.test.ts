@@ -138,7 +138,7 @@ function checkInvariants(bench: SwimHarness, lastIncarnation: number): void {
   }
 }
 
-test("never throws and keeps the member table consistent for arbitrary packets", () => {
+test("keeps the member table consistent without throwing when it receives arbitrary packets", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, fc.nat(900)), { maxLength: 25 }), (packets) => {
       const bench = SwimHarness.started();
@@ -157,7 +157,7 @@ test("never throws and keeps the member table consistent for arbitrary packets",
   );
 });
 
-test("never throws and closes every stream for arbitrary stream data", () => {
+test("closes every stream without throwing when it receives arbitrary bytes", () => {
   const piece = fc.integer({ min: 1, max: 80 });
   fc.assert(
     fc.property(fc.array(fc.tuple(stream, piece), { maxLength: 12 }), (streams) => {

@@ -51,7 +51,7 @@ describe("gossip ticks", () => {
     }
   });
 
-  test("gossips to dead members for 30 s and never to left members", () => {
+  test("gossips to a dead member for 30 s after its death, but never to a member that left", () => {
     const bench = SwimHarness.started({ timing });
     bench.receive("10.0.0.2:7946", makeAliveMessage("m2"), makeAliveMessage("m3"));
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m2", incarnation: 1, from: "m3" });
@@ -142,7 +142,7 @@ describe("eager gossip", () => {
     expect(later).toHaveLength(8 - 3);
   });
 
-  test("falls back to ticks when updates exceed the token bucket's rate", () => {
+  test("falls back to periodic gossip when updates exceed the eager gossip rate limit", () => {
     const bench = startConverged(50);
     bench.takePackets();
     for (let number = 2; number < 42; number += 1) {

@@ -69,7 +69,7 @@ describe("an isolated node", () => {
     { others: 9, isolation: true },
     { others: 9, isolation: false },
   ])(
-    "declares the first of $others peers dead at the maximum timeout (isolation: $isolation)",
+    "declares the first of $others unresponsive peers dead after the maximum suspicion timeout (isolation check: $isolation)",
     (row) => {
       const node = setup(row.others, row.isolation);
       while (suspectNames(node).length === 0) node.run(100);
@@ -103,7 +103,7 @@ describe("a node that receives packets", () => {
     expect([...seen].toSorted()).toEqual(suspectNames(node));
   });
 
-  test("keeps a private suspicion once a peer confirms it", () => {
+  test("keeps a suspicion raised during isolation once a peer confirms it", () => {
     const node = setup(9);
     node.run(6_000);
     const [name = ""] = suspectNames(node);

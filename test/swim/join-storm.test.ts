@@ -34,7 +34,7 @@ function receivePushPull(bench: SwimHarness, extraNames: readonly string[] = [])
 const countDials = (bench: SwimHarness): number => bench.swim.counters.streamsDialled;
 
 describe("after a join storm", () => {
-  test("starts a push/pull soon and retries up to five times with backoff", () => {
+  test("starts an extra push/pull shortly after a join storm and retries up to five times with backoff", () => {
     const bench = startConverged(8);
     const before = countDials(bench);
     addMembers(bench, 20, 5);
@@ -47,7 +47,7 @@ describe("after a join storm", () => {
     expect(countDials(bench)).toBe(before + 5);
   });
 
-  test("skips the push/pull if an incoming one finds no differences", () => {
+  test("skips the extra push/pull if an incoming one reveals no differences", () => {
     const bench = startConverged(8);
     const before = countDials(bench);
     addMembers(bench, 20, 5);
@@ -56,7 +56,7 @@ describe("after a join storm", () => {
     expect(countDials(bench)).toBe(before);
   });
 
-  test("still runs the push/pull if an incoming one finds new members", () => {
+  test("still runs the extra push/pull if an incoming one reveals new members", () => {
     const bench = startConverged(8);
     const before = countDials(bench);
     addMembers(bench, 20, 5);

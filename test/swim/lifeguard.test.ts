@@ -43,7 +43,7 @@ describe("LHA-Probe", () => {
     { parts: {}, degraded: 3 },
     { parts: { probe: false }, degraded: 0 },
   ])(
-    "extends $degraded probes when no peer responds, with options $parts",
+    "extends the interval of $degraded probes when no peer responds, given options $parts",
     ({ parts: overrides, degraded }) => {
       const prober = setup(20, overrides);
       prober.run(20_000);
@@ -55,7 +55,7 @@ describe("LHA-Probe", () => {
   test.for([
     { parts: {}, nack: true },
     { parts: { probe: false }, nack: false },
-  ])("sends ping-req with nack=$nack with options $parts", ({ parts: overrides, nack }) => {
+  ])("sets nack=$nack in a ping-req, given options $parts", ({ parts: overrides, nack }) => {
     const [request] = setup(6, overrides).runUntilSent("indirect-ping").messages;
     expect(request).toMatchObject({ nack });
   });

@@ -26,7 +26,7 @@ function createTable(count: number, seed = 1): { members: MemberTable; local: Me
   return { members, local };
 }
 
-describe("Members.nextToProbe", () => {
+describe("MemberTable.nextToProbe", () => {
   test("probes each active remote member exactly once per round", () => {
     const { members, local } = createTable(30);
     members.setState(members.get("m3") as MemberRecord, "dead", 0);
@@ -71,7 +71,7 @@ describe("Members.nextToProbe", () => {
   });
 });
 
-describe("Members.sample", () => {
+describe("MemberTable.sample", () => {
   test("finds all matching members even if they are rare", () => {
     const { members } = createTable(200);
     const picked = members.sample(3, ({ name }) => name === "m7" || name === "m150");

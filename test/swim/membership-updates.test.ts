@@ -81,7 +81,7 @@ describe("alive messages", () => {
     });
   });
 
-  test("clears a suspicion without notifying the delegate", () => {
+  test("clears a suspicion on a newer alive message without notifying the delegate", () => {
     const bench = startWithPeers(1);
     bench.receive(from, suspect("m2", "m9"), makeAliveMessage("m2", { incarnation: 2 }));
     bench.run(900);
@@ -113,7 +113,7 @@ describe("alive messages", () => {
     { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
     { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
   ])(
-    "has the view $view after an old incarnation arrives $gone ms after the members departed",
+    "the member states are $view when an alive message with an old incarnation arrives $gone ms after departure",
     ({ gone, view }) => {
       const bench = SwimHarness.started();
       for (const name of ["m2", "m3"]) {
@@ -125,7 +125,7 @@ describe("alive messages", () => {
     },
   );
 
-  test("moves a left member to a new address immediately, at any incarnation", () => {
+  test("immediately accepts a new address for a member that left, at any incarnation", () => {
     const bench = SwimHarness.started();
     bench.receive(from, makeAliveMessage("m2", { incarnation: 8 }), dead("m2", "m2", 8));
     bench.receive(from, makeAliveMessage("m2", { ip: Uint8Array.of(10, 0, 0, 9) }));
@@ -170,13 +170,13 @@ describe("messages about the local node", () => {
     expect(bench.delegate.events).toEqual([]);
   });
 
-  test("refutes a higher incarnation by exceeding it by one", () => {
+  test("refutes an accusation that has a higher incarnation with that incarnation plus one", () => {
     const bench = startWithPeers(1);
     bench.receive(from, suspect("me", "m2", 40));
     expect(bench.view()).toMatchObject({ me: "alive 41" });
   });
 
-  test("queues a refutation under the local address without invalidating the initial alive message", () => {
+  test("queues a refutation without invalidating the local node's initial alive message", () => {
     const bench = SwimHarness.started();
     bench.receive(from, suspect("me", "m2"));
     expect(bench.swim.queuedBroadcasts).toBe(2);
@@ -282,7 +282,7 @@ describe("suspicion timeout", () => {
     expect(bench.stateAfter(1)).toBe("dead");
   });
 
-  test("expires immediately when a confirmation moves the deadline into the past", () => {
+  test("declares a suspect dead immediately when a confirmation moves the deadline into the past", () => {
     const bench = new ProbelessNode(9);
     bench.suspect("m3");
     expect(bench.stateAfter(12_000)).toBe("suspect");
@@ -290,7 +290,7 @@ describe("suspicion timeout", () => {
     expect(bench.stateAfter(0)).toBe("dead");
   });
 
-  test("rebroadcasts the first suspect message and each confirmation that counts", () => {
+  test("rebroadcasts the first suspect message and each confirmation that counts towards the timeout", () => {
     const bench = new ProbelessNode(9);
     const rebroadcast = ["m3", "m3", "m4", "m4", "m5", "m6"].map((accuser) => {
       bench.suspect(accuser);
@@ -330,7 +330,7 @@ test("ignores suspect and dead messages that are stale or about unknown members"
   expect(bench.view()).toEqual({ m2: "alive 5", me: "alive 1" });
 });
 
-test("marks a self-declared dead member as left, and keeps the first departure state", () => {
+test("marks a member that declares itself dead as left, and ignores later dead messages about a departed member", () => {
   const bench = startWithPeers(2);
   bench.receive(from, dead("m2", "m2"), dead("m3", "m2"));
   bench.receive(from, dead("m2", "m3", 2), dead("m3", "m3", 2), suspect("m3", "m2", 3));

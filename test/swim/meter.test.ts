@@ -14,7 +14,7 @@ test("records the size of sent and received packets", () => {
   expect(meter.take("memberlist.udp.sent").at(-1)).toBe(bytes);
 });
 
-test("records a probe's duration up to its ack or its deadline", () => {
+test("records a probe's duration from its start until its ack or deadline", () => {
   const bench = SwimHarness.started();
   const { meter } = bench.host;
   bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
@@ -27,7 +27,7 @@ test("records a probe's duration up to its ack or its deadline", () => {
   expect(meter.take("memberlist.probeNode")).toEqual([1_000]);
 });
 
-test("records the state sizes of a join but not its push/pull duration", () => {
+test("records the state sizes of a join but omits the join from the push/pull duration metric", () => {
   const bench = SwimHarness.started();
   const { meter } = bench.host;
   bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));

@@ -361,7 +361,7 @@ describe("membership observations", () => {
     { by: "m3", state: "failed" },
     { by: "m2", state: "left" },
   ])(
-    "reports a member as $state when $by sends a dead message, and then its return",
+    "reports a member as $state when $by sends a dead message, and reports it again when it rejoins",
     ({ by, state }) => {
       const bench = setup();
       bench.receive("10.0.0.3:7946", dead("m2", by));
@@ -403,14 +403,17 @@ describe("membership observations", () => {
   test.for([
     { claim: suspect("me", "m2"), of: "suspect" },
     { claim: dead("me", "m2"), of: "dead" },
-  ])("reports a refuted $of message and the resulting health change", ({ claim, of }) => {
-    const bench = setup();
-    bench.receive("10.0.0.2:7946", claim, claim);
-    expect(takeObservations(bench, true)).toEqual([
-      { kind: "accused", node: "me", by: "m2", of, incarnation: 1 },
-      { kind: "health", node: "me", score: 1 },
-    ]);
-  });
+  ])(
+    "reports the refutation of a $of message and the resulting health score change",
+    ({ claim, of }) => {
+      const bench = setup();
+      bench.receive("10.0.0.2:7946", claim, claim);
+      expect(takeObservations(bench, true)).toEqual([
+        { kind: "accused", node: "me", by: "m2", of, incarnation: 1 },
+        { kind: "health", node: "me", score: 1 },
+      ]);
+    },
+  );
 
   test('marks an accusation from a push/pull as "exchanged"', () => {
     const bench = setup();

@@ -51,7 +51,7 @@ test("sends only an ack to an alive member that pings us", () => {
   expect(countPushPullsAfter(bench, seconds(2))).toBe(0);
 });
 
-test("starts one push/pull at a time with unknown ping senders", () => {
+test("starts at most one push/pull at a time when unknown nodes ping the local node", () => {
   const bench = start();
   for (let time = 0; time < 5; time += 1) bench.receive(senderAddress, ping);
   expect(countPushPullsAfter(bench, 900)).toBe(0);
@@ -63,7 +63,7 @@ test("starts one push/pull at a time with unknown ping senders", () => {
   expect(countPushPullsAfter(bench, seconds(3))).toBe(1);
 });
 
-test("skips the push/pull if gossip announces the unknown sender in time", () => {
+test("skips the push/pull with an unknown ping sender if gossip announces that node first", () => {
   const bench = start();
   bench.receive(senderAddress, ping);
   bench.run(500);

@@ -23,7 +23,7 @@ function existingMember(state: NodeState): SwimMember {
 const aboutPeer = { local: false, leaving: false, expired: false };
 const aboutSelf = { local: true, leaving: false, expired: false };
 
-describe("judgeAlive for a remote member", () => {
+describe("evaluateAliveMessage for a remote member", () => {
   test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "ignore" },
@@ -35,7 +35,7 @@ describe("judgeAlive for a remote member", () => {
     { state: "left", incarnation: 5, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "accept" },
   ])(
-    "alive at incarnation $incarnation for a $state member at 5 yields $verdict",
+    "an alive message at incarnation $incarnation for a $state member at incarnation 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       expect(
         evaluateAliveMessage(
@@ -50,7 +50,7 @@ describe("judgeAlive for a remote member", () => {
     { incarnation: 0, verdict: "ignore" },
     { incarnation: 1, verdict: "add" },
   ])(
-    "alive at incarnation $incarnation for an unknown member yields $verdict",
+    "an alive message at incarnation $incarnation for an unknown member yields $verdict",
     ({ incarnation, verdict }) => {
       expect(
         evaluateAliveMessage({ ...alive, incarnation }, { ...aboutPeer, member: undefined }),
@@ -75,20 +75,23 @@ describe("judgeAlive for a remote member", () => {
     { state: "suspect", verdict: "verify" },
     { state: "dead", verdict: "verify" },
     { state: "left", verdict: "accept" },
-  ])("alive with a new address for a $state member yields $verdict", ({ state, verdict }) => {
-    for (const change of moved) {
-      for (const incarnation of [1, 5, 9]) {
-        const actual = evaluateAliveMessage(
-          { ...alive, ...change, incarnation },
-          { ...aboutPeer, member: existingMember(state) },
-        );
-        expect(actual).toBe(verdict);
+  ])(
+    "an alive message with a new address for a $state member yields $verdict",
+    ({ state, verdict }) => {
+      for (const change of moved) {
+        for (const incarnation of [1, 5, 9]) {
+          const actual = evaluateAliveMessage(
+            { ...alive, ...change, incarnation },
+            { ...aboutPeer, member: existingMember(state) },
+          );
+          expect(actual).toBe(verdict);
+        }
       }
-    }
-  });
+    },
+  );
 });
 
-describe("judgeAlive for an expired member", () => {
+describe("evaluateAliveMessage for an expired member", () => {
   const context = { ...aboutPeer, expired: true };
 
   test.for<NodeState>(["dead", "left"])(
@@ -108,7 +111,7 @@ describe("judgeAlive for an expired member", () => {
   );
 });
 
-describe("judgeAlive for the local node", () => {
+describe("evaluateAliveMessage for the local node", () => {
   test.for<{ change: Partial<AliveMessage>; verdict: string; why: string }>([
     { why: "older incarnation", change: { incarnation: 4, meta: text("x") }, verdict: "ignore" },
     { why: "identical to the local state", change: { incarnation: 5 }, verdict: "ignore" },
@@ -125,7 +128,7 @@ describe("judgeAlive for the local node", () => {
       change: { incarnation: 6, ip: Uint8Array.of(10, 0, 0, 6) },
       verdict: "conflict",
     },
-  ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
+  ])("an alive message about the local node ($why) yields $verdict", ({ change, verdict }) => {
     expect(
       evaluateAliveMessage(
         { ...alive, ...change },
@@ -158,11 +161,11 @@ test.for<{ change: Partial<AliveMessage>; sound: boolean; why: string }>([
   { why: "512 bytes of metadata", change: { meta: new Uint8Array(512) }, sound: true },
   { why: "metadata larger than a packet", change: { meta: new Uint8Array(1_300) }, sound: false },
   { why: "name larger than a packet", change: { node: "n".repeat(2_000) }, sound: false },
-])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
+])("isValidAliveMessage ($why) returns $sound", ({ change, sound }) => {
   expect(isValidAliveMessage({ ...alive, ...change })).toBe(sound);
 });
 
-describe("judgeSuspect", () => {
+describe("evaluateSuspectMessage", () => {
   test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
@@ -173,7 +176,7 @@ describe("judgeSuspect", () => {
     { state: "dead", incarnation: 6, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "ignore" },
   ])(
-    "suspect at incarnation $incarnation for a $state member at 5 yields $verdict",
+    "a suspect message at incarnation $incarnation for a $state member at incarnation 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
       expect(evaluateSuspectMessage(suspect, { ...aboutPeer, member: existingMember(state) })).toBe(
@@ -182,7 +185,7 @@ describe("judgeSuspect", () => {
     },
   );
 
-  test("ignores an unknown member and refutes a current suspicion of the local node", () => {
+  test("ignores a suspect message about an unknown member and refutes a current one about the local node", () => {
     const suspect = { kind: "suspect", node: "m5", incarnation: 5, from: "x" } as const;
     expect(evaluateSuspectMessage(suspect, { ...aboutPeer, member: undefined })).toBe("ignore");
     expect(evaluateSuspectMessage(suspect, { ...aboutSelf, member: existingMember("alive") })).toBe(
@@ -204,7 +207,7 @@ describe("judgeSuspect", () => {
   });
 });
 
-describe("judgeDead", () => {
+describe("evaluateDeadMessage", () => {
   test.for<{ state: NodeState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
@@ -213,7 +216,7 @@ describe("judgeDead", () => {
     { state: "dead", incarnation: 6, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "ignore" },
   ])(
-    "dead at incarnation $incarnation for a $state member at 5 yields $verdict",
+    "a dead message at incarnation $incarnation for a $state member at incarnation 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
       expect(evaluateDeadMessage(dead, { ...aboutPeer, member: existingMember(state) })).toBe(
@@ -234,7 +237,7 @@ describe("judgeDead", () => {
     }
   });
 
-  test("maps a self-declared dead message to left and any other to dead", () => {
+  test("marks a member as left if it sent the dead message itself, and as dead otherwise", () => {
     const dead = { kind: "dead", node: "m5", incarnation: 5 } as const;
     expect(classifyDeadMessage({ ...dead, from: "m5" })).toBe("left");
     expect(classifyDeadMessage({ ...dead, from: "m6" })).toBe("dead");
@@ -247,7 +250,7 @@ test.for([
   { own: 1, accused: 41, refuting: 42 },
   { own: 7, accused: 4_294_967_295, refuting: 4_294_967_295 },
 ])(
-  "refutes an accusation at $accused from incarnation $own with $refuting",
+  "given an accusation at incarnation $accused and local incarnation $own, refutes with incarnation $refuting",
   ({ own, accused, refuting }) => {
     expect(getRefutationIncarnation(own, accused)).toBe(refuting);
   },

@@ -58,7 +58,7 @@ describe("direct ping", () => {
 });
 
 describe("ping timeout", () => {
-  test("sends ping-req with the same seq to three relays after ProbeTimeout", () => {
+  test("sends a ping-req with the same sequence number to three relays after the probe timeout", () => {
     const { bench, ping } = startProbing(6);
     bench.run(499);
     expect(indirectPings(bench.takePackets())).toEqual([]);
@@ -80,7 +80,7 @@ describe("ping timeout", () => {
     expect(relayPackets.map(({ to }) => to)).not.toContain("10.0.0.1:7946");
   });
 
-  test("sends a TCP ping after ProbeTimeout", () => {
+  test("sends a TCP ping after the probe timeout", () => {
     const { bench, ping } = startProbing(1);
     bench.run(500);
     const dial = bench.takeDial();
@@ -100,7 +100,7 @@ describe("ping timeout", () => {
     expect(messages).toContainEqual({ kind: "suspect", node: "m2", incarnation: 1, from: "me" });
   });
 
-  test("succeeds without an RTT sample on an indirect ack", () => {
+  test("counts a probe as successful on an indirect ack but records no RTT sample", () => {
     const { bench } = startProbing(6);
     bench.run(600);
     bench.receive("10.0.0.9:7946", ack(1));
@@ -110,7 +110,7 @@ describe("ping timeout", () => {
     expect(Object.values(bench.view())).not.toContain("suspect 1");
   });
 
-  test("succeeds with a warning if only the TCP ping is acked", () => {
+  test("counts a probe as successful but logs a warning if only the TCP ping is acked", () => {
     const { bench, ping } = startProbing(1);
     bench.run(500);
     const dial = bench.takeDial();
@@ -122,7 +122,7 @@ describe("ping timeout", () => {
     );
   });
 
-  test("fails if the TCP ack has the wrong seq", () => {
+  test("fails the probe if the TCP ack has the wrong sequence number", () => {
     const { bench, ping } = startProbing(1);
     bench.run(500);
     bench.reply(bench.takeDial()?.stream ?? 0, ack(ping.seq + 1));
@@ -172,7 +172,7 @@ describe("local health", () => {
     },
   );
 
-  test("scales ProbeInterval but not ProbeTimeout, and improves by one on an ack", () => {
+  test("scales the probe interval but not the probe timeout by the health score, which an ack lowers by one", () => {
     const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.healthScore).toBe(3);
@@ -186,7 +186,7 @@ describe("local health", () => {
     expect(bench.swim.healthScore).toBe(2);
   });
 
-  test("skips ticks during an extended probe and starts the next as soon as it ends", () => {
+  test("skips probe ticks during an extended probe and starts the next probe as soon as it ends", () => {
     const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.counters.probes).toBe(2);

@@ -37,7 +37,7 @@ describe("responding to a push/pull", () => {
     }
   });
 
-  test("includes itself and suspect, dead and left members, each with six version bytes", () => {
+  test("includes the local node and suspect, dead and left members in its reply, each with six version bytes", () => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => makeAliveMessage(name)));
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
@@ -88,14 +88,14 @@ describe("merging remote state", () => {
     { state: "suspect", becomes: "suspect 2" },
     { state: "dead", becomes: "suspect 2" },
     { state: "left", becomes: "left 2" },
-  ])("merges remote state $state as $becomes", ({ state, becomes }) => {
+  ])("records a member that the peer lists as $state as $becomes", ({ state, becomes }) => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.request(pushPull([memberState("m2", { state, incarnation: 2 })]));
     expect(bench.view()).toMatchObject({ m2: becomes });
   });
 
-  test("adds an unknown member only if it is alive", () => {
+  test("adds an unknown member only if the peer lists it as alive", () => {
     const bench = SwimHarness.started();
     const states = (["alive", "suspect", "dead", "left"] as const).map((state, index) =>
       memberState(`m${index + 2}`, { state }),
@@ -162,7 +162,7 @@ describe("join", () => {
     expect(results).toEqual([{ contacted: 1, failures }]);
   });
 
-  test("times out after TCPTimeout and ignores a late response", () => {
+  test("fails a join after the TCP timeout and ignores a late response", () => {
     const { bench, results } = startJoin(["10.0.0.2:7946"]);
     const dial = bench.takeDial();
     bench.run(9_999);
@@ -175,7 +175,7 @@ describe("join", () => {
     expect(bench.view()).toEqual({ me: "alive 1" });
   });
 
-  test("fails on incompatible versions or an invalid response", () => {
+  test("fails a join on incompatible protocol versions or an invalid response", () => {
     const { bench, results } = startJoin(["10.0.0.2:7946", "10.0.0.3:7946", "10.0.0.4:7946"]);
     const versions = Uint8Array.of(1, 5, 9, 2, 5, 5);
     bench.reply(bench.takeDial()?.stream ?? 0, pushPull([memberState("m2", { versions })]));
@@ -189,14 +189,14 @@ describe("join", () => {
     ]);
   });
 
-  test("succeeds even if the delegate cannot decode the user state", () => {
+  test("completes a join even if the delegate cannot decode the user state", () => {
     const { bench, results } = startJoin(["10.0.0.2:7946"]);
     bench.delegate.errorToThrow = new DecodeError("malformed", "not a state");
     bench.reply(bench.takeDial()?.stream ?? 0, pushPull([], { userState: text("junk") }));
     expect(results).toEqual([{ contacted: 1, failures: [] }]);
   });
 
-  test("completes immediately with no targets", () => {
+  test("completes a join immediately if there are no targets", () => {
     expect(startJoin([]).results).toEqual([{ contacted: 0, failures: [] }]);
   });
 });

@@ -116,7 +116,7 @@ describe("refusals during a probe", () => {
 
   const others = new Set(memberRange(3, 10));
 
-  test("suspects the target at ProbeTimeout after two refusals and notifies five peers", () => {
+  test("suspects the target at the probe timeout after two refused connections, and notifies five peers", () => {
     const node = startProbing();
     const peers = { refusing: new Set(["m2"]), answering: others };
     node.run(499, peers);
@@ -161,7 +161,7 @@ describe("refusals during a probe", () => {
     expect(node.state("m2")).toBe("suspect 1");
   });
 
-  test("declares the suspect dead after two confirmations and a fresh refusal", () => {
+  test("declares the suspect dead after two confirmations and another refused connection", () => {
     const node = startProbing();
     const peers = { refusing: new Set(["m2"]), answering: others };
     node.run(600, peers);
@@ -183,7 +183,7 @@ describe("refusals during a probe", () => {
     );
   });
 
-  test("does not declare the suspect dead if it responds again before the verdict", () => {
+  test("does not declare a confirmed suspect dead early if it starts responding again", () => {
     const node = startProbing();
     node.run(1_000, { refusing: new Set(["m2"]), answering: others });
     node.accuse("m2", "m3");
@@ -223,7 +223,7 @@ test.for([
   { others: 1, time: 500 + 6 * 250 },
   { others: 2, time: undefined },
 ])(
-  "probes longer in a two-node cluster and waits for a confirmation in a three-node one (peers: $others)",
+  "declares a member that refuses connections dead after further probes in a two-node cluster, or after one confirmation in a three-node cluster (peers: $others)",
   (row) => {
     const { others, time } = row;
     const node = new RecordingNode(others);
@@ -242,7 +242,7 @@ test.for([
 describe("receiving a suspect message", () => {
   const healthy = new Set(memberRange(3, 10));
 
-  test("checks the suspect and confirms when notified directly by the accuser", () => {
+  test("checks the suspect and confirms the suspicion when notified directly by the accuser", () => {
     const node = new RecordingNode(9);
     node.accuse("m2", "m3");
     node.run(300, { refusing: new Set(["m2"]), answering: healthy });
@@ -261,7 +261,7 @@ describe("receiving a suspect message", () => {
       what: "refuses TCP but acks pings",
       world: { refusing: new Set(["m2"]), answering: new Set(memberRange(2, 10)) },
     },
-  ])("does not confirm a suspect that $what", ({ world: peers }) => {
+  ])("does not confirm the suspicion of a member that $what", ({ world: peers }) => {
     const node = new RecordingNode(9);
     node.accuse("m2", "m3");
     node.run(400, peers);
@@ -269,7 +269,7 @@ describe("receiving a suspect message", () => {
     expect(node.accusations("m2")).toEqual([]);
   });
 
-  test("checks a gossiped suspicion on only a small random sample of nodes", () => {
+  test("only a small random sample of nodes checks a suspicion that arrives by gossip", () => {
     let checked = 0;
     for (let trial = 0; trial < 60; trial += 1) {
       const bench = SwimHarness.started({ refusals: true }, trial + 1);

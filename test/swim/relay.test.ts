@@ -67,7 +67,7 @@ describe("relaying a ping-req", () => {
     expect(takeSent(bench)).toEqual([]);
   });
 
-  test("sends a nack after ProbeTimeout and ignores a later ack", () => {
+  test("sends a nack after the probe timeout and ignores a later ack", () => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", request);
     bench.takePackets();
@@ -103,7 +103,7 @@ describe("relaying a ping-req", () => {
     expect(takeSent(bench)[0]?.to).toBe("10.0.0.5:7999");
   });
 
-  test("relays at most 1024 pings at a time and rejects invalid target addresses", () => {
+  test("relays at most 1024 concurrent pings and none to an invalid target address", () => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", { ...request, targetIp: Uint8Array.of(10, 0, 0) });
     expect(bench.swim.counters).toMatchObject({ pingsRelayed: 0, relaysRefused: 1 });
@@ -132,7 +132,7 @@ describe("acking a ping", () => {
   });
 
   test.for([anonymous, { ...anonymous, sourcePort: 7_948 }, { ...ping, sourcePort: 0 }])(
-    "acks to the packet's origin if the ping has no source address or port (%#)",
+    "sends the ack to the packet's origin if the ping has no source address or port (%#)",
     (source) => {
       const bench = SwimHarness.started();
       bench.receive("10.0.0.77:5555", { ...ping, ...source, kind: "ping", seq: 9, node: "" });

@@ -69,7 +69,7 @@ test("makes the neighbour relation symmetric", () => {
   }
 });
 
-test("connects all members through nearest neighbours", () => {
+test("nearest-neighbour links connect all members of the ring", () => {
   const views = Array.from({ length: 40 }, (_, local) => new NodeView(local, 40));
   const reached = new Set(["m0"]);
   for (const name of reached) {
@@ -85,7 +85,7 @@ test.for([
   { count: 4, nearest: 2, next: 1 },
   { count: 5, nearest: 2, next: 2 },
 ])(
-  "has $nearest nearest and $next second neighbours in a cluster of $count",
+  "has $nearest nearest and $next second-nearest neighbours in a cluster of $count nodes",
   ({ count, nearest, next }) => {
     const view = new NodeView(0, count);
     expect(view.names(0)).toHaveLength(nearest);

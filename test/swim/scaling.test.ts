@@ -46,7 +46,7 @@ test("transmits a broadcast 4 times with 9 members and 8 times with 10", () => {
 });
 
 test.for([100, 1_000, 10_000, 100_000, 1_000_000])(
-  "steps at exactly %i members, as in Go",
+  "increases the retransmit limit and suspicion timeout at exactly %i members, like memberlist",
   (members) => {
     const digits = String(members).length - 1;
     expect(computeRetransmitLimit(1, members - 1)).toBe(digits);

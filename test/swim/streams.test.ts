@@ -38,7 +38,7 @@ describe("TCP ping", () => {
     ["", "you"],
     ["me", ""],
     ["me", "you"],
-  ] as const)("acks a TCP ping for '%s' without a payload", ([node, sourceNode]) => {
+  ] as const)("acks a TCP ping addressed to '%s' with an empty payload", ([node, sourceNode]) => {
     const bench = SwimHarness.started();
     expect(bench.request({ ...ping, node, sourceNode })).toEqual({
       reply: { kind: "ack", seq: 5, payload: undefined },
@@ -46,7 +46,7 @@ describe("TCP ping", () => {
     });
   });
 
-  test("returns the sender's IP for a TCP ping with no source or target name", () => {
+  test("includes the sender's IP in the ack for a TCP ping that has no source or target name", () => {
     const bench = SwimHarness.started();
     expect(bench.request({ ...ping, node: "" })).toEqual({
       reply: { kind: "ack", seq: 5, payload: from.ip },
@@ -152,7 +152,7 @@ describe("inbound streams", () => {
     expect(bench.host.lines).toContain("debug Stream connection from=10.9.9.9:40000");
   });
 
-  test("closes an idle or incomplete stream after TCPTimeout", () => {
+  test("closes an idle or incomplete stream after the TCP timeout", () => {
     const bench = SwimHarness.started();
     const silent = accept(bench);
     const slow = accept(bench);
@@ -166,7 +166,7 @@ describe("inbound streams", () => {
     expect(bench.takeOutputs()).toEqual([]);
   });
 
-  test("closes a stream on early EOF and emits nothing for a broken one", () => {
+  test("closes a stream on early EOF but emits no output for a stream that was reset or is unknown", () => {
     const bench = SwimHarness.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));
@@ -190,7 +190,7 @@ describe("inbound stream limits", () => {
     expect(bench.swim.streams.accept(bench.now, from)).toBeDefined();
   });
 
-  test("evicts the least recently active stream beyond 127 partial messages", () => {
+  test("evicts the least recently active stream when more than 127 streams hold partial messages", () => {
     const bench = SwimHarness.started();
     const streams = Array.from({ length: 127 }, () => accept(bench));
     for (const stream of streams) bench.swim.receiveStream(0, stream, Uint8Array.of(6));

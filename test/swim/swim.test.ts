@@ -36,7 +36,7 @@ describe("Swim.start", () => {
 });
 
 describe("Swim.leave", () => {
-  test("broadcasts a dead message about itself and completes after the last transmission", () => {
+  test("broadcasts a dead message about the local node and completes the leave after its last transmission", () => {
     const bench = SwimHarness.started({ timing });
     bench.receive(from, makeAliveMessage("m2"));
     const { seen, done } = recordOutcomes();
@@ -71,7 +71,7 @@ describe("Swim.leave", () => {
     expect(seen).toEqual([true, true]);
   });
 
-  test("stays left despite messages about the local node, and still acks pings", () => {
+  test("remains in the left state when it receives messages about the local node, and still acks pings", () => {
     const bench = SwimHarness.started({ timing });
     bench.receive(from, makeAliveMessage("m2"));
     bench.swim.leave(0, 5_000, () => {});
@@ -126,7 +126,7 @@ describe("Swim.updateMeta", () => {
     expect(seen).toEqual([true, true]);
   });
 
-  test("fails if the node is leaving", () => {
+  test("rejects a metadata update while the node is leaving", () => {
     const bench = SwimHarness.started();
     bench.swim.leave(0, 5_000, () => {});
     const { seen, done } = recordOutcomes();

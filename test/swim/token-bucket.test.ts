@@ -16,7 +16,7 @@ test("refills over time up to the bucket's capacity", () => {
   expect(bucket.tryConsume(1e6, 9)).toBe(true);
 });
 
-test("never lets an unconditional consume take the balance below zero", () => {
+test("clamps the token count at zero when consume takes more than is available", () => {
   const bucket = new TokenBucket(3, 200, 9);
   bucket.consume(0, 30);
   expect(bucket.tryConsume(200, 3)).toBe(true);

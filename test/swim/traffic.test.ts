@@ -31,7 +31,7 @@ function expectTotalsMatch({ traffic, ...all }: SwimCounters): void {
   expect(sum(traffic.received)).toEqual(received);
 }
 
-test("counts a received packet by its first message, or as unreadable", () => {
+test("counts a received packet under the kind of its first message, or as unreadable if it cannot be decoded", () => {
   const bench = SwimHarness.started();
   const from = "10.0.0.2:7946";
   const source = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };

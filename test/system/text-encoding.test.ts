@@ -43,12 +43,15 @@ describe("decodeFileText", () => {
       bytes: Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1),
       says: /NUL/,
     },
-  ])("rejects $saved with a remedy and without quoting the content", ({ bytes, says }) => {
-    const decode = () => decodeFileText(bytes);
-    expect(decode).toThrow(OperatorError);
-    expect(decode).toThrow(says);
-    expect(decode).not.toThrow(/rich|node/);
-  });
+  ])(
+    "rejects a file saved as $saved with an error that suggests a fix and does not quote the content",
+    ({ bytes, says }) => {
+      const decode = () => decodeFileText(bytes);
+      expect(decode).toThrow(OperatorError);
+      expect(decode).toThrow(says);
+      expect(decode).not.toThrow(/rich|node/);
+    },
+  );
 
   test("returns text or throws OperatorError for arbitrary bytes", () => {
     fc.assert(

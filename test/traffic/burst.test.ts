@@ -110,7 +110,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
     await fleet.child.kill();
   });
 
-  test(`suppresses ${flappingCount} flapping members and loses at most one GET per crash`, async () => {
+  test(`applies flap damping to ${flappingCount} flapping members and loses at most one GET per crash`, async () => {
     const before = await testbed.haproxy.master();
     const fleet = await WebFleet.start(testbed, { prefix: "flap", count: flappingCount });
     onTestFinished(() => fleet.child.kill());

@@ -45,7 +45,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
   });
 
   test.for(["drain", "out"])(
-    "loses no GET when a server and its agent are suspended (on_suspect: %s)",
+    "loses no GET requests when a server and its agent are stopped by SIGSTOP (on_suspect: %s)",
     async (onSuspect) => {
       const result = await runCrashScenario({
         integration: "built-in",
@@ -63,7 +63,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
     },
   );
 
-  test("marks a suspended server down by health check while its agent stays alive", async () => {
+  test("marks a server that is stopped by SIGSTOP as down through health checks while its agent stays alive", async () => {
     const result = await runCrashScenario({
       integration: "built-in",
       nodes: 4,
@@ -77,7 +77,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
     expect(result.lostAfterRemoval).toEqual([]);
   });
 
-  test("loses no requests when half of the agents are suspended for 2 s and their servers keep running", async () => {
+  test("loses no requests when half of the agents are paused for 2 s while their servers keep running", async () => {
     const testbed = await Testbed.start({ integration: "built-in", lenientChecks: true });
     onTestFinished(() => testbed.stop());
     await testbed.addAll(["web1", "web2", "web3", "web4"]);

@@ -253,7 +253,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       await expectFailureUntilRepaired(fixture, `command not found: ${binary}`, write);
     });
 
-    test("restores manually edited managed lines and preserves all other lines", async () => {
+    test("reverts manual edits inside the managed block and preserves all other lines", async () => {
       const { file, balancer, load } = await startNginxWithInclude(tempDir());
       const text = readFileSync(file, "utf8");
       const server = /\n {2}server .*/.exec(text)?.[0] ?? "";

@@ -303,7 +303,7 @@ testWithHaproxy("removes a dead server while config validation hangs", async () 
 });
 
 testWithHaproxy(
-  "retries a reload that failed on an unmanaged line once that line is fixed",
+  "retries a reload that failed because of a line outside the managed block once that line is fixed",
   async () => {
     const [web1, web2] = [await startWebServer("web1", 171), await startWebServer("web2", 172)];
     const haproxy = await startHaproxy();
@@ -333,7 +333,7 @@ testWithHaproxy(
 );
 
 testWithHaproxy(
-  "leaves a valid config when killed at any checkpoint and resumes after a restart",
+  "leaves a valid config when the balancer is killed at any checkpoint, and resumes after a restart",
   async () => {
     const servers = [await startWebServer("web1", 181), await startWebServer("web2", 182)];
     const haproxy = await startHaproxy();
@@ -578,7 +578,7 @@ testWithHaproxy(
 );
 
 testWithHaproxy(
-  "two balancers converge when one is slow, and only the second defers its reload",
+  "two balancers converge when one is slow, and only the second balancer defers its reload",
   async () => {
     const servers = await Promise.all(
       [1, 2, 3, 4, 5, 6].map((index) => startWebServer(`web${index}`, 240 + index)),

@@ -46,24 +46,27 @@ async function waitPastConfigMtime({ config }: HaproxyLayout): Promise<void> {
   await eventually("the clock has passed the file's modification second", () => Date.now() > next);
 }
 
-testWithHaproxy("detects a manual reload and plans no changes", async () => {
-  const [web1, web2] = [await startWebServer("web1", 11), await startWebServer("web2", 12)];
-  const haproxy = await startHaproxy();
-  const harness = new HaproxyDriverHarness(haproxy.layout);
-  const [first, second] = [web1, web2].map(toTestMember);
-  if (first === undefined || second === undefined) return;
-  const desired = makeDesiredState([first, { ...second, admission: "drain" }]);
-  await harness.converge(desired);
-  const before = await harness.observe();
-  await waitPastConfigMtime(haproxy.layout);
-  await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
-  const after = await harness.observe();
-  expect(after.process).not.toBe(before.process);
-  expect(await harness.converge(desired)).toEqual([]);
-  expect((await harness.observe()).servers.filter(({ state }) => state === "ready")).toMatchObject([
-    { node: "web1" },
-  ]);
-});
+testWithHaproxy(
+  "detects a manual reload that loaded the desired state and plans no changes",
+  async () => {
+    const [web1, web2] = [await startWebServer("web1", 11), await startWebServer("web2", 12)];
+    const haproxy = await startHaproxy();
+    const harness = new HaproxyDriverHarness(haproxy.layout);
+    const [first, second] = [web1, web2].map(toTestMember);
+    if (first === undefined || second === undefined) return;
+    const desired = makeDesiredState([first, { ...second, admission: "drain" }]);
+    await harness.converge(desired);
+    const before = await harness.observe();
+    await waitPastConfigMtime(haproxy.layout);
+    await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
+    const after = await harness.observe();
+    expect(after.process).not.toBe(before.process);
+    expect(await harness.converge(desired)).toEqual([]);
+    expect(
+      (await harness.observe()).servers.filter(({ state }) => state === "ready"),
+    ).toMatchObject([{ node: "web1" }]);
+  },
+);
 
 testWithHaproxy("restores servers after a manual reload with an outdated config", async () => {
   const [web1, web2] = [await startWebServer("web1", 13), await startWebServer("web2", 14)];
@@ -125,21 +128,24 @@ testWithHaproxy("reloads once after a manual edit outside the managed block", as
   expect((await fetch(`http://${host}:${port}/`)).headers.get("x-by")).toBe("hand");
 });
 
-testWithHaproxy("does not reload because of non-UTF-8 comments", async () => {
-  const web = await startWebServer("web1", 19);
-  const haproxy = await startHaproxy();
-  const { config: file, directory } = haproxy.layout;
-  const harness = new HaproxyDriverHarness(haproxy.layout);
-  const desired = makeDesiredState([toTestMember(web)]);
-  await harness.converge(desired);
-  writeFileSync(file, `# M\xfcller\n${harness.configText}`, "latin1");
-  await waitPastConfigMtime(haproxy.layout);
-  await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
-  const store = await ConfigStore.open({ file, directory: join(directory, "state"), backups: 1 });
-  const text = (await store.read()) ?? "";
-  expect(text).toContain("M\xfcller");
-  expect(await harness.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
-});
+testWithHaproxy(
+  "does not reload HAProxy just because the config has non-UTF-8 comments",
+  async () => {
+    const web = await startWebServer("web1", 19);
+    const haproxy = await startHaproxy();
+    const { config: file, directory } = haproxy.layout;
+    const harness = new HaproxyDriverHarness(haproxy.layout);
+    const desired = makeDesiredState([toTestMember(web)]);
+    await harness.converge(desired);
+    writeFileSync(file, `# M\xfcller\n${harness.configText}`, "latin1");
+    await waitPastConfigMtime(haproxy.layout);
+    await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
+    const store = await ConfigStore.open({ file, directory: join(directory, "state"), backups: 1 });
+    const text = (await store.read()) ?? "";
+    expect(text).toContain("M\xfcller");
+    expect(await harness.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
+  },
+);
 
 testWithHaproxy(
   "still observes the live servers when a marker is missing from the config",
@@ -345,7 +351,7 @@ testWithHaproxy.for([
 );
 
 testWithHaproxy(
-  "waits for requests in flight on an old worker before a drain completes",
+  "completes a drain only after the in-flight requests on an old worker have finished",
   async () => {
     const [web1, web2] = [await startWebServer("web1", 26), await startWebServer("web2", 27)];
     const haproxy = await startHaproxy();

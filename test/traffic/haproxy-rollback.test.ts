@@ -20,7 +20,7 @@ function insertFrontendLine({ config }: HaproxyLayout, line: string): string {
 }
 
 testWithHaproxy(
-  "keeps a manual edit that fails on reload, reports the error and loses no requests",
+  "does not revert a manual edit that makes the reload fail, and reports the error without losing requests",
   async () => {
     const web = await startWebServer("web1", 11);
     const haproxy = await startHaproxy();

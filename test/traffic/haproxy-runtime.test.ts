@@ -159,7 +159,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     ]);
   });
 
-  test("times out on a suspended worker and works again after it resumes", async () => {
+  test("times out while the HAProxy worker is paused and succeeds again after it resumes", async () => {
     const { haproxy, runner } = await setUp({ webs: 0, text: minimalConfig });
     const { worker } = await haproxy.master();
     process.kill(worker, "SIGSTOP");
@@ -335,7 +335,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     await expectNoLostRequests(load);
   });
 
-  test("sends commands to the current worker after manual reloads, unlike a persistent connection", async () => {
+  test("sends runtime commands to the current worker after manual reloads, while a persistent connection stays on an old one", async () => {
     const { haproxy, runner, webs } = await setUp({ webs: 3 });
     const [web1, web2, web3] = webs as [WebProcess, WebProcess, WebProcess];
     const pool = [desiredServer(web1), desiredServer(web2)];

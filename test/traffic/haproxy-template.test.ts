@@ -60,7 +60,7 @@ testWithHaproxy("a template with the servers tag updates servers without a reloa
 });
 
 testWithHaproxy(
-  "a template with its own server lines reloads for a join but not for a failure",
+  "a template with its own server lines triggers a reload when a member joins but not when one fails",
   async () => {
     const [first, second] = await startTwoServers(13);
     const haproxy = await startHaproxy();

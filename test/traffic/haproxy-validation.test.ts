@@ -134,7 +134,7 @@ testWithHaproxy("rejects a bind address that is in use even with allow_bind_chan
 });
 
 testWithHaproxy(
-  "reports a failure that only the reload reveals and recovers with the next valid config",
+  "reports a config error that validation misses but the reload reveals, and recovers with the next valid config",
   async () => {
     const web = await startWebServer("web1", 71);
     const haproxy = await startHaproxy();

@@ -254,7 +254,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(await fixture.haproxy.servers()).not.toEqual([]);
   });
 
-  test("keeps the pool while the agent is down and after it restarts without peers", async () => {
+  test("keeps the pool unchanged while the agent is down and after it restarts without peers", async () => {
     const fixture = await SerfFixture.open();
     const edge = await fixture.startEdge();
     const web1 = await fixture.startNode("web1", edge);
@@ -287,7 +287,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     await fixture.waitForNodes(web1);
   });
 
-  test("keeps the pool while the agent is suspended and resumes afterwards", async () => {
+  test("keeps the pool unchanged while the agent is paused, and applies changes again once it resumes", async () => {
     const fixture = await SerfFixture.open();
     const edge = await fixture.startEdge();
     const web1 = await fixture.startNode("web1", edge);
@@ -305,7 +305,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(await sidecar.stop()).toBe("exit status 0");
   });
 
-  test("reports a killed watcher in lb status, and its successor takes over without a reload", async () => {
+  test("lb status reports a killed lb watch process, and a new one takes over without a reload", async () => {
     const fixture = await SerfFixture.open();
     const edge = await fixture.startEdge();
     const web1 = await fixture.startNode("web1", edge);

@@ -80,7 +80,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(report.lost).toEqual([]);
   });
 
-  test("reloads once per change and, like a manual reload, loses only idle keep-alive connections", async () => {
+  test("reloads once per pool change and drops only idle keep-alive connections, as a manual reload does", async () => {
     const managed = await NginxDriverHarness.start({ ip });
     const [web1, web2] = await startWebServers(2);
     if (web1 === undefined || web2 === undefined) throw new Error("no web servers");

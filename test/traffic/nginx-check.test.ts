@@ -150,7 +150,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a stag
   });
 });
 
-test("kills a validation that hangs and reports a missing binary", async () => {
+test("kills a validation command that hangs, and returns an error if the nginx binary is missing", async () => {
   const directory = tempDir({ "nginx.conf": "events { }", hangs: "#!/bin/sh\nsleep 60\n" });
   chmodSync(join(directory, "hangs"), 0o755);
   const [file, staged] = [join(directory, "nginx.conf"), join(directory, ".staged")];

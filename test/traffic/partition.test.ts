@@ -174,7 +174,7 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
     await expectRecovery();
   });
 
-  test("serves from the remaining half after a partition and holds the failures unless probes confirm them", async () => {
+  test("serves from the reachable half after a partition, and keeps the unreachable servers in the pool unless the balancer's health checks fail", async () => {
     const traffic = startTraffic();
     const partitioned = network.hosts.slice(1, 1 + nodeCount / 2);
     try {

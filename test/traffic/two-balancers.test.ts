@@ -64,7 +64,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
   { speed: "equally fast", delay: 0 },
   { speed: "one slow", delay: 1 },
 ])(
-  "two balancers ($speed) converge after each change and the second defers its reload",
+  "two balancers ($speed) converge after each change, and the second balancer defers its reload",
   async ({ delay }) => {
     const net = freshNet();
     const first = await startEdge("edge1", net(1), [], 0);

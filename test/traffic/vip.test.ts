@@ -61,7 +61,7 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
     expect(await pair.findHolder()).toBe(current);
   }
 
-  test("a planned handover affects only requests in flight, and the address does not move back", async () => {
+  test("a planned handover of the virtual IP affects only in-flight requests, and the address stays on the new holder", async () => {
     for (let round = 0; round < 2; round += 1) {
       const to = pair.peerOf(await pair.findHolder());
       const { lost } = await moveAddress(to, () => to.track.set(keepalivedTrackValues.preferred));
@@ -73,7 +73,7 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
     }
   });
 
-  test("an unfit balancer releases the virtual IP and can take it back after recovering", async () => {
+  test("an unhealthy balancer releases the virtual IP and can reacquire it after recovering", async () => {
     const from = await pair.findHolder();
     const to = pair.peerOf(from);
     await moveAddress(to, () => from.track.set(keepalivedTrackValues.unfit));
@@ -81,7 +81,7 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
     await moveAddress(from, () => to.track.set(keepalivedTrackValues.unfit));
   });
 
-  test("fails over when a balancer's link goes down and has one holder after it returns", async () => {
+  test("moves the virtual IP when a balancer's link goes down, and leaves exactly one holder once the link is restored", async () => {
     const from = await pair.findHolder();
     try {
       await moveAddress(pair.peerOf(from), () => pair.network.setLink(from.host, false));

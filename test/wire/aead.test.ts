@@ -80,7 +80,7 @@ describe("payload encryption", () => {
   );
 
   test.for(streams)(
-    "decrypts vector $name on a stream and then rejects its suspect message",
+    "decrypts vector $name on a stream and rejects the plaintext because suspect messages are not valid on streams",
     (vector) => {
       const reader = new StreamReader({
         keyring: vectorKeyring(vector),
@@ -129,14 +129,17 @@ describe("payload encryption", () => {
     { box: "01".repeat(28), message: "Payload is too small to decrypt: 28" },
     { box: `00${"01".repeat(43)}`, message: "Payload is too small to decrypt: 44" },
     { box: "01".repeat(29), message: "No installed keys could decrypt the message" },
-  ])("rejects a payload of $box.length hex digits with: $message", ({ box, message }) => {
-    const decrypt = (): unknown =>
-      decryptPayload(vectorKeyring(vector), unhex(box), new Uint8Array(0));
-    expect(decrypt).toThrow(AuthenticationError);
-    expect(decrypt).toThrow(message);
-  });
+  ])(
+    "rejects a ciphertext of $box.length hex digits with the error $message",
+    ({ box, message }) => {
+      const decrypt = (): unknown =>
+        decryptPayload(vectorKeyring(vector), unhex(box), new Uint8Array(0));
+      expect(decrypt).toThrow(AuthenticationError);
+      expect(decrypt).toThrow(message);
+    },
+  );
 
-  test("round-trips an empty plaintext with version 1", () => {
+  test("round-trips an empty plaintext with encryption version 1", () => {
     const box = encryptPayload(
       vectorKeyring(vector),
       unhex(vector.nonce),
@@ -154,7 +157,7 @@ describe("payload encryption", () => {
     { padding: 0, left: 32 },
     { padding: 33, left: undefined },
   ])(
-    "unpads a 32-byte version 0 plaintext ending in $padding to $left bytes",
+    "for a 32-byte version 0 plaintext whose padding byte is $padding, the unpadded length is $left",
     ({ padding, left }) => {
       const padded = new Uint8Array(32).fill(padding);
       const box = encryptVersion0(unhex(vector.key), unhex(vector.nonce), padded);

@@ -25,7 +25,7 @@ describe("compound messages", () => {
     expect(unpackCompound(packed).truncated).toBe(false);
   });
 
-  test("nests more than 127 frames and preserves their order", () => {
+  test("splits more than 127 frames into nested compound messages and preserves their order", () => {
     for (const count of [127, 128, 255, 256, 1_000]) {
       const frames = Array.from({ length: count }, (_, index) => Uint8Array.of(8, index % 256));
       const packed = packCompound(frames);

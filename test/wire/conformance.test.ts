@@ -153,7 +153,7 @@ describe("wire conformance", () => {
     );
   });
 
-  test("omits only the empty source fields of a ping", () => {
+  test("omits a ping's source fields when they are empty, and no other fields", () => {
     expect(encodeHex(ping)).toBe(`0082a4${ascii("Node")}a4${ascii("beta")}a5${ascii("SeqNo")}01`);
     expect(encodeHex(fromAlpha).slice(0, 4)).toBe("0085");
     const zeroFields = { node: "", from: "", incarnation: 0, seq: 0 };
@@ -218,7 +218,7 @@ describe("wire conformance", () => {
     expect(decodePacket(wrongCase)).toEqual({ messages: [suspect], errors: [] });
   });
 
-  test("compresses packets only if smaller, and streams always", () => {
+  test("compresses a packet only if that makes it smaller, but always compresses a stream", () => {
     const short = encodePacketMessage(ping);
     expect(sealPacket(short, { ...plain, compression: true })).toEqual(short);
     const captured = loadCaptures().find(
@@ -372,7 +372,7 @@ describe("wire conformance", () => {
     expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
   });
 
-  test("sends encryption version 1 and the given protocol versions", () => {
+  test("writes encryption version 1 in an encrypted packet and the given protocol versions in an alive message", () => {
     expect(sealPacket(encodePacketMessage(ping), { ...plain, keyring })[0]).toBe(1);
     expect(encodeHex(alive())).toContain(`a3${ascii("Vsn")}a6010502020505`);
   });

@@ -44,7 +44,7 @@ const wrappers: [string, (frame: Uint8Array) => Uint8Array][] = [
 
 describe("packet limits", () => {
   test.for(wrappers)(
-    "decodes up to maxPacketDepth levels of %s and rejects more",
+    "decodes up to maxPacketDepth levels of nesting (%s) and rejects deeper nesting",
     ([name, wrap]) => {
       const deepest = name === "both in turn" ? maxPacketDepth / 2 : maxPacketDepth;
       expect(decodePacket(nest(deepest, wrap))).toMatchObject({
@@ -80,7 +80,7 @@ describe("packet limits", () => {
     expect(decodePacket(nested).messages.length).toBe(2);
   });
 
-  test("stops after maxPacketErrors decompression bombs", () => {
+  test("stops decoding a packet after maxPacketErrors decompression bombs", () => {
     const bomb = concat(unhex("0982a4416c676f00a3427566da"), bombBody(200));
     const { messages, errors } = decodePacket(packCompound(new Array(100).fill(bomb)));
     expect(messages).toEqual([]);

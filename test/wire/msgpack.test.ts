@@ -190,7 +190,7 @@ describe("MessagePack Writer", () => {
     },
   );
 
-  test("discards an unfinished message on begin", () => {
+  test("discards an unfinished message when begin is called again", () => {
     const writer = new MsgpackWriter();
     writer.begin(1);
     writer.text("left behind");
@@ -360,7 +360,7 @@ describe("MessagePack Reader", () => {
   });
 
   test.for(["dc", "dd000000", "de00", "da00", "c4", "cd12", "ca000000", "d501", "c70201"])(
-    "reports %s as truncated, both standalone and in an unknown field",
+    "rejects the truncated value %s, both on its own and inside an unknown field",
     (form) => {
       const truncated = expect.objectContaining({ reason: "truncated" });
       expect(() => new MsgpackReader(unhex(form)).skip()).toThrow(truncated);

@@ -51,7 +51,7 @@ describe("codec round trips", () => {
     );
   });
 
-  test("round-trips compounds nested in compressed frames and compounds", () => {
+  test("round-trips compound messages nested inside compressed frames and other compound messages", () => {
     const messages = fc.array(packetMessage, { minLength: 1, maxLength: 3 });
     fc.assert(
       fc.property(fc.array(messages, { minLength: 1, maxLength: 4 }), (groups) => {

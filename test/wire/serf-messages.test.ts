@@ -296,7 +296,7 @@ describe("Serf messages", () => {
     { timeout: 0.000001, nanoseconds: "01" },
     { timeout: -1, nanoseconds: "d2fff0bdc0" },
   ])(
-    "round-trips a timeout of $timeout ms with nanosecond precision",
+    "round-trips a query timeout of $timeout ms with nanosecond precision",
     ({ timeout, nanoseconds }) => {
       const encoded = encodeSerfMessage({ ...query, timeout });
       expect(hex(encoded)).toMatch(new RegExp(`54696d656f7574${nanoseconds}$`));
@@ -313,7 +313,7 @@ describe("Serf messages", () => {
     );
   });
 
-  test("throws instead of encoding an empty filter or relay, which would crash Serf", () => {
+  test("throws instead of encoding an empty query filter or relay message, either of which would crash Serf", () => {
     const empty = new Uint8Array(0);
     expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
     const relay = messages.relay as Extract<SerfMessage, { kind: "relay" }>;

@@ -101,14 +101,14 @@ describe("StreamReader", () => {
   });
 
   test.for(cases)(
-    "decodes a message fed byte by byte, only at its last byte: $name",
+    "returns a message that is fed byte by byte only when its last byte arrives: $name",
     ({ sealing, message }) => {
       const bytes = encodeStreamMessage(message, sealing);
       expect(feedBytes(createPeerReader(sealing), bytes)).toEqual([message, bytes.length]);
     },
   );
 
-  test("decodes a message in any chunking and ignores trailing bytes", () => {
+  test("decodes a message regardless of chunk boundaries and ignores trailing bytes", () => {
     const chunkSizes = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(fc.constantFrom(...cases), chunkSizes, ({ sealing, message }, sizes) => {

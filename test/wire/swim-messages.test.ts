@@ -136,7 +136,7 @@ describe("memberlist messages", () => {
     },
   );
 
-  test("encodes push_pull_header_large like Serf 0.9.4 and decodes both generations", () => {
+  test("encodes push_pull_header_large like Serf 0.9.4 and decodes the output of both go-msgpack generations", () => {
     const vector = findVector("push_pull_header_large");
     const header = { join: false, members: 200, userStateBytes: 70_000 };
     const writer = new MsgpackWriter();

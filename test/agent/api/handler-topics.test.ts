@@ -59,7 +59,7 @@ const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
 const failedMember = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
 
-test("reports each handler's script, filters, counters and seen members", async () => {
+test("reports each handler's script, filters, counters and the members it has been told about", async () => {
   const { request, hub, waitForRuns } = setUpTopics(
     [
       "member-join,member-leave,member-failed=cat >/dev/null",
@@ -273,7 +273,7 @@ describe("handler crash recovery", () => {
   }
   const failure = () => memberEvent("member-failed", failedMember("x"), failedMember("y"));
 
-  test("replays an interrupted member-failed event after joining, without members that are back", async () => {
+  test("after a crash, replays an interrupted member-failed event only for members that have not come back", async () => {
     const path = writeCrashedJournal(failure());
     const { request, hub, waitForRuns, setMembers, clearMembers, readOutput } = setUpTopics(
       [`retry:member-failed=${script}`],
@@ -325,7 +325,7 @@ describe("handler crash recovery", () => {
     expect(hub.journal.runs().filter(({ cause }) => cause === "recovery")).toEqual([]);
   });
 
-  test("runs a state handler with the current list instead of the interrupted one", async () => {
+  test("after a crash, runs a state handler with the current member list, not the interrupted run's list", async () => {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
     const before = new HandlerJournal({ log: createRecordingLog(), now, wallClock: now, path });

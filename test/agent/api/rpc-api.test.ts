@@ -122,7 +122,7 @@ describe("RPC members", () => {
     { name: "", status: "", tags: { zone: ".+" }, passes: false },
     { name: "", status: "", tags: { zone: ".*" }, passes: true },
   ])(
-    "the member filter with name $name, status $status and tags $tags returns $passes",
+    "filtering members by name $name, status $status and tags $tags returns $passes",
     ({ name, status, tags, passes }) => {
       const filter = { name, status, tags: new Map(Object.entries(tags)) };
       expect(compileMemberFilter(filter)(web)).toBe(passes);
@@ -190,7 +190,7 @@ describe("RPC tags", () => {
     expect(getTags(agent)).toEqual({ b: "2", c: "2" });
   });
 
-  test("applies both of two concurrent tag updates", async () => {
+  test("applies two concurrent tag updates without losing either", async () => {
     const agent = await startApi();
     await Promise.all([
       agent.api.setTags(new Map([["a", "1"]]), []),
@@ -232,7 +232,7 @@ describe("RPC tags", () => {
 });
 
 describe("tag reload", () => {
-  test("preserves runtime tag changes and applies changed configured tags", async () => {
+  test("applies changed configured tags on reload without losing tag changes made at runtime", async () => {
     const agent = await startApi({ configured: { same: "1", mine: "1", gone: "1", new: "1" } });
     await agent.api.setTags(
       new Map([
@@ -255,7 +255,7 @@ describe("tag reload", () => {
     expect(agent.member.events).toHaveLength(before);
   });
 
-  test("applies the configured tags on the next reload after a rejected one", async () => {
+  test("keeps the current tags when a reload has oversized tags, and applies a later valid reload", async () => {
     const agent = await startApi({ configured: { a: "1" } });
     const tooLong = new Map(Object.entries({ a: "2", b: "x".repeat(600) }));
     await expect(agent.tags.reconfigure(tooLong)).rejects.toThrow("exceeds limit");
@@ -276,7 +276,7 @@ describe("tag reload", () => {
 });
 
 describe("RPC join", () => {
-  test("counts every address that responds, including its own", async () => {
+  test("counts every join address that responds, including the agent's own", async () => {
     const { api, member } = await startApi();
     const peer = await startMember("b", "127.0.0.2");
     const addresses = ["127.0.0.1", `b/127.0.0.2:${peer.address.port}`, "127.0.0.77"];
@@ -386,11 +386,14 @@ describe("RPC query", () => {
     { name: "_serf_x", payload: "", error: "Queries cannot contain the '_serf_' prefix" },
     { name: "_serf_ping", payload: "x", error: "Queries cannot contain the '_serf_' prefix" },
     { name: "x", payload: "y".repeat(1_100), error: "query exceeds limit of 1024 bytes" },
-  ])("rejects the query $name with Serf's error: $error", async ({ name, payload, error }) => {
-    const { api } = await startApi();
-    const invalid = { ...request, name, payload: Buffer.from(payload) };
-    expect(() => api.query(invalid, () => {})).toThrow(error);
-  });
+  ])(
+    "rejects the query $name with Serf's error message: $error",
+    async ({ name, payload, error }) => {
+      const { api } = await startApi();
+      const invalid = { ...request, name, payload: Buffer.from(payload) };
+      expect(() => api.query(invalid, () => {})).toThrow(error);
+    },
+  );
 
   test("allows _serf_ping with a timeout above the maximum timer delay", async () => {
     const { api } = await startApi();
@@ -453,7 +456,7 @@ describe("RPC keys", () => {
   });
 });
 
-test("returns the local coordinate from the start unless coordinates are disabled", async () => {
+test("returns the local node's coordinate right after startup unless coordinates are disabled", async () => {
   const { api } = await startApi();
   expect(api.coordinate("a")).toEqual({
     adjustment: 0,

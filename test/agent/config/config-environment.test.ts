@@ -18,7 +18,7 @@ function loadTestConfig(environment: Variables, ...flagPairs: [string, string][]
 }
 
 describe("environment variables for options", () => {
-  test("gives every option a distinct variable", () => {
+  test("maps every option to a distinct environment variable", () => {
     const variables = settingOptions.map((option) => option.variable);
     expect(new Set(variables).size).toBe(settingOptions.length);
     expect(variables).toEqual(
@@ -39,7 +39,7 @@ describe("environment variables for options", () => {
     expect([...secretEnvVariables].sort()).toEqual(secret.sort());
   });
 
-  test("sets every option from its variable", () => {
+  test("reads every option from its environment variable", () => {
     const samples = {
       text: "x",
       integer: "3",
@@ -117,7 +117,7 @@ test.for<{ variables: Variables; values: PartialSettings }>([
     variables: { GOSSIPD_EVENT_HANDLERS: '"user=/my scripts/a.sh"' },
     values: { eventHandlers: ["user=/my scripts/a.sh"] },
   },
-])("parses the variables $variables", ({ variables, values }) => {
+])("parses the environment variables $variables into settings", ({ variables, values }) => {
   expect(readValues(variables)).toEqual(values);
 });
 
@@ -147,7 +147,7 @@ test.for([
 });
 
 describe("environment layer", () => {
-  test("overrides files and is overridden by flags", () => {
+  test("environment variables override config files and are overridden by flags", () => {
     const file = JSON.stringify({ node_name: "f", bind: "127.0.0.1", log_level: "warn" });
     const path = join(tempDir({ "c.json": file }), "c.json");
     const { settings, origins } = loadTestConfig(
@@ -164,7 +164,7 @@ describe("environment layer", () => {
     });
   });
 
-  test("keeps switches on, appends lists and merges tags across layers", () => {
+  test("when merging files, environment and flags, a true switch stays true, lists are appended and tags are merged", () => {
     const file = { replay_on_join: true, start_join: ["f"], tags: { a: "f", b: "f" } };
     const path = join(tempDir({ "c.json": JSON.stringify(file) }), "c.json");
     const { settings } = loadTestConfig(
@@ -207,13 +207,13 @@ describe("environment layer", () => {
     ]);
   });
 
-  test("warns about a GOSSIPD_PORT that is not in the Kubernetes format", () => {
+  test("warns that GOSSIPD_PORT is unknown when its value is not a Kubernetes service URL", () => {
     expect(loadTestConfig({ GOSSIPD_PORT: "7946" }).warnings).toEqual([
       "Warning: unknown environment variable GOSSIPD_PORT",
     ]);
   });
 
-  test("does not warn about variables for handlers, the image or Kubernetes", () => {
+  test("does not warn about GOSSIPD_ variables that belong to handlers, the Docker image or Kubernetes", () => {
     const { warnings } = loadTestConfig({
       GOSSIPD_EVENT_LOG: "/x",
       GOSSIPD_HEALTH_FILE: "/x",

@@ -10,7 +10,7 @@ import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
 
-describe("decodeValues", () => {
+describe("decodeConfigObject", () => {
   test("accepts the key of every option", () => {
     const samples = {
       text: "x",
@@ -61,7 +61,7 @@ describe("decodeValues", () => {
       object: { protocol: 4.5, retry_max_attempts: -1 },
       values: { protocol: 4, retryMaxAttempts: -1 },
     },
-  ])("decodes $object", ({ object, values }) => {
+  ])("decodes the config object $object without errors", ({ object, values }) => {
     expect(decodeConfigObject(object)).toEqual({ values, errors: [] });
   });
 
@@ -72,9 +72,12 @@ describe("decodeValues", () => {
     { object: { bnid: 1, tag: 2, x: 3 }, hint: 'bnid, tag, x, did you mean "bind", "tags"?' },
     { object: { leave_on_interrupt: true }, hint: "leave_on_interrupt" },
     { object: { dissable_ipv4: true }, hint: "dissable_ipv4" },
-  ])("suggests a similar key for an unknown one: $hint", ({ object, hint }) => {
-    expect(decodeConfigObject(object).errors).toEqual([`'' has invalid keys: ${hint}`]);
-  });
+  ])(
+    "reports unknown keys and suggests similar ones if there are any: $hint",
+    ({ object, hint }) => {
+      expect(decodeConfigObject(object).errors).toEqual([`'' has invalid keys: ${hint}`]);
+    },
+  );
 
   test("suggests only nested keys inside a nested object", () => {
     expect(decodeConfigObject({ mdns: { dissable_ipv4: true, bnid: 1 } }).errors).toEqual([
@@ -147,7 +150,7 @@ describe("decodeValues", () => {
       object: { protocol: "x", bogus: 1 },
       fault: `'' has invalid keys: bogus; 'protocol' expected type 'int', ${got} 'string', value: 'x'`,
     },
-  ])("rejects $object", ({ object, fault }) => {
+  ])("reports an error for the config object $object", ({ object, fault }) => {
     expect(decodeConfigObject(object).errors.join("; ")).toBe(fault);
   });
 });
@@ -221,13 +224,13 @@ describe("flag names used as keys", () => {
     [{ mdns_iface: "eth0" }, '"interface" inside "mdns"'],
     [{ mdns: { iface: "eth0" } }, '"interface"'],
     [{ config_file: "a.json" }, "the -config-file flag"],
-  ] as const)("%j suggests %s", ([config, suggestion]) => {
+  ] as const)("the error for the config %j suggests the key %s", ([config, suggestion]) => {
     expect(decodeConfigObject(config).errors).toEqual([
       expect.stringContaining(`, did you mean ${suggestion}?`),
     ]);
   });
 
-  test("every flag that differs from its key suggests that key", () => {
+  test("suggests the config key when a flag name that differs from it is used as a key", () => {
     for (const { flag, key } of settingOptions) {
       if (flag === undefined || key === undefined || flag === key) continue;
       expect(decodeConfigObject({ [flag]: "" }).errors[0]).toContain(
@@ -236,7 +239,7 @@ describe("flag names used as keys", () => {
     }
   });
 
-  test("the variable GOSSIPD_NODE suggests GOSSIPD_NODE_NAME", () => {
+  test("suggests GOSSIPD_NODE_NAME when GOSSIPD_NODE is set", () => {
     expect(getUnknownVariableWarnings({ GOSSIPD_NODE: "a" })).toEqual([
       "Warning: unknown environment variable GOSSIPD_NODE, did you mean GOSSIPD_NODE_NAME?",
     ]);

@@ -73,7 +73,7 @@ function layer(
   return { values, getSource: () => source };
 }
 
-describe("mergeLayers", () => {
+describe("mergeConfigLayers", () => {
   test.for<{ rule: string; base: PartialSettings; over: PartialSettings; merged: PartialSettings }>(
     [
       {
@@ -191,7 +191,7 @@ describe("mergeLayers", () => {
     });
   });
 
-  test("gives flags precedence over later files, earlier files and defaults", () => {
+  test("applies settings in order of precedence: flags, later files, earlier files, defaults", () => {
     const settings = loadSettings(
       [
         { node_name: "one", rpc_addr: "127.0.0.1:1", retry_max_attempts: 3 },
@@ -218,7 +218,7 @@ describe("mergeLayers", () => {
     expect(settings.startJoin).toEqual(["f1", "f2", "g1", "g2"]);
   });
 
-  test("disables a limit with 0 and keeps it when the value is empty", () => {
+  test("a handler timeout of 0 overrides an earlier layer, but an empty value does not", () => {
     expect(loadSettings([]).handlerTimeout).toBe(60_000);
     expect(loadSettings([{ handler_timeout: "5s" }], ["handler-timeout", ""]).handlerTimeout).toBe(
       5_000,
@@ -229,7 +229,7 @@ describe("mergeLayers", () => {
     ).toBe(0);
   });
 
-  test("lets role override the role tag from any source", () => {
+  test("the role setting overrides a role tag from any source", () => {
     const settings = loadSettings(
       [{ role: "db", tags: { role: "web", x: "1" } }],
       ["tag", "role=cache"],
@@ -326,7 +326,7 @@ describe("flag layer", () => {
 });
 
 describe("config validation", () => {
-  test("corrects values and prints warnings in Serf's order", () => {
+  test("raises intervals that are too low to 1s and prints the warnings in Serf's order", () => {
     const { warnings, settings } = loadFromFlags(
       ["role", "web"],
       ["retry-interval", "10ms"],
@@ -340,7 +340,7 @@ describe("config validation", () => {
     expect(settings).toMatchObject({ retryInterval: 1_000, broadcastTimeout: 1_000 });
   });
 
-  test("replaces negative numbers that Serf accepts with their defaults", () => {
+  test("uses the default in place of a negative value that Serf would accept", () => {
     const { warnings, settings } = loadFromFlags(["retry-max", "-1"], ["broadcast-timeout", "-1s"]);
     expect(warnings).toEqual(["Warning: 'BroadcastTimeout' is too low. Setting to 1s"]);
     expect(settings.retryMaxAttempts).toBe(0);
@@ -398,7 +398,7 @@ describe("config validation", () => {
     expect(loadFromFlags(["rejoin", "true"], ["snapshot", "/x"]).warnings).toEqual([]);
   });
 
-  test("accepts the four keys that Serf ignores and applies three of them", () => {
+  test("applies enable_compression, disable_coordinates and validate_node_names, and accepts MsgpackUseNewTimeFormat", () => {
     const file = {
       enable_compression: false,
       disable_coordinates: true,
@@ -414,7 +414,7 @@ describe("config validation", () => {
     expect(loadSettings([file], ["disable-compression", "false"]).compression).toBe(true);
   });
 
-  test("does not reset a value to 0 from a later file or flag", () => {
+  test("ignores a 0 in a later file or flag when an earlier file set the retry attempts or interval", () => {
     const files = [
       { retry_max_attempts: 3, retry_interval: "2m" },
       { retry_max_attempts: 0, retry_interval: "0s" },

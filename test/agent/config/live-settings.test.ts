@@ -75,7 +75,7 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
   expect(reloadLogLines(before, after)).toEqual(lines);
 });
 
-test("keeps settings that need a restart and warns about them on every reload", () => {
+test("keeps the running value of a setting that needs a restart and warns about it on every reload", () => {
   const before = { ...defaultSettings, bind: "a", logLevel: "info" };
   const after = { ...defaultSettings, bind: "b", logLevel: "warn" };
   const merged = mergeReloadableSettings(before, after);

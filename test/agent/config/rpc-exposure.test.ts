@@ -13,7 +13,7 @@ test.for([
   ["10.0.0.5:7373", true],
   ["lb1.example:7373", true],
 ] as const)(
-  "the exposure check for RPC address '%s' without a token returns %s",
+  "isRpcExposed for the address '%s' without an auth token returns %s",
   ([rpcAddr, isOpen]) => {
     expect(isRpcExposed({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
     expect(isRpcExposed({ rpcAddr, rpcAuth: "token" })).toBe(false);

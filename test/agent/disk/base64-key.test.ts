@@ -31,8 +31,11 @@ test.for([
   ["aaaaaa", 4],
   ["aa\n", 1],
   [" aa==", 0],
-] as const)("rejects the key %j at byte %i, as Go does", ([text, byte]) => {
-  expect(() => decodeEncryptionKey(text)).toThrow(
-    new RegExp(`^illegal base64 data at input byte ${byte}$`),
-  );
-});
+] as const)(
+  "rejects the key %j and reports invalid base64 at byte %i, as Go does",
+  ([text, byte]) => {
+    expect(() => decodeEncryptionKey(text)).toThrow(
+      new RegExp(`^illegal base64 data at input byte ${byte}$`),
+    );
+  },
+);

@@ -31,7 +31,7 @@ describe("tags file", () => {
     );
   });
 
-  test("replaces the target of a symlink and resets its mode to 0600", () => {
+  test("writes to the target of a symlinked tags file and resets the target's mode to 0600", () => {
     const directory = tempDir({ "tags.json": '{"old":"1"}' });
     const path = join(directory, "tags.json");
     const link = join(directory, "link.json");
@@ -78,7 +78,7 @@ describe("tags file", () => {
     );
   });
 
-  test("rejects configured tags together with a tags file", () => {
+  test("rejects a configuration that sets both tags and a tags file", () => {
     const tags = new Map([["a", "1"]]);
     expect(() => readAgentFiles({ ...defaultSettings, tags, tagsFile: "/tmp/x" })).toThrow(
       "Tags config not allowed while using tag files",
@@ -139,7 +139,7 @@ describe("loadKeyring", () => {
     );
   });
 
-  test("rejects an encryption key together with a keyring file", () => {
+  test("rejects a configuration that sets both an encryption key and a keyring file", () => {
     expect(() => loadKeyring({ encryptKey: key(16), keyringFile: "x" })).toThrow(
       "Encryption key not allowed while using a keyring",
     );

@@ -88,7 +88,7 @@ test("rewrites the keyring file in place when its directory is read-only", () =>
   chmodSync(directory, 0o755);
 });
 
-test("reports the path and leaves a read-only keyring file unchanged", () => {
+test("fails with the path in the error and changes nothing when the keyring file is read-only", () => {
   const file = keyringPath(existingFiles);
   chmodSync(file, 0o444);
   const directory = join(file, "..");

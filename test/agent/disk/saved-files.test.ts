@@ -59,7 +59,7 @@ describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
     return path;
   };
 
-  test("parses identically with any BOM encoding, line ending or trailing whitespace", () => {
+  test("parses to the same result regardless of byte order mark, line endings and trailing whitespace", () => {
     const parse = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
     const expected = parse(writeTempFile(text));
     fc.assert(

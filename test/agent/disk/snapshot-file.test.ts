@@ -176,7 +176,7 @@ test("discards a running compaction when a leave is recorded", async () => {
   expect(snapshot.disk.openHandles).toBe(0);
 });
 
-test("logs a full disk once and writes all lines intact when space is available", () => {
+test("logs a full disk once and writes all buffered lines when space becomes available", () => {
   const snapshot = new TestSnapshot();
   snapshot.add(alive("a"));
   snapshot.advance(1_000);
@@ -237,7 +237,7 @@ test("drops the write buffer when it overflows on a full disk and rewrites the f
   expect(snapshot.text?.endsWith("\nclock: 7\n")).toBe(true);
 });
 
-test("persists a leave after buffered lines were dropped", async () => {
+test("persists a leave even after a full disk caused buffered lines to be dropped", async () => {
   const snapshot = new TestSnapshot();
   snapshot.disk.freeBytes = 0;
   for (let index = 0; index < 12; index += 1)
@@ -275,7 +275,7 @@ test("backs up a corrupt file and recovers its readable records", () => {
   ]);
 });
 
-test("reads a file with a BOM and CRLF line endings and rewrites it normally", () => {
+test("reads a UTF-16 snapshot with CRLF line endings, backs it up and rewrites it in the standard format", () => {
   const edited = Buffer.from("\ufeffalive: a 10.0.1.1:7946\r\nclock: 7\r\n", "utf16le");
   const snapshot = new TestSnapshot(new MemoryDisk({ [path]: edited }));
   expect(snapshot.recovered.state).toMatchObject({ clock: 7 });
@@ -294,7 +294,7 @@ test("logs only the first 200 characters of an unrecognized line", () => {
 });
 
 test.for(["duplicate", "create", "rename"] as const)(
-  "starts without modifying a corrupt file when %s fails during its replacement",
+  "recovers the state and leaves a corrupt snapshot unchanged when the %s step of replacing it fails",
   (call) => {
     const disk = new MemoryDisk({ [path]: "clock: 7\njunk\n" });
     disk.failures.set(call, "EIO");
@@ -336,7 +336,7 @@ test("leaves a file unchanged if it can be neither read nor renamed", () => {
   expect(snapshot.text).toBe("clock: 7\n");
 });
 
-test("recovers the compacted file if Serf crashed between remove and rename", () => {
+test("recovers from the compacted file if Serf crashed between removing the snapshot and renaming its replacement", () => {
   const snapshot = new TestSnapshot(new MemoryDisk({ [`${path}.compact`]: "clock: 7\n" }));
   expect(snapshot.recovered.state.clock).toBe(7);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
@@ -467,13 +467,13 @@ const forAllCrashes = (check: (scenario: Scenario) => void): Promise<void> =>
     { numRuns: 200 },
   );
 
-test("loses no record older than 500 ms on a crash at any point", async () => {
+test("loses at most the last 500 ms of records, whenever the process crashes", async () => {
   await forAllCrashes((scenario) =>
     scenario.check(scenario.snapshot.disk.afterRestart(), scenario.flushed),
   );
 });
 
-test("recovers a consistent prefix that includes any leave after a power failure at any point", async () => {
+test("after a power failure at any point, recovers a prefix of the records that includes any recorded leave", async () => {
   await forAllCrashes((scenario) =>
     scenario.check(scenario.snapshot.disk.afterRestart(true), scenario.synced),
   );
@@ -503,7 +503,7 @@ test("never leaves a partial line on a full disk and writes everything once spac
   );
 });
 
-test("preserves a corrupt file if recovery crashes at any point", async () => {
+test("does not lose a corrupt snapshot's content if the process crashes at any point during recovery", async () => {
   const damaged = "alive: a 10.0.1.1:7946\njunk\nclock: 7\n";
   for (let crashAfter = 0; crashAfter < 120; crashAfter += 1) {
     const disk = new MemoryDisk({ [path]: damaged });
@@ -526,7 +526,7 @@ function openOnRealDisk(file: string): RecoveredSnapshot & { readonly log: Recor
   return { ...openSnapshot(file, false, deps), log };
 }
 
-test("creates a real file with Serf's mode and preserves the mode across compaction", async () => {
+test("on a real disk, creates the snapshot with Serf's file mode and preserves an existing mode across compaction", async () => {
   const directory = tempDir({ old: longFile });
   const created = join(directory, "new");
   const { file } = openOnRealDisk(created);
@@ -560,7 +560,7 @@ test("backs up a corrupt snapshot on a real disk", async () => {
   );
 });
 
-test("rejects an unusable snapshot path with the reason", () => {
+test("rejects an unusable snapshot path with an error that gives the reason", () => {
   const directory = tempDir({ file: "" });
   mkdirSync(join(directory, "d"));
   const failure = (file: string) => {

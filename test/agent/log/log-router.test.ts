@@ -12,7 +12,7 @@ function stripTime(text: string): string {
   return text.replace(/\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d/, "TIME");
 }
 
-describe("formatLine", () => {
+describe("formatLogLine", () => {
   const time = new Date(2026, 10, 3, 4, 5, 6, 789).getTime();
   const record = { time, level: "info", component: "serf", fields: {}, message: "hello" } as const;
 
@@ -56,7 +56,7 @@ describe("formatLine", () => {
 });
 
 describe("log output to stdout", () => {
-  test("buffers lines until open and then writes those at or above its level, indented", () => {
+  test("buffers log lines until stdout is opened, then writes those at or above the log level with indentation", () => {
     const { logs, written } = createLogs("warn");
     const log = logs.forComponent("agent");
     log.warn({}, "first");

@@ -35,7 +35,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
   { why: "discover", settings: { discover: "x" }, remembered: [] },
   { why: "a snapshot that lists other members", settings: {}, remembered: ["me", "web1"] },
-])("reports not joined with $why until a seed responds or a peer is alive", (row) => {
+])("with $why, reports not joined until a seed responds or a peer is alive", (row) => {
   const joining = createJoinState(row.settings, row.remembered);
   joining.joinState.start();
   joining.members.push(member("web1", { status: "failed" }));

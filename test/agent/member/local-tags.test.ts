@@ -67,7 +67,7 @@ describe("transient tags", () => {
     { set: { state: "ready" }, remove: [], told: { role: "web", state: "ready" } },
     { set: {}, remove: ["state"], told: { role: "web" } },
   ])(
-    "replaces a transient tag when a client sets $set or deletes $remove",
+    "discards the transient value of a tag when a client sets $set or deletes $remove",
     async ({ remove, set, told }) => {
       const { update, setTransient, snapshot } = await setUpTags();
       await setTransient({ state: "draining" });
@@ -114,7 +114,7 @@ describe("derived state tag", () => {
     },
   );
 
-  test("ignores an operator's ready state in favor of the derived state", async () => {
+  test("advertises the derived state when the operator sets the state tag to ready", async () => {
     const { update, snapshot, setDefaults } = await setUpTags(
       { state: "starting" },
       { state: "ready" },

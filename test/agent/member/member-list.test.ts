@@ -32,7 +32,7 @@ class FakeMemberTable {
   }
 }
 
-test("reuses the sort order and unchanged member objects when the names are the same", () => {
+test("reuses the sort order and unchanged member objects when the set of member names has not changed", () => {
   const table = new FakeMemberTable("c", "a", "b");
   const list = createMemberLister(table);
   const before = list();

@@ -61,7 +61,7 @@ test.for<{ what: string; span: Tick; told: object[] }>([
     told: [{ how: "clock", took: 5_000 }],
   },
   { what: "a small clock adjustment", span: { late: 1, jump: 400 }, told: [] },
-])("reports the stalls $told for $what", ({ span, told }) => {
+])("reports $told as the event loop stalls after $what", ({ span, told }) => {
   const { tick, stalls } = createMonitor();
   tick({ late: 0 });
   tick(span);
@@ -69,7 +69,7 @@ test.for<{ what: string; span: Tick; told: object[] }>([
   expect(stalls).toEqual(told);
 });
 
-test("suppresses further stalls for 10 s unless they are longer", () => {
+test("after reporting a stall, reports only longer ones for the next 10 s", () => {
   const { tick, stalls } = createMonitor();
   for (const late of [500, 400, 500, 600, 300]) tick({ late });
   expect(stalls.map(({ took }) => took)).toEqual([500, 600]);

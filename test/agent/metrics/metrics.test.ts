@@ -87,7 +87,7 @@ test("tracks at most 4,096 names per metric type and interval", () => {
   expect(lines.find((line) => line.includes(".events.7'"))).toContain("Count: 2 Sum: 2.000");
 });
 
-test("sends values with six decimals and the host name only in gauge names", () => {
+test("formats values with six decimals and adds the host name to gauge names only", () => {
   const { lines, metrics } = new Harness(true);
   metrics.count("agent.ipc.accept");
   metrics.count("agent.ipc.command", 1, 4);

@@ -234,7 +234,7 @@ test("does not count a graceful leave as a failure", async () => {
   expect(diffScrapes(before, await member.scrape())).toEqual({});
 });
 
-test("exports handler run times for at most 64 scripts and groups the rest", async () => {
+test("exports handler run times individually for at most 64 scripts and aggregates the rest", async () => {
   const member = createLoneMember();
   for (let number = 0; number < 500; number += 1) {
     const run = {
@@ -432,7 +432,7 @@ test("reads the balancer status and handler states once per scrape", async () =>
   expect(readCounts).toEqual({ balancing: 3, handlers: 3 });
 });
 
-test("reports a balancer as in step only if it is healthy and has applied the desired version", async () => {
+test("sets gossipd_balancer_in_step to 1 only if the balancer is healthy and has applied the desired version", async () => {
   const inStep = async (overrides: Partial<BalancerStatus>): Promise<number | undefined> =>
     (await createMemberWithBalancers(balancerStatus(overrides)).scrape()).get(
       'gossipd_balancer_in_step{balancer="edge"}',

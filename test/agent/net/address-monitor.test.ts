@@ -109,14 +109,14 @@ test("advertises the host's new address when an automatically chosen one is lost
   ]);
 });
 
-test("ignores an additional host address while a peer is alive", async () => {
+test("keeps the advertise address when the host gains another address while a peer is alive", async () => {
   const harness = new Harness({ addresses: ["10.0.0.1"], peers: { "10.0.0.5:7946": "alive" } });
   harness.host = { ...harness.host, addresses: ["10.9.0.1", "10.0.0.1"] };
   await harness.poll(30);
   expect(harness.advertised).toEqual([]);
 });
 
-test("switches to the source address for the seeds while no peer is alive", async () => {
+test("advertises the source address of the route to the seeds while no peer is alive", async () => {
   const harness = new Harness({ addresses: ["10.0.0.1"], seeds: ["10.9.0.5:7946"] });
   harness.host = { ...harness.host, addresses: ["10.9.0.1", "10.0.0.1"] };
   await harness.poll(10);
@@ -164,7 +164,7 @@ test("does not report an address as lost while its link is down", async () => {
   expect(harness.lost).toEqual(["10.0.0.1:7946 10.0.0.9:7946"]);
 });
 
-test("does not report a NAT address that the host never had as lost", async () => {
+test("does not warn about losing a NAT advertise address that the host never had", async () => {
   const harness = new Harness({ addresses: ["172.17.0.2"], plan: { autoSelectsAddress: false } });
   await harness.poll(30);
   expect([harness.advertised, harness.lost]).toEqual([[], []]);

@@ -49,7 +49,7 @@ describe("splitHostPort", () => {
   });
 });
 
-describe("resolveBind", () => {
+describe("resolveBindAddress", () => {
   test.for([
     { bind: "127.0.0.5", bound: "127.0.0.5:7946" },
     { bind: "127.0.0.5:1", bound: "127.0.0.5:1" },
@@ -106,7 +106,7 @@ describe("advertise address", () => {
     { text: "0.0.0.0", advertised: "127.0.0.5:1234" },
     { text: "[::]:5", advertised: "127.0.0.5:5" },
   ])(
-    "completes the advertise address '$text' from the bind address",
+    "fills in the missing parts of the advertise address '$text' from the bind address",
     async ({ text, advertised }) => {
       const choice = await resolveAdvertiseSpec(text);
       expect(formatAddress(resolveAdvertisedAddress(choice, bound))).toBe(advertised);
@@ -137,7 +137,7 @@ describe("advertise address", () => {
     { hosts: ["::1", "fe80::1", "2a00::1"], chosen: "2a00::1" },
     { hosts: ["::1", "127.0.0.1", "fe80::1"], chosen: undefined },
   ])(
-    "from the host addresses $hosts, advertises $chosen when bound to a wildcard",
+    "given the host addresses $hosts and a wildcard bind address, advertises $chosen",
     ({ hosts, chosen }) => {
       const found = chooseAdvertiseIp(hosts.map(ip));
       expect(found === undefined ? undefined : formatIp(found)).toBe(chosen);
@@ -159,7 +159,7 @@ test.for([
   { text: "fd12::1", isIt: false },
   { text: "fe80::1", isIt: false },
   { text: "::1", isIt: false },
-])("the public address check for $text returns $isIt", ({ text, isIt }) => {
+])("isPublicIp($text) returns $isIt", ({ text, isIt }) => {
   expect(isPublicIp(ip(text))).toBe(isIt);
 });
 
@@ -177,7 +177,7 @@ describe("join targets", () => {
     expect(parseJoinTarget(text, 7)).toEqual(target);
   });
 
-  test("warns about a seed that can only be the agent itself and suggests the default port", () => {
+  test("suggests the default port when a seed resolves to the agent's own address and non-default port", () => {
     const seeds = ["127.0.0.1", "n/localhost", "10.0.0.1", "10.0.0.2", "web1", "127.0.0.1:7946"];
     const suggestions = (port: number) =>
       findSelfSeedWarnings(seeds, { ip: ip("10.0.0.1"), port }).map(
@@ -187,7 +187,7 @@ describe("join targets", () => {
     expect(suggestions(7946)).toEqual([]);
   });
 
-  test("deduplicates targets and defaults to the bind port", async () => {
+  test("deduplicates join targets and uses the bind port for targets without a port", async () => {
     const { targets, failures } = await resolveJoinTargets(
       ["127.0.0.1", "n/127.0.0.2:5", "127.0.0.1:7", "localhost"],
       7,

@@ -59,7 +59,7 @@ test("drops a query from source port 0", async () => {
   expect(server.stats.answers.size).toBe(0);
 });
 
-test("holds a query until the member list is complete", async () => {
+test("delays the answer to a query until the member list is complete", async () => {
   const { address, server, state, timers } = await startServer(false);
   const response = queryUdp(address, "A db1.node.gossipd");
   await eventually("the query is held", () => timers.size === 1);
@@ -72,7 +72,7 @@ test("holds a query until the member list is complete", async () => {
   expect(timers.size).toBe(0);
 });
 
-test("answers SERVFAIL when a held query times out", async () => {
+test("answers SERVFAIL when a query times out waiting for the member list", async () => {
   const { address, timers } = await startServer(false);
   const response = queryUdp(address, "A db1.node.gossipd");
   await eventually("the query is held", () => timers.size === 1);

@@ -20,7 +20,7 @@ async function waitForStatuses(
   });
 }
 
-describe("Driver with real sockets", () => {
+describe("SerfDriver with real sockets", () => {
   test.for([
     { how: "over IPv4", one: "127.0.0.1", other: "127.0.0.2", config: {} },
     { how: "over IPv6", one: "::1", other: "::1", config: {} },
@@ -59,14 +59,14 @@ describe("Driver with real sockets", () => {
     await waitForStatuses([wildcard], { everywhere: "alive", four: "alive", six: "alive" });
   });
 
-  test("counts a join of its own address as one contact", async () => {
+  test("counts one contacted node when a node joins its own address", async () => {
     const a = await startMember("a", "127.0.0.1");
     expect(await a.join(a.address)).toEqual({ contacted: 1, failures: [] });
   });
 });
 
-describe("Driver network errors", () => {
-  test("reports a refused join in Go's wording and tries the other targets", async () => {
+describe("SerfDriver network errors", () => {
+  test("reports a refused join connection with Go's error text and still tries the other targets", async () => {
     const a = await startMember("a", "127.0.0.1");
     const b = await startMember("b", "127.0.0.1");
     const unreachable = { ip: parseTestIp("127.0.0.77"), port: b.address.port };
@@ -120,8 +120,8 @@ describe("Driver network errors", () => {
   });
 });
 
-describe("Driver with invalid input", () => {
-  test("keeps working after junk datagrams and junk, idle or reset streams", async () => {
+describe("SerfDriver with invalid input", () => {
+  test("keeps working after malformed datagrams and after malformed, idle or reset TCP streams", async () => {
     const a = await startMember("a", "127.0.0.1");
     const { port } = a.address;
     const udp = createSocket("udp4");

@@ -20,10 +20,10 @@ test.for([
   ["/opt/shop/web", false],
   ["/usr/lib/node-red/electron", false],
   ["/opt/node-red", false],
-] as const)("the Node.js binary check for %s returns %j", ([path, expected]) => {
+] as const)("isNodeBinary(%s) returns %j", ([path, expected]) => {
   expect(isNodeBinary(path)).toBe(expected);
 });
 
-test("reports a failed lookup in Go's wording", async () => {
+test("reports a failed DNS lookup with Go's error text", async () => {
   await expect(lookupHost("a..b")).rejects.toThrow(/^lookup a\.\.b: /);
 });

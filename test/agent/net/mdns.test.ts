@@ -83,7 +83,7 @@ test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
   },
 );
 
-describe("extractPeers", () => {
+describe("extractMdnsPeers", () => {
   const extract = (records: readonly DnsRecord[]): string[] =>
     extractMdnsPeers(records, service).map(formatAddress);
 
@@ -124,7 +124,7 @@ test("deduplicates discovered peers and excludes the local agent", async () => {
   expect(found.map(formatAddress)).toEqual(["10.77.0.2:7950", "10.77.0.3:7950"]);
 });
 
-test("rejects with the reason when no mDNS query can be sent", async () => {
+test("rejects with an error that gives the cause when no mDNS query can be sent", async () => {
   const find = createMdnsMemberFinder(announcement, () =>
     Promise.reject(new Error("no interface")),
   );

@@ -30,7 +30,7 @@ function findings(probed: PathProbeResult, receivedUdp = false): PathProbeFindin
   return { ...probed, member: "b", advertised, localIps, receivedUdp };
 }
 
-describe("diagnosePath", () => {
+describe("diagnoseNetworkPath", () => {
   test.for([
     ["answers", "answers", "192.0.2.7", false, /a different address \(NAT\)/],
     ["answers", "silent", "192.0.2.7", true, /a different address \(NAT\)/],
@@ -41,7 +41,7 @@ describe("diagnosePath", () => {
     ["answers", "silent", "172.17.0.2", true, /^outbound UDP to a member is blocked/],
     ["answers", "refused", undefined, true, /^outbound UDP to a member is blocked/],
   ] as const)(
-    "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
+    "names the network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
     ([tcp, udp, seenAs, receivedUdp, pattern]) => {
       expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(
         pattern,
@@ -55,7 +55,7 @@ describe("diagnosePath", () => {
     ["refused", "refused", undefined, false],
     ["mute", "answers", undefined, false],
   ] as const)(
-    "reports no problem for TCP %s, UDP %s, seen as %s, UDP received %s",
+    "reports no network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
     ([tcp, udp, seenAs, receivedUdp]) => {
       expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))).toBeUndefined();
     },
@@ -113,7 +113,7 @@ function setUpPathCheck(probed: PathProbeResult) {
 
 const natPath = path("answers", "answers", "192.0.2.7");
 
-test("warns once after two consecutive TCP-only probes of a member", async () => {
+test("warns once after two consecutive probes of a member are acked only over TCP", async () => {
   const { probes, recordProbe, warnings } = setUpPathCheck(natPath);
   await recordProbe("b");
   expect(probes).toEqual([]);
@@ -123,7 +123,7 @@ test("warns once after two consecutive TCP-only probes of a member", async () =>
   expect({ probes: probes.length, warnings: warnings.length }).toEqual({ probes: 1, warnings: 1 });
 });
 
-test("resets the TCP-only streak when a UDP ack arrives", async () => {
+test("resets the count of consecutive TCP-only acks when a UDP ack arrives", async () => {
   const { chronicle, probes, recordProbe } = setUpPathCheck(natPath);
   for (let round = 0; round < 5; round += 1) {
     await recordProbe("b");
@@ -132,7 +132,7 @@ test("resets the TCP-only streak when a UDP ack arrives", async () => {
   expect(probes).toEqual([]);
 });
 
-test("ignores lost, late and indirectly acked probes", async () => {
+test("does not diagnose the network path after lost, late or indirectly acked probes", async () => {
   const { probes, recordProbe } = setUpPathCheck(natPath);
   for (const outcome of ["lost", "late", "helped"] as const) {
     for (let round = 0; round < 3; round += 1) await recordProbe("b", outcome);
@@ -140,7 +140,7 @@ test("ignores lost, late and indirectly acked probes", async () => {
   expect(probes).toEqual([]);
 });
 
-test("stops after eight inconclusive diagnoses", async () => {
+test("stops diagnosing network paths after eight inconclusive attempts", async () => {
   const { probes, recordProbe, warnings } = setUpPathCheck(path("silent", "silent"));
   for (let round = 0; round < 100; round += 1) await recordProbe("b");
   expect(warnings).toEqual([]);

@@ -30,7 +30,7 @@ test.for([
   await expect(resolveEntry(entry)).rejects.toThrow(fault);
 });
 
-test("rejects exec= in join addresses from a client", async () => {
+test("rejects an exec= seed command in join addresses that come from a client", async () => {
   const { failures, targets } = await resolveJoinTargets(["exec=echo 10.0.0.1"], 7);
   expect(targets).toEqual([]);
   expect(failures[0]).toContain(

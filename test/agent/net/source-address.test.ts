@@ -69,7 +69,7 @@ test("chooses the address on the seed's network without connecting to the seed",
   expect(tried).toEqual([]);
 });
 
-test("returns undefined with a single routable address or without seeds", async () => {
+test("chooses no source address when the host has only one routable address or there are no seeds", async () => {
   const topology = { names: { lb: ["10.0.9.2"] }, routes: { "10.0.9.2": "10.0.9.5" } };
   const singleHomed = createNetwork({ ...topology, own: ["127.0.0.1", "fe80::1", "10.0.9.5"] });
   expect(await chooseAddress(["lb"], singleHomed.finder)).toBeUndefined();
@@ -124,7 +124,7 @@ test("retries resolving a seed name for up to three seconds", async () => {
   expect(never.time()).toBeLessThanOrEqual(3_000);
 });
 
-test("does not wait for a seed name when the host has one address per family", async () => {
+test("does not wait for a seed name to resolve when the host has only one routable address per IP family", async () => {
   const { finder, time } = createNetwork({
     own: ["127.0.0.1", "::1", "fd00::5", "10.0.9.5"],
     names: { lb: ["10.0.9.2"] },

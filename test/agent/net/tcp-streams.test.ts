@@ -39,7 +39,7 @@ test("reports a stream to a closed port as refused", async () => {
   expect(refused).toBe(true);
 });
 
-test("does not report a reset after accept as refused", async () => {
+test("does not report a connection as refused when it is reset after being accepted", async () => {
   const server = createServer((socket) => socket.resetAndDestroy()).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");

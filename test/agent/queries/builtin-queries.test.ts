@@ -48,7 +48,7 @@ test("logs an unexpected error from a peer query handler and sends no response",
   expect(responses).toEqual([]);
 });
 
-test("responds with the message of an OperatorError", async () => {
+test("responds to a query with the error message when its handler throws an OperatorError", async () => {
   const { handleQuery, responses } = createHandler(() =>
     Promise.reject(new OperatorError('"node" must be a string')),
   );

@@ -60,7 +60,7 @@ test("learns its own address as seen by the member from the TCP ack", async () =
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: parseTestIp("127.0.0.1") });
 });
 
-test("reports TCP as mute and UDP as silent when the keys do not match", async () => {
+test('reports TCP as "mute" and UDP as "silent" when the encryption keys do not match', async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const encrypted = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
   const mute = { tcp: "mute", udp: "silent" };
@@ -126,7 +126,7 @@ function setUpDoctor(members: readonly LoopbackMember[] = [], application?: Appl
   };
 }
 
-test("probes a member by name and never an arbitrary address", async () => {
+test("probes only members identified by name, never an address supplied in the query", async () => {
   const peerMember = await startMember("b", "127.0.0.1");
   const { query, topics } = setUpDoctor([peerMember]);
   const reach = { tcp: "answers", udp: "answers" };
@@ -188,7 +188,7 @@ const stateWithMissingDirs = (count: number): ApplicationStatus => ({
   complaint: null,
 });
 
-test("reports a null application when none is supervised", async () => {
+test("responds with a null application when the agent does not supervise one", async () => {
   const { query, topics } = setUpDoctor();
   expect((await query({ application: 0 }))?.application).toBeNull();
   expect(await topics.dispatch("application", {})).toEqual({ application: null });

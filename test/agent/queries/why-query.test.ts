@@ -106,7 +106,7 @@ describe("gossipd-why responses", () => {
     expect(item?.kind === "fact" && item.fact.at).toBe(responder.now + 500_000 - 2_000);
   });
 
-  test("includes events about the member and the responder, and other members it lost", () => {
+  test("includes events about the queried member and the responder, plus summaries of lost probes of other members", () => {
     const responder = new FakeResponder();
     const stalled: AgentEvent = { kind: "stalled", node: "a", how: "busy", took: 900 };
     responder.record(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
@@ -120,15 +120,18 @@ describe("gossipd-why responses", () => {
   test.for([
     { later: 40_000, how: "lost", what: "keeps it as lost if an indirect ack follows soon after" },
     { later: 70_000, how: "helped", what: "supersedes it if an indirect ack follows much later" },
-  ])("summarizes a lost probe of another member and $what", ({ how, later }) => {
-    const responder = new FakeResponder();
-    responder.record(lost("db"));
-    responder.now += later;
-    responder.record(probe("db", "helped"), suspected("web", "a"));
-    expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
-      { loss: { node: "db", outcome: how } },
-    ]);
-  });
+  ])(
+    "summarizes a lost probe of a member other than the queried one and $what",
+    ({ how, later }) => {
+      const responder = new FakeResponder();
+      responder.record(lost("db"));
+      responder.now += later;
+      responder.record(probe("db", "helped"), suspected("web", "a"));
+      expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
+        { loss: { node: "db", outcome: how } },
+      ]);
+    },
+  );
 
   test("orders items by significance and then newest first", () => {
     const responder = new FakeResponder();
@@ -242,7 +245,7 @@ describe("parsing untrusted gossipd-why responses", () => {
     expect(digest).toBe("77b5d9ba5e58ddb53edd97dce015bf1b116c781540f3e273cd834c655d2aa71a");
   });
 
-  test("rejects a response whose first byte marks another dictionary", () => {
+  test("rejects a response whose first byte identifies a different compression dictionary", () => {
     const packed = compressJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
     expect(parseWhyResponse(decompressJson(packed, dictionary), "web", 0)).toBeDefined();
     for (let i = 0; i < 32; i += 1) {
@@ -251,7 +254,7 @@ describe("parsing untrusted gossipd-why responses", () => {
     }
   });
 
-  test("never throws on arbitrary input", () => {
+  test("does not throw when parsing an arbitrary response", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
         expect(parseWhyResponse(decompressJson(junk, dictionary), "web", 0)).toBeUndefined();
@@ -265,7 +268,7 @@ describe("parsing untrusted gossipd-why responses", () => {
     );
   });
 
-  test("keeps only well-formed items", () => {
+  test("drops malformed items from a response and keeps the rest", () => {
     const items = [
       ["suspected", 1, 5, { by: "b", incarnation: 1, unheard: false }],
       ["suspected", 2, 5, { by: 7, incarnation: 1, unheard: false }],

@@ -47,7 +47,7 @@ async function startDns(overrides: Partial<Settings> = {}) {
   return { resolve, cluster, log, dns, settings };
 }
 
-test("keeps serving a member that fails while the agent is isolated and drops it afterwards", async () => {
+test("keeps a member that fails while the agent is isolated in DNS answers until the isolation ends", async () => {
   const { resolve, cluster, dns } = await startDns();
   expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
   cluster.isIsolated = true;

@@ -44,11 +44,14 @@ test.for([
   [{ state: "ready" }, "web is healthy: responding to RPC, state ready"],
   [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: responding to RPC"],
   [{ name: "two\nlines" }, "two\\nlines is healthy: responding to RPC"],
-] as const)("prints the agent's health message from the file for %j", ([health, text]) => {
-  expect(setUpHealthFile(health).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
-});
+] as const)(
+  "health prints the message from the health file when the agent's health is %j",
+  ([health, text]) => {
+    expect(setUpHealthFile(health).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
+  },
+);
 
-test("answers health -ready from the file and falls back to the agent for other flags", () => {
+test("health -ready reads the health file, and other flags make it query the agent", () => {
   const { run } = setUpHealthFile({ state: "maint" });
   expect(run("health").status).toBe(0);
   const stdout = "web is not ready: its state is maint\n";
@@ -71,13 +74,13 @@ test.for<[string, (text: string) => string]>([
   ["from a process that has exited", (text) => text.replace(/ \d+ /, " 999999999 ")],
   ["from an earlier process with the same PID", (text) => text.replace(/\d+(?=\n)/, "7")],
   ["truncated", (text) => text.slice(0, text.indexOf("\n"))],
-])("falls back to the agent if the health file is %s", ([, change]) => {
+])("health queries the agent if the health file is %s", ([, change]) => {
   const { path, run } = setUpHealthFile();
   writeFileSync(path, change(readFileSync(path, "utf8")));
   expect(run("health")).toEqual(fallback);
 });
 
-test("falls back to the agent if the health file is a symlink", () => {
+test("health queries the agent if the health file is a symlink", () => {
   const { path, run } = setUpHealthFile();
   renameSync(path, `${path}.real`);
   onTestFinished(() => rmSync(`${path}.real`));

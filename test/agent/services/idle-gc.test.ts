@@ -38,7 +38,7 @@ function createFakeProcess() {
   return { collections, memory, advance, idleGc };
 }
 
-test("collects right after the first probe ack that follows the quiet period", () => {
+test("runs garbage collection right after the first probe ack that follows the quiet period", () => {
   const { collections, advance, idleGc } = createFakeProcess();
   idleGc.start();
   idleGc.onAck();
@@ -49,14 +49,14 @@ test("collects right after the first probe ack that follows the quiet period", (
   expect(collections).toEqual([seconds(3.5)]);
 });
 
-test("collects after the ack timeout when no ack arrives", () => {
+test("runs garbage collection after the ack timeout when no probe ack arrives", () => {
   const { collections, advance, idleGc } = createFakeProcess();
   idleGc.start();
   advance(seconds(10));
   expect(collections).toEqual([seconds(6)]);
 });
 
-test("postpones the collection if membership changes while waiting for an ack", () => {
+test("postpones garbage collection if membership changes while waiting for a probe ack", () => {
   const { collections, advance, idleGc } = createFakeProcess();
   idleGc.start();
   advance(seconds(4));
@@ -66,7 +66,7 @@ test("postpones the collection if membership changes while waiting for an ack", 
   expect(collections).toEqual([seconds(10)]);
 });
 
-test("does not collect while members keep joining", () => {
+test("does not run garbage collection while members keep joining", () => {
   const { collections, memory, advance, idleGc } = createFakeProcess();
   idleGc.start();
   advance(minutes(1));
@@ -80,7 +80,7 @@ test("does not collect while members keep joining", () => {
   expect(collections).toHaveLength(2);
 });
 
-test("skips collection for small heap growth and collects once it exceeds the threshold", () => {
+test("runs garbage collection only once heap growth exceeds the threshold", () => {
   const { collections, memory, advance, idleGc } = createFakeProcess();
   idleGc.start();
   advance(minutes(1));
@@ -93,7 +93,7 @@ test("skips collection for small heap growth and collects once it exceeds the th
   expect(collections).toHaveLength(2);
 });
 
-test("does not collect after stop", () => {
+test("does not run garbage collection after being stopped", () => {
   const { collections, advance, idleGc } = createFakeProcess();
   idleGc.start();
   advance(seconds(4));

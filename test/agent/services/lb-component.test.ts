@@ -187,7 +187,7 @@ describe("LbComponent", () => {
   });
 
   test.for(["the address", "the whole section"])(
-    "clears the vip tag only when a reload removes %s",
+    "clears the vip tag when a reload removes %s, but not on an unrelated reload",
     async (dropped) => {
       const { config, host, component, setMembers, tags } = await createHarness();
       // The host already has this address and no other member claims it, so no command is run.
@@ -215,7 +215,7 @@ describe("LbComponent", () => {
     await waitForDesired(harness, "w1 drain (suspected)", "w2 ready (alive)");
   });
 
-  test("writes nothing until the agent has joined", async () => {
+  test("does not write the proxy config until the agent has joined", async () => {
     const harness = await createHarness();
     await harness.component.open(harness.config());
     harness.unjoin();
@@ -228,7 +228,7 @@ describe("LbComponent", () => {
     await waitForDesired(harness, "w1 ready (alive)");
   });
 
-  test("leaves the config unchanged on a lone member unless a pool includes the member itself", async () => {
+  test("leaves the proxy config unchanged while the agent has no peers, unless a pool sets include_self", async () => {
     const harness = await createHarness();
     writeFileSync(join(harness.directory, "proxy.cfg"), "as it was\n");
     await harness.component.open(harness.config());
@@ -242,7 +242,7 @@ describe("LbComponent", () => {
     await waitForDesired(harness, "lb ready (alive)");
   });
 
-  test("holds failed servers while isolated and releases them when local health recovers", async () => {
+  test("keeps a failed server in rotation while the agent is isolated and stops holding it when the isolation ends", async () => {
     const harness = await createHarness();
     await harness.component.open(harness.config({ guard: { keep_share: 0.5, min_servers: 1 } }));
     harness.component.start();
@@ -260,7 +260,7 @@ describe("LbComponent", () => {
     );
   });
 
-  test("answers load balancing queries only while running and ignores other queries", async () => {
+  test("answers load balancer queries only while running, and never answers unrelated queries", async () => {
     const harness = await createHarness();
     expect(harness.sendQuery("lb-drained", "w1")).toBeUndefined();
     await harness.component.open(harness.config());
@@ -379,7 +379,7 @@ describe("LbComponent reload", () => {
   );
 });
 
-test("logs an error when neither configuration can be opened and recovers on the next reload", async () => {
+test("logs an error when a reload can open neither the new nor the old configuration, and recovers on the next reload", async () => {
   const harness = await createHarness();
   await harness.component.open(harness.config());
   harness.component.start();
@@ -440,7 +440,7 @@ describe("loadLbConfig", () => {
     origins: { ...config.origins, loadBalancer: { kind: "file", name } },
   });
 
-  test("loads the same configuration from a section or a file, and none if both are absent", async () => {
+  test("loads the same configuration from load_balancer or lb_file, and none if neither is set", async () => {
     expect(await loadLbConfig(createConfigFromSettings({}))).toBeUndefined();
     const directory = tempDir({ "lb.json": JSON.stringify(section) });
     const inFile = await loadLbConfig(
@@ -453,7 +453,7 @@ describe("loadLbConfig", () => {
     expect(JSON.stringify(inSection)).toBe(JSON.stringify(inFile));
   });
 
-  test("rejects lb_file and load_balancer together", async () => {
+  test("rejects a configuration that sets both lb_file and load_balancer", async () => {
     await expect(
       loadLbConfig(createConfigFromSettings({ lbFile: "x", loadBalancer: section })),
     ).rejects.toThrow("-lb (lb_file) and load_balancer are mutually exclusive");

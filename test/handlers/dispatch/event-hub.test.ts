@@ -5,7 +5,7 @@ import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
 
-test("delivers each matching event to a subscriber once until it unsubscribes", () => {
+test("delivers each matching event to a subscriber once, and none after it unsubscribes", () => {
   const { hub } = createTestHub([]);
   const seen: SerfEvent[] = [];
   const unsubscribe = hub.subscribe("member-join,member-join,user:deploy", (event) =>
@@ -72,7 +72,7 @@ test("counts a script with several filters as one event handler and one state ha
   expect(hub.scripts()).toHaveLength(2);
 });
 
-test("records a member event with at most 16 names before delivering it", () => {
+test("records a member event in the event history, with at most 16 names, before notifying subscribers", () => {
   const recorded: unknown[] = [];
   const { hub } = createTestHub([], { record: (event) => recorded.push(event) });
   hub.subscribe("*", ({ kind }) => recorded.push(kind));

@@ -80,7 +80,7 @@ describe("member event coalescing", () => {
     expect(drainAfter("*", steps)).toEqual(told);
   });
 
-  test("batches changes of one kind, sorted by name, at the position of the first", () => {
+  test("batches member changes of the same kind into one event, sorted by name, at the queue position of the first change", () => {
     const steps = ["user one", "join b", "user two", "failed c", "join a", "user three"];
     expect(drainAfter("*", steps)).toEqual([
       "user one",
@@ -91,7 +91,7 @@ describe("member event coalescing", () => {
     ]);
   });
 
-  test("drops unsubscribed events but folds an update into a pending join", () => {
+  test("drops events that do not match the filter, but merges an update into a queued join", () => {
     expect(drainAfter("member-join", ["join a", "update a:2", "failed a", "user x"])).toEqual([
       "member-join a:2",
     ]);
@@ -103,7 +103,7 @@ describe("member event coalescing", () => {
 });
 
 describe("queued user events and queries", () => {
-  test("delays member changes by at most one user event", () => {
+  test("alternates queued member changes with queued user events", () => {
     const steps = ["user x", "user y", "user z", "join a", "update b", "failed c"];
     expect(drainAfter("*", steps)).toEqual([
       "user x",
@@ -115,7 +115,7 @@ describe("queued user events and queries", () => {
     ]);
   });
 
-  test("keeps FIFO order and drops the oldest message at the count limit", () => {
+  test("delivers user events and queries in FIFO order and drops the oldest when too many are queued", () => {
     const queue = createQueue("*", { ...handlerQueueLimits, messages: 3 });
     for (const name of ["a", "b", "c", "d"]) queue.push(userEvent(name));
     queue.push(query("e"));
@@ -123,7 +123,7 @@ describe("queued user events and queries", () => {
     expect(queue.dropped).toBe(2);
   });
 
-  test("drops the oldest message at the payload size limit", () => {
+  test("drops the oldest queued message when the payloads exceed the size limit", () => {
     const queue = createQueue("*", { ...handlerQueueLimits, payloadBytes: 10 });
     for (const name of ["a", "b", "c"]) queue.push(userEvent(name, "12345"));
     expect(drain(queue).map(formatEvent)).toEqual(["user b", "user c"]);
@@ -151,7 +151,7 @@ describe("queued user events and queries", () => {
   });
 });
 
-test("drops the oldest member change at the member limit", () => {
+test("drops the oldest member change when changes for too many members are queued", () => {
   const queue = createQueue("*", { ...handlerQueueLimits, members: 2 });
   for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", member(name)));
   expect(drain(queue).map(formatEvent)).toEqual(["member-join b:7946,c:7946"]);
@@ -272,7 +272,7 @@ function play(filterText: string, sequence: readonly Step[]) {
 }
 
 describe("HandlerQueue properties", () => {
-  test("yields the same member list as delivering every event", () => {
+  test("coalesced events produce the same member list as delivering every event", () => {
     let merged = 0;
     fc.assert(
       fc.property(steps, (sequence) => {
@@ -294,19 +294,22 @@ describe("HandlerQueue properties", () => {
     "member-failed",
     "member-leave",
     "member-reap",
-  ])("yields the same member statuses with the filter %s", (filterText) => {
-    fc.assert(
-      fc.property(steps, (sequence) => {
-        const { expected, delivered } = play(filterText, sequence);
-        const statuses = ({ known }: ScriptView) =>
-          Object.fromEntries([...known].map(([name, view]) => [name, view.split(" ")[0]]));
-        expect(statuses(delivered)).toEqual(statuses(expected));
-      }),
-      { seed: 1 },
-    );
-  });
+  ])(
+    "coalesced events produce the same member statuses as delivering every event with the filter %s",
+    (filterText) => {
+      fc.assert(
+        fc.property(steps, (sequence) => {
+          const { expected, delivered } = play(filterText, sequence);
+          const statuses = ({ known }: ScriptView) =>
+            Object.fromEntries([...known].map(([name, view]) => [name, view.split(" ")[0]]));
+          expect(statuses(delivered)).toEqual(statuses(expected));
+        }),
+        { seed: 1 },
+      );
+    },
+  );
 
-  test("never delivers more events than were pushed and at most four per blocked member", () => {
+  test("never delivers more events than were pushed, and queues at most four per member while the handler is blocked", () => {
     fc.assert(
       fc.property(steps, (sequence) => {
         const { pushed, dequeued } = play("*", sequence);

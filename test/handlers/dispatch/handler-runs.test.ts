@@ -105,7 +105,7 @@ describe("script completion", () => {
     expect(readOutput("in")).toBe("a\t10.0.0.1\t\t\n");
   });
 
-  test("keeps the last 8 KiB of 20 MiB of output", async () => {
+  test("keeps only the last 8 KiB when a script prints 20 MiB", async () => {
     const { hub, lines, waitForRuns } = createTestHub([
       "head -c 20971520 /dev/zero | tr '\\0' x; echo end",
     ]);
@@ -138,7 +138,7 @@ describe("script completion", () => {
     expect(ports + omitted).toBe(5_000);
   });
 
-  test("waits for a background child that holds stdout but not for a redirected one", async () => {
+  test("waits for a script's background process only if that process keeps stdout open", async () => {
     const script = [
       "cd $DIR || exit; case $SERF_USER_EVENT in",
       "hold) (read _ <gate; echo held) & ;;",
@@ -239,7 +239,7 @@ describe("handler timeout", () => {
     expect(counts).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
   });
 
-  test("kills a surviving background child before the next run starts", async () => {
+  test("kills a background process that outlives a timed-out script before the next run starts", async () => {
     const { hub, advance, pids, results, waitForRuns } = await runUntilTimeout(
       `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
@@ -253,7 +253,7 @@ describe("handler timeout", () => {
     expect(results()).toEqual(["timed out", "ok"]);
   });
 
-  test("closes the output pipe held by a process that left the group", async () => {
+  test("finishes a timed-out run even if a process outside the process group keeps the output pipe open", async () => {
     const { lines, advance, pids, waitForRuns } = await runUntilTimeout(`setsid ${child} & wait`);
     onTestFinished(() => void process.kill(pids[1]));
     await advance(killGrace);
@@ -349,7 +349,7 @@ describe("query responses", () => {
   });
 });
 
-test("streams 5,000 events immediately and coalesces them for a blocked script", async () => {
+test("delivers 5,000 events to a subscriber immediately while coalescing them for a blocked script", async () => {
   const { hub, dir, results, readOutput } = createTestHub([
     'cd $DIR || exit; until [ -e open ]; do sleep 0.02; done; echo "$SERF_EVENT$SERF_USER_EVENT\n$SERF_MEMBER_PORTS" >>told',
   ]);
@@ -392,7 +392,7 @@ const summarize = (kind: string, address: string) =>
 /** The events that each member cycles through. */
 const eventCycle = ["member-update", "member-failed", "member-join"] as const;
 
-test("runs scripts concurrently except those that share the member lifecycle events", async () => {
+test("runs separate join and leave/failed scripts in event order, and a catch-all script concurrently with them", async () => {
   const { hub, gate, waitForRuns, readOutput } = createTestHub([
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
     "*=echo heard >>$DIR/order",
@@ -409,7 +409,7 @@ test("runs scripts concurrently except those that share the member lifecycle eve
   expect(readOutput("order")).toBe("heard\nheard\nadded\nremoved\n");
 });
 
-test("keeps running scripts and their queues on reload and drops the queues of removed handlers", async () => {
+test("on reload, lets running scripts finish and drops queued events only for removed handlers", async () => {
   const keptScript = "cd $DIR || exit; echo >stays.begun; read _ <gate; cat >>stays";
   const removedScript = "cd $DIR || exit; echo >goes.begun; read _ <gate2; cat >>goes";
   const { hub, gate, lines, waitForRuns, readOutput } = createTestHub([

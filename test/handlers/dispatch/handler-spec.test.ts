@@ -9,7 +9,7 @@ import {
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
-describe("parseHandlerSpec", () => {
+describe("parseEventHandlerSpec", () => {
   test.for([
     { text: "x.sh", handlers: ["* -> x.sh"] },
     { text: "=x.sh", handlers: ["* -> x.sh"] },
@@ -49,7 +49,7 @@ describe("parseHandlerSpec", () => {
     );
   });
 
-  test("parses stream filters with the same syntax and a different error message", () => {
+  test('parseStreamFilters accepts the handler filter syntax and throws "Invalid event filter" for an unknown filter', () => {
     expect(parseStreamFilters("member-join,user:x").map(formatEventFilter)).toEqual([
       "member-join",
       "user:x",

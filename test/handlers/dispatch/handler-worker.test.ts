@@ -175,7 +175,7 @@ test("rate-limits warnings about dropped events", async () => {
   expect(log.lines[2]).toContain('"dropped":1,');
 });
 
-test("waits for a retired worker with the same script to drain its queue", async () => {
+test("a replacement worker waits until the retired worker for the same script has drained its queue", async () => {
   const { started, context, finish } = createHarness();
   const old = new HandlerWorker(specs("a", "b"), context);
   old.enqueue(userEvent("one"));
@@ -195,7 +195,7 @@ test("waits for a retired worker with the same script to drain its queue", async
 });
 
 describe("handler retries", () => {
-  test("retries with exponential backoff and gives up after ten attempts", async () => {
+  test("retries a failed run with exponential backoff and gives up after ten attempts", async () => {
     const { started, givenUp, context, finish, advance } = createHarness();
     const worker = new HandlerWorker(specs("retry:member-join=a", "user=b"), context);
     worker.enqueue(joins("x"));
@@ -215,7 +215,7 @@ describe("handler retries", () => {
     expect(started.slice(10)).toEqual(["b user later"]);
   });
 
-  test("omits members with a newer queued event from a retry", async () => {
+  test("omits a member from a retry when a newer event for that member is queued", async () => {
     const { started, context, finish, advance } = createHarness();
     const worker = new HandlerWorker(
       specs("retry:member-join,member-leave,member-failed=a"),
@@ -231,7 +231,7 @@ describe("handler retries", () => {
     expect(started.slice(2)).toEqual(["a member-failed x"]);
   });
 
-  test("skips a retry when all its members have been superseded", async () => {
+  test("skips a retry when newer events are queued for all of its members", async () => {
     const { started, givenUp, context, finish, advance } = createHarness();
     const worker = new HandlerWorker(specs("retry:*=a"), context);
     worker.enqueue(joins("x"));
@@ -256,7 +256,7 @@ describe("handler retries", () => {
     expect([started.length, givenUp]).toEqual([2, ["a"]]);
   });
 
-  test("continues with the next event after a failure without the retry prefix", async () => {
+  test("does not retry a failed run if the handler has no retry: prefix, and continues with the next event", async () => {
     const { started, context, finish } = createHarness();
     const worker = new HandlerWorker(specs("member-join=a"), context);
     worker.enqueue(joins("x"));
@@ -266,7 +266,7 @@ describe("handler retries", () => {
     expect(started.slice(1)).toEqual(["a member-join y"]);
   });
 
-  test("cancels a pending retry on reload and on stop", async () => {
+  test("cancels a pending retry when the handler is removed or the worker is stopped", async () => {
     for (const action of ["retire", "stop"] as const) {
       const { started, context, finish, advance } = createHarness();
       const worker = new HandlerWorker(specs("retry:member-join=a"), context);
@@ -301,7 +301,7 @@ describe("handler retries", () => {
     expect(runs.slice(1)).toEqual([["b", 3]]);
   });
 
-  test("ends the backoff early when a rerun is requested", async () => {
+  test("ends the retry backoff early when a rerun is requested", async () => {
     const { started, context, finish, advance } = createHarness();
     const [handler] = specs("retry:member-join=a");
     const worker = new HandlerWorker(handler === undefined ? [] : [handler], context);

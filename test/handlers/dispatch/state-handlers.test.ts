@@ -15,7 +15,7 @@ import {
 import { createRecordingLog, member } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
 
-describe("parseStateSpec", () => {
+describe("parseStateHandlerSpec", () => {
   test.for([
     { text: "state=x.sh a=b", filter: "state", tags: {}, json: false, script: "x.sh a=b" },
     { text: "state+json=x", filter: "state+json", tags: {}, json: true, script: "x" },
@@ -132,7 +132,7 @@ const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { tags: { role: "web", ...tags } });
 
 describe("StateHandlers", () => {
-  test("runs at startup, even for an empty list, and whenever the list changes", async () => {
+  test("runs a state handler at startup, even with an empty member list, and whenever the list changes", async () => {
     const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
     await advance(50);
     expect(started()).toEqual(["x: "]);
@@ -157,17 +157,20 @@ describe("StateHandlers", () => {
       to: { ...member("a"), protocol: { min: 1, max: 5, current: 4 } },
       runs: 1,
     },
-  ])("given a member with $what, runs $runs times in total", async ({ to, runs }) => {
-    const { started, finish, advance, setMembers } = createHarness("state=x");
-    setMembers(member("a"));
-    await advance(50);
-    await finish();
-    setMembers(to);
-    await advance(50);
-    expect(started()).toHaveLength(runs);
-  });
+  ])(
+    "after a member update with $what, the handler's total run count is $runs",
+    async ({ to, runs }) => {
+      const { started, finish, advance, setMembers } = createHarness("state=x");
+      setMembers(member("a"));
+      await advance(50);
+      await finish();
+      setMembers(to);
+      await advance(50);
+      expect(started()).toHaveLength(runs);
+    },
+  );
 
-  test("does not run until the member list is complete", async () => {
+  test("does not run a state handler until the member list is complete", async () => {
     const { started, advance, setMembers, clearMembers } = createHarness("state=x");
     clearMembers();
     await advance(60_000);
@@ -187,7 +190,7 @@ describe("StateHandlers", () => {
     expect(started()).toEqual(["x: m0 m1 m2 m3 m4 m5 m6 m7 m8 m9"]);
   });
 
-  test("never overlaps runs and skips to the newest list", async () => {
+  test("waits for the current run to finish, then runs with only the newest member list", async () => {
     const { started, finish, advance, setMembers } = createHarness("state=x");
     await advance(50);
     for (const name of ["a", "b", "c"]) {
@@ -202,7 +205,7 @@ describe("StateHandlers", () => {
     expect(started()).toHaveLength(2);
   });
 
-  test("does not run if the list reverts to the last delivered one", async () => {
+  test("does not rerun a state handler if the member list reverts to the last delivered one", async () => {
     const { started, finish, advance, setMembers } = createHarness("state=x");
     setMembers(web("a"));
     await advance(50);
@@ -213,7 +216,7 @@ describe("StateHandlers", () => {
     expect(started()).toHaveLength(1);
   });
 
-  test("retries with exponential backoff from 1 s to 60 s until it succeeds", async () => {
+  test("retries a failed state handler with exponential backoff from 1 s to 60 s until it succeeds", async () => {
     const { started, finish, log, advance } = createHarness("state=x");
     await advance(50);
     const delays = [1, 2, 4, 8, 16, 32, 60, 60];
@@ -233,7 +236,7 @@ describe("StateHandlers", () => {
     ]);
   });
 
-  test("ends the backoff on a relevant change but not on an unrelated one", async () => {
+  test("ends the retry backoff when the handler's member list changes, but not on an unrelated change", async () => {
     const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
     await advance(50);
     await finish(false);
@@ -325,7 +328,7 @@ describe("state handlers with real scripts", () => {
     member("w2", { tags: { role: "web" }, status: "failed" }),
   ];
 
-  test("passes the matching members in Serf's columns with the usual environment", async () => {
+  test("passes the matching members on stdin in Serf's column format and sets the handler environment", async () => {
     const { hub, waitForRuns, readOutput } = createTestHub(
       ["state:role=web=cd $DIR || exit; env | grep ^SERF_ | sort >env; cat >in"],
       { members: () => members },

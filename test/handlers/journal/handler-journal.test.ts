@@ -100,7 +100,7 @@ test("keeps the tail of a long output and the first 1,024 member names", () => {
   expect(journal.runs()[0]?.names).toHaveLength(1_024);
 });
 
-test("evicts runs of the busiest script first", () => {
+test("evicts runs of the most frequently run script first when the journal is full", () => {
   const { begin, end, summaries } = createTestJournal();
   end(begin("rare", userEvent("deploy")));
   for (let count = 0; count < 2_000; count += 1) end(begin("often", query("load")));
@@ -171,7 +171,7 @@ describe("journal file", () => {
     });
   });
 
-  test("marks an unfinished run as interrupted wherever the file was truncated", () => {
+  test("after the file is truncated, restores completed runs and marks a fully recorded unfinished run as interrupted", () => {
     const path = journalPath();
     const first = createTestJournal({ path });
     first.end(first.begin("a", joined("x")));
@@ -220,7 +220,7 @@ describe("journal file", () => {
     );
   });
 
-  test("compacts the file and keeps seen members and unfinished runs", () => {
+  test("keeps the members that handlers have seen and the unfinished runs when compacting the file", () => {
     const path = journalPath();
     const first = createTestJournal({ path });
     first.journal.setHandlers([catchAllHandler("a")]);
@@ -246,16 +246,19 @@ describe("takeUnfinished", () => {
     { what: "a failed run without retry", again: false, result: "failed", undone: false },
     { what: "a failed run with a pending retry", again: true, result: "failed", undone: true },
     { what: "a run interrupted by shutdown", again: false, result: "stopped", undone: true },
-  ] as const)("the unfinished check for $what returns $undone", ({ again, result, undone }) => {
-    const path = journalPath();
-    const first = createTestJournal({ path });
-    first.end(first.begin("a", failed("x"), again), result);
-    first.journal.close();
-    expect(createTestJournal({ path }).journal.takeUnfinished()).toHaveLength(undone ? 1 : 0);
-  });
+  ] as const)(
+    "after a restart, reports $what as unfinished: $undone",
+    ({ again, result, undone }) => {
+      const path = journalPath();
+      const first = createTestJournal({ path });
+      first.end(first.begin("a", failed("x"), again), result);
+      first.journal.close();
+      expect(createTestJournal({ path }).journal.takeUnfinished()).toHaveLength(undone ? 1 : 0);
+    },
+  );
 });
 
-test("returns undefined for malformed journal lines without throwing", () => {
+test("parseJournalLine returns undefined for a malformed line instead of throwing", () => {
   for (const text of [
     "",
     "{",

@@ -54,7 +54,7 @@ test.for([
   { payload: "\n", bytes: "\n" },
   { payload: "a\nb", bytes: "a\nb\n" },
 ])(
-  "terminates the non-empty user event or query payload $payload with one newline",
+  "appends a newline to the user event or query payload $payload unless it is empty or already ends with one",
   ({ payload, bytes }) => {
     expect(Buffer.from(buildHandlerInput(userEvent("e", payload))).toString()).toBe(bytes);
     expect(Buffer.from(buildHandlerInput(query("q", { payload }))).toString()).toBe(bytes);
@@ -87,7 +87,7 @@ describe("handler environment", () => {
     { own: { SERF_RPC_ADDR: "" }, address: "10.0.0.1:1" },
     { own: { SERF_RPC_ADDR: "10.0.0.2:2" }, address: "10.0.0.2:2" },
   ])(
-    "defaults SERF_RPC_ADDR to the agent's RPC address given the environment $own",
+    "sets SERF_RPC_ADDR to the agent's RPC address unless a non-empty value is inherited (environment $own)",
     ({ own, address }) => {
       expect(getInheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
         PATH: "/bin",
@@ -156,7 +156,7 @@ describe("handler environment", () => {
     expect(environment.SERF_MEMBER_PORTS_OMITTED).toBe(String(20_000 - lines.length));
   });
 
-  test("replaces NUL and truncates an oversized event name", () => {
+  test("replaces NUL characters in SERF_USER_EVENT and truncates an oversized value", () => {
     const { SERF_USER_EVENT } = buildHandlerEnvironment(
       userEvent(`a\0${"ü".repeat(99_999)}`),
       self,
