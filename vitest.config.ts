@@ -125,6 +125,8 @@ export default defineConfig({
         test: {
           ...timeouts,
           name: "docker",
+          // Each file's beforeAll builds images, which takes minutes without a cache.
+          hookTimeout: 900_000,
           include: ["test/docker/**/*.test.ts"],
           // Starts an engine if necessary, and builds the images.
           globalSetup: ["test/docker/support/setup.ts"],

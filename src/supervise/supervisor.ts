@@ -94,7 +94,7 @@ export class Supervisor {
     return this.#status;
   }
 
-  /** The application's current state. See `ApplicationState` for the meaning of the fields. */
+  /** The application's current state. See `ApplicationStatus` for the meaning of the fields. */
   get state() {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;

@@ -6,7 +6,7 @@ import { formatSystemError } from "../../src/base/system-errors.js";
 import { StdioWriter } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-/** Creates a `StandardOutput` that writes to `path`, and an array that collects its errors. */
+/** Creates a `StdioWriter` that writes to `path`, and an array that collects its errors. */
 function createOutput(path: string): { output: StdioWriter; errors: string[] } {
   const stream = Object.assign(new PassThrough(), { fd: openSync(path, "a") });
   const errors: string[] = [];

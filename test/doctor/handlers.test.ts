@@ -13,7 +13,7 @@ test.for([
   ["a && b", ["a"], false],
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
-] as const)("parseFirstCommand splits %j into the words %j", ([line, expected, isWhole]) => {
+] as const)("parseFirstShellCommand splits %j into the words %j", ([line, expected, isWhole]) => {
   expect(parseFirstShellCommand(line)).toEqual({ words: expected, isComplete: isWhole });
 });
 

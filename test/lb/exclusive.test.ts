@@ -34,7 +34,7 @@ const replica = (name: string): LbMember => member(name, { tags: { role: "replic
 const primaryStates = (decision: PolicyDecision): readonly string[] =>
   serverStates(decision, "primary");
 
-describe("ExclusivePool", () => {
+describe("ExclusivePoolPolicy", () => {
   test.for<[string, readonly LbMember[], readonly string[], boolean]>([
     ["the only claimant", [primary("db1"), replica("db2")], ["db1 ready alive"], false],
     [

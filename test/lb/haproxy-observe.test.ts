@@ -63,7 +63,7 @@ test.for([
   expect(observe([stateRow("s01", "10.0.0.1", 2, bits)]).servers[0]).toMatchObject({ state });
 });
 
-describe("parseObservation: servers", () => {
+describe("parseHaproxyObservation: servers", () => {
   test("attributes a live server to the member named in the config file only if their addresses match", () => {
     const { servers } = observe([
       stateRow("s03", "10.0.0.3", 2, 4),

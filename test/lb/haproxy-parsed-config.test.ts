@@ -7,7 +7,7 @@ import {
   tokenizeHaproxyLine,
 } from "../../src/lb/haproxy/parsed-config.js";
 
-describe("tokenizeLine", () => {
+describe("tokenizeHaproxyLine", () => {
   const variables = { HOST: "10.0.0.1", EMPTY: "" };
 
   test.for([

@@ -133,7 +133,7 @@ describe("file descriptor estimate", () => {
   });
 });
 
-test("summarizeAlerts keeps the alert lines and substitutes the real file name", () => {
+test("summarizeHaproxyAlerts keeps the alert lines and substitutes the real file name", () => {
   const output = `[NOTICE]   (17) : haproxy version is 2.6.12
 [NOTICE]   (17) : path to executable is /usr/sbin/haproxy
 [WARNING]  (17) : config : something harmless

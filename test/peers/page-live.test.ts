@@ -132,7 +132,7 @@ test("the commands shown on the page work when pasted into a shell", async () =>
     await waitForStatus(page, "second", "alive");
     await page.click('.board [data-member="second"]');
     const why = paste(await page.textContent(".details .command code"));
-    expect(await text(why.stdout)).toMatch(/^second is alive/);
+    expect(await text(why.stdout)).toMatch(/^second \(\S+\): alive/);
   } finally {
     second.kill("SIGKILL");
   }

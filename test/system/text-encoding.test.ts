@@ -66,7 +66,7 @@ describe("decodeFileText", () => {
   });
 });
 
-describe("decodeLossless and encodeFileText", () => {
+describe("decodeFileLossless and encodeFileText", () => {
   const boms = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
 
   test("round-trips arbitrary bytes exactly", () => {

@@ -86,7 +86,7 @@ function compileAnchored(field: string, text: string): (value: string) => boolea
     const pattern = compileRe2Pattern(`^${text}$`);
     return (value) => pattern.test(value);
   } catch (error) {
-    // `compilePattern` only throws for invalid patterns.
+    // `compileRe2Pattern` only throws for invalid patterns.
     const reason = getErrorMessage(error);
     throw new OperatorError(`Failed to compile regex for ${field}: ${reason}`, {
       cause: error,

@@ -44,7 +44,7 @@ export async function observeHaproxy(
   }
 }
 
-/** Returns the runtime API commands whose responses {@link parseObservation} expects. */
+/** Returns the runtime API commands whose responses {@link parseHaproxyObservation} expects. */
 export function buildObservationCommands(pools: readonly HaproxyPoolLayout[]): readonly string[] {
   const backendCommands = (name: string) => [
     `show servers state ${name}`,

@@ -7,7 +7,7 @@ import { address } from "../../support/swim-host.js";
 const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn() }));
 
 // Mock mDNS so that the test sends no multicast traffic.
-vi.mock("../../../src/agent/net/mdns.js", () => ({ startDiscovery: async () => discovery }));
+vi.mock("../../../src/agent/net/mdns.js", () => ({ startMdnsDiscovery: async () => discovery }));
 
 test("stops mDNS queries after a leave so that no sockets are reopened", async () => {
   const { settings } = createConfigFromSettings({ discover: "web" });
