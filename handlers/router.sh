@@ -31,7 +31,7 @@ case ${SERF_EVENT:-} in
 esac
 case $script in
   *- | *[!A-Za-z0-9._-]*)
-    echo "router.sh: this name has no script" >&2
+    echo "router.sh: no script is installed for this name" >&2
     exit 1
     ;;
 esac

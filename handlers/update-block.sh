@@ -24,7 +24,7 @@ die() {
   echo "update-block.sh: $*" >&2
   exit 1
 }
-[ -f "$1" ] || die "no file $1"
+[ -f "$1" ] || die "file not found: $1"
 cfg=$(readlink -f -- "$1")
 export cfg
 new=$cfg.gossipd-new old=$cfg.gossipd-old lock=$cfg.gossipd-lock
@@ -60,19 +60,19 @@ printf '%s\n' "$lines" | awk '
   !inside
   trimmed == ENVIRON["begin"] { begins++; inside = 1; printf "%s", lines }
   END { exit begins != 1 || ends != 1 || inside }' - "$cfg" >"$new" ||
-  die "$cfg needs one line '$begin' and after it one line '$end'"
+  die "$cfg must contain one line '$begin' followed by one line '$end'"
 
 if cmp -s "$new" "$cfg" && [ ! -e "$old" ]; then exit 0; fi
-sh "$proxy" check "$new" || die "the proxy refuses the new lines, kept $cfg"
+sh "$proxy" check "$new" || die "the proxy rejected the new configuration; not changing $cfg"
 [ -e "$old" ] || ln "$cfg" "$old" 2>/dev/null || cp -p "$cfg" "$old"
 mv -f "$new" "$cfg"
 sh "$proxy" reload && status=0 || status=$?
 case $status in
   0) rm -f "$old" ;;
-  2) die "wrote $cfg, but no proxy runs that could load it" ;;
+  2) die "wrote $cfg, but the proxy is not running" ;;
   *)
     mv -f "$old" "$cfg"
     sh "$proxy" reload || :
-    die "the proxy did not load $cfg, put back the one from before"
+    die "the proxy did not load $cfg; restored the previous version"
     ;;
 esac

@@ -73,7 +73,7 @@ describe.for(shells)("router.sh in $name", (shell) => {
       expect(result).toEqual({
         status: 1,
         stdout: "",
-        stderr: "router.sh: this name has no script\n",
+        stderr: "router.sh: no script is installed for this name\n",
       });
     }
     expect(sandbox.files("canary")).toEqual(["canary.sh"]);
@@ -100,6 +100,6 @@ test("router.sh looks for handler scripts in its own directory by default", asyn
   const environment = { SERF_EVENT: "member-join", HAPROXY_CFG: "/no/such.cfg" };
   expect(await sandbox.run("router.sh", environment)).toMatchObject({
     status: 1,
-    stderr: "update-block.sh: no file /no/such.cfg\n",
+    stderr: "update-block.sh: file not found: /no/such.cfg\n",
   });
 });

@@ -166,7 +166,7 @@ describe("error handling", () => {
     const { status, stderr } = await sandbox.update();
     expect({ status, stderr }).toEqual({
       status: 1,
-      stderr: expect.stringMatching(/refuses the new lines, kept .*proxy\.cfg\n$/),
+      stderr: expect.stringMatching(/rejected the new configuration; not changing .*proxy\.cfg\n$/),
     });
     expect(sandbox.block("checked")).toBe(bothLines);
     expect(sandbox.block()).toBe(web1Line);
@@ -184,7 +184,7 @@ describe("error handling", () => {
     const { status, stderr } = await sandbox.update();
     expect({ status, stderr }).toEqual({
       status: 1,
-      stderr: expect.stringMatching(/did not load .*put back the one from before\n$/),
+      stderr: expect.stringMatching(/did not load .*restored the previous version\n$/),
     });
     expect(sandbox.block()).toBe(web1Line);
     expect(sandbox.block("loaded")).toBe(web1Line);
@@ -232,7 +232,9 @@ describe("error handling", () => {
     const { status, stderr } = await sandbox.update();
     expect({ status, stderr }).toEqual({
       status: 1,
-      stderr: expect.stringContaining("needs one line '# gossipd begin' and after it one line"),
+      stderr: expect.stringContaining(
+        "must contain one line '# gossipd begin' followed by one line",
+      ),
     });
     expect(sandbox.read("proxy.cfg")).toBe(text);
     expect(sandbox.calls()).toBe("");
@@ -243,7 +245,7 @@ describe("error handling", () => {
     const { status, stderr } = await sandbox.update({ HAPROXY_CFG: "/no/such.cfg" });
     expect({ status, stderr }).toEqual({
       status: 1,
-      stderr: "update-block.sh: no file /no/such.cfg\n",
+      stderr: "update-block.sh: file not found: /no/such.cfg\n",
     });
   });
 });
@@ -256,7 +258,7 @@ test("writes the config while the proxy is down and retries the reload on the ne
     const { status, stderr } = await sandbox.update();
     expect({ status, stderr }).toEqual({
       status: 1,
-      stderr: expect.stringContaining("no proxy runs that could load it"),
+      stderr: expect.stringContaining("the proxy is not running"),
     });
     expect(sandbox.block()).toBe(web1Line);
   }

@@ -54,7 +54,9 @@ test("skips members whose names contain a path, a space or a newline", async () 
   await timeUntil(
     "the handler has skipped them",
     async () =>
-      (await readHandlerLog()).includes("left out, name, address or port is not valid: two?words"),
+      (await readHandlerLog()).includes(
+        "skipping a member with an invalid name, address or port: two?words",
+      ),
     { interval: 500 },
   );
   expect(await readGeneratedFiles()).toEqual(before);
@@ -69,7 +71,7 @@ test("keeps the current config while the template is invalid and recovers once i
     await lab.scale(3);
     await timeUntil(
       "the handler has tried the template",
-      async () => (await readHandlerLog()).includes("the proxy refuses the new lines"),
+      async () => (await readHandlerLog()).includes("the proxy rejected the new configuration"),
       { interval: 200 },
     );
     expect((await readGeneratedFiles()).file).toBe(before.file);

@@ -120,7 +120,7 @@ describe.skipIf(missing.length > 0).for(testedShells)(
       });
       expect(status).toBe(1);
       expect(stderr).toContain("unknown keyword 'nonsense'");
-      expect(stderr).toContain("the proxy refuses the new lines, kept");
+      expect(stderr).toContain("the proxy rejected the new configuration; not changing");
       expect({
         text: sandbox.read("haproxy.cfg"),
         file: statSync(sandbox.path("haproxy.cfg")).ino,
@@ -208,7 +208,7 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
       const a = await startWebMember("web-a");
       const { status, stderr } = await sandbox.update([a]);
       expect(status).toBe(1);
-      expect(stderr).toContain("no proxy runs that could load it");
+      expect(stderr).toContain("the proxy is not running");
       await sandbox.start();
       await waitUntilServedBy(sandbox.target, ["web-a"]);
       expect(await sandbox.update([a])).toEqual(silentSuccess);

@@ -115,7 +115,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     const { status, stderr } = await sandbox.update([a, b], { NGINX_SERVER_OPTIONS: "nonsense" });
     expect(status).toBe(1);
     expect(stderr).toContain('invalid parameter "nonsense"');
-    expect(stderr).toContain("the proxy refuses the new lines, kept");
+    expect(stderr).toContain("the proxy rejected the new configuration; not changing");
     expect({
       text: sandbox.read("nginx.conf"),
       file: statSync(sandbox.path("nginx.conf")).ino,
@@ -183,7 +183,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     const a = await startWebMember("web-a");
     const { status, stderr } = await sandbox.update([a]);
     expect(status).toBe(1);
-    expect(stderr).toContain("no proxy runs that could load it");
+    expect(stderr).toContain("the proxy is not running");
     await sandbox.start();
     await waitUntilServedBy(sandbox.target, ["web-a"]);
     expect(await sandbox.update([a])).toEqual(silentSuccess);
