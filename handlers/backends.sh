@@ -43,7 +43,7 @@ printf '%s\n' "$members" | awk '
   function is_name(name) { return name ~ /^[A-Za-z0-9][A-Za-z0-9._-]*$/ && length(name) <= 128 }
   function skip(name) {
     gsub(/[^A-Za-z0-9._-]/, "?", name)
-    print "backends.sh: skipping a member with an invalid name, address or port: " substr(name, 1, 60) | "cat >&2"
+    print "backends.sh: skipping invalid name, address or port: " substr(name, 1, 60) | "cat >&2"
   }
 
   /^  "members": / { has_members = 1 }

@@ -1,5 +1,5 @@
 import { formatIp } from "../base/address.js";
-import type { DnsResolution, ResolvedTarget } from "../observe/resolution.js";
+import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
 import { type DnsMemberView, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
 import type { DnsTarget } from "./targets.js";
 
@@ -11,7 +11,7 @@ export function explainDnsResolution(
   naming: DnsNamingConfig,
   view: DnsMemberView,
   name: string,
-): Omit<DnsResolution, "servers"> {
+): Omit<Resolution, "servers"> {
   const index = new DnsNameIndex(naming, view);
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isQualified = index.find(bare).kind !== "foreign";
@@ -38,6 +38,6 @@ export function explainDnsResolution(
   };
 }
 
-function toResolvedPlace({ ip, port, target, weight }: DnsTarget): ResolvedTarget {
+function toResolvedPlace({ ip, port, target, weight }: DnsTarget): ResolvedPlace {
   return { ip: formatIp(ip), port: port ?? null, weight, target };
 }

@@ -1,5 +1,5 @@
 import { lookup } from "node:dns/promises";
-import type { DnsResolution } from "../observe/resolution.js";
+import type { Resolution } from "../observe/resolution.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 
@@ -13,7 +13,7 @@ async function systemLookup(name: string): Promise<readonly string[]> {
  * agent's result for its own node name, or undefined if the agent is too old to report it.
  */
 export async function checkDnsResolution(
-  resolution?: DnsResolution,
+  resolution?: Resolution,
   resolveName = systemLookup,
 ): Promise<readonly Finding[]> {
   const { name = "", places: [record] = [], servers: [server] = [] } = resolution ?? {};

@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Agent as Embedded } from "../agent/agent.js";
 import type { KeyOperation } from "../base/key-report.js";
-import type { DnsResolution } from "../observe/resolution.js";
+import type { Resolution } from "../observe/resolution.js";
 import type { RpcApi } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";
 import type { AgentOptions } from "./agent-options.js";
@@ -120,7 +120,7 @@ export class Agent {
    * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
    * why each member is included or excluded. Does not require `dnsAddr`.
    */
-  async resolve(name: string): Promise<DnsResolution> {
+  async resolve(name: string): Promise<Resolution> {
     const { liveSettings, dns } = this.#embedded.context;
     return await this.#lifecycle.runUntilClosed(() =>
       dns.resolve(validateString("name", name), liveSettings.settings),

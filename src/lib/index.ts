@@ -11,9 +11,9 @@ export {
   type OperatorErrorOptions,
 } from "../base/errors.js";
 export type {
-  DnsResolution as Resolution,
+  Resolution,
   ResolvedMember,
-  ResolvedTarget as ResolvedPlace,
+  ResolvedPlace,
 } from "../observe/resolution.js";
 export { Agent } from "./agent.js";
 export type { AgentOptions } from "./agent-options.js";

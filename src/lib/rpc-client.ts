@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { OperatorError } from "../base/errors.js";
-import type { DnsResolution } from "../observe/resolution.js";
+import type { Resolution } from "../observe/resolution.js";
 import type { RpcClient as WireClient } from "../rpc/client.js";
 import type { RpcConnectOptions } from "../rpc/connection.js";
 import {
@@ -97,7 +97,7 @@ export class RpcClient {
    * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
    * why each member is included or excluded. Requires a gossipd agent, but not `dnsAddr`.
    */
-  async resolve(name: string): Promise<DnsResolution> {
+  async resolve(name: string): Promise<Resolution> {
     return await this.#connection.ask("resolve", { name: validateString("name", name) });
   }
 

@@ -8,7 +8,7 @@ import type {
 } from "./handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "./member-info.js";
 import type { Reachability } from "./reachability.js";
-import type { DnsResolution } from "./resolution.js";
+import type { Resolution } from "./resolution.js";
 import type { ViewDigestResponse } from "./view/view-query.js";
 
 /**
@@ -87,7 +87,7 @@ export interface IntrospectionTopics {
    * Explains the DNS response for a name. A name outside the cluster domain is treated as relative
    * to it.
    */
-  readonly resolve: { readonly ask: { readonly name: string }; readonly answer: DnsResolution };
+  readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
   readonly self: { readonly ask: Record<never, never>; readonly answer: LocalAgentInfo };
   /** Returns the configuration that `gossipd doctor` checks. */
   readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentSetup };

@@ -1,5 +1,5 @@
 /** The result of resolving a DNS name, with the reason why each member is included or excluded. */
-export interface DnsResolution {
+export interface Resolution {
   /** The fully qualified name, without the trailing dot. */
   readonly name: string;
   /**
@@ -11,7 +11,7 @@ export interface DnsResolution {
    * The targets that are served, with suspected members last. DNS responses list them in random
    * order.
    */
-  readonly places: readonly ResolvedTarget[];
+  readonly places: readonly ResolvedPlace[];
   /** Number of randomly chosen targets in each response, or null if all are returned. */
   readonly some: number | null;
   /** All members that were considered for the response. */
@@ -21,7 +21,7 @@ export interface DnsResolution {
 }
 
 /** A target that a DNS name resolves to. */
-export interface ResolvedTarget {
+export interface ResolvedPlace {
   /** IP address in the A or AAAA record. */
   readonly ip: string;
   /** Port of the SRV record, or null if the target has none. */
@@ -37,7 +37,7 @@ export interface ResolvedMember {
   /** Name of the member. */
   readonly name: string;
   /** The member's target, or null if it is excluded from responses. */
-  readonly place: ResolvedTarget | null;
+  readonly place: ResolvedPlace | null;
   /** The reason why the member is excluded, or an optional note if it is included. */
   readonly reason: string;
 }

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { DnsResolution } from "../../src/observe/resolution.js";
+import type { Resolution } from "../../src/observe/resolution.js";
 import { createResolver, queryUdp } from "../dns/client.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
@@ -51,7 +51,7 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
   expect(empty).toBe("NOERROR");
   const resolved = await web1.cli(["resolve", "-format=json", "web"]);
   expect(resolved.code).toBe(1);
-  const { members, result } = JSON.parse(resolved.stdout) as DnsResolution;
+  const { members, result } = JSON.parse(resolved.stdout) as Resolution;
   expect(members.map(({ name, reason }) => `${name} ${reason}`)).toEqual([
     "web1 maintenance",
     "web2 failed",

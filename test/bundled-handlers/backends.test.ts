@@ -75,7 +75,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     const warnings = stderr.trimEnd().split("\n");
     expect(warnings).toHaveLength(hostileMembers.length);
     for (const line of warnings) {
-      expect(line).toMatch(/^backends\.sh: left out, [a-z, ]*: [A-Za-z0-9._?-]{0,60}$/);
+      expect(line).toMatch(/^backends\.sh: skipping [a-z, ]*: [A-Za-z0-9._?-]{0,60}$/);
     }
   });
 

@@ -54,9 +54,7 @@ test("skips members whose names contain a path, a space or a newline", async () 
   await timeUntil(
     "the handler has skipped them",
     async () =>
-      (await readHandlerLog()).includes(
-        "skipping a member with an invalid name, address or port: two?words",
-      ),
+      (await readHandlerLog()).includes("skipping invalid name, address or port: two?words"),
     { interval: 500 },
   );
   expect(await readGeneratedFiles()).toEqual(before);

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { checkDnsResolution } from "../../src/doctor/dns.js";
-import type { DnsResolution } from "../../src/observe/resolution.js";
+import type { Resolution } from "../../src/observe/resolution.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
 
 const name = "web1.node.my.cluster";
-const resolution: DnsResolution = {
+const resolution: Resolution = {
   name,
   result: "found",
   places: [{ ip: "10.0.0.1", port: null, weight: 100, target: name }],
@@ -33,6 +33,6 @@ test("skips the DNS check when there is no DNS server or no valid host name", as
   const lookup = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
   for (const input of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
-    expect(await checkDnsResolution(input as DnsResolution, lookup)).toEqual([]);
+    expect(await checkDnsResolution(input as Resolution, lookup)).toEqual([]);
   }
 });

@@ -261,8 +261,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           expect(result).toEqual({
             status: 0,
             stdout: `web1 ${web.ip} 8001\n`,
-            stderr:
-              "backends.sh: skipping a member with an invalid name, address or port: ??web2?\n",
+            stderr: "backends.sh: skipping invalid name, address or port: ??web2?\n",
           });
         }
       }

@@ -6,7 +6,7 @@ import type { Bytes, Instant } from "../../base/units.js";
 import type { DnsMemberView, DnsNameIndex } from "../../dns/name-index.js";
 import type { DnsZone } from "../../dns/responder.js";
 import type { LbMember } from "../../lb/model.js";
-import type { DnsResolution } from "../../observe/resolution.js";
+import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import type { Component } from "../component.js";
@@ -111,7 +111,7 @@ export class DnsComponent implements Component {
    * Returns the DNS answer for `name`, even if the DNS server is disabled. Rejects with {@link
    * OperatorError}.
    */
-  async resolve(name: string, settings: Settings): Promise<DnsResolution> {
+  async resolve(name: string, settings: Settings): Promise<Resolution> {
     const { explainDnsResolution } = await lazyImport(() => import("../../dns/explain.js"));
     const naming = this.#listener?.plan ?? (await parseDnsNamingConfig(settings));
     return { ...explainDnsResolution(naming, this.#buildView(), name), servers: this.addresses };

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../../base/address.js";
-import type { DnsResolution, ResolvedTarget } from "../../observe/resolution.js";
+import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import {
@@ -37,7 +37,7 @@ function formatResolution({
   result,
   servers,
   some: maxRecords,
-}: DnsResolution): string {
+}: Resolution): string {
   const rows =
     members.length === 0 ? records.map((record) => toRecordCells(record, record.target)) : [];
   const excluded: string[][] = [];
@@ -61,14 +61,14 @@ function formatResolution({
   return `${lines.join("\n")}\n`;
 }
 
-const resultDescriptions: Readonly<Record<DnsResolution["result"], string>> = {
+const resultDescriptions: Readonly<Record<Resolution["result"], string>> = {
   found: "found",
   empty: "name exists but currently has no addresses",
   unknown: "name not found",
   foreign: "outside the agent's DNS domain",
 };
 
-function toRecordCells({ ip, port, weight }: ResolvedTarget, name: string): string[] {
+function toRecordCells({ ip, port, weight }: ResolvedPlace, name: string): string[] {
   return [
     port === null ? ip : formatHostPort(ip, port),
     escapeControlsAndWhitespace(name),

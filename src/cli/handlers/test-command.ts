@@ -30,7 +30,7 @@ export const handlerTestCommand: CliCommand = {
     "is 0 if the script succeeded without warnings, and 1 otherwise.",
   options: defineFlags({
     "-members FILE":
-      'JSON file with the event\'s members, in the format of "gossipd members -format json". Defaults to two sample web servers.',
+      'JSON file with the event\'s members, in the format of "members -format json". Defaults to two sample web servers.',
     "-event KIND": {
       value: [...memberEventKinds, "state", "state+json", "user:NAME", "query:NAME"],
       help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
