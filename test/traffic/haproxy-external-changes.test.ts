@@ -38,11 +38,12 @@ const reloadExternally = async ({ masterSocket }: HaproxyLayout, worker: number)
 };
 
 /**
- * Waits for the second after the config's mtime. HAProxy reports its start time in whole seconds,
+ * Waits for the second after the config last changed. HAProxy reports its start time in whole seconds,
  * so only a start in a later second proves that it loaded this file.
  */
-async function waitPastConfigMtime({ config }: HaproxyLayout): Promise<void> {
-  const next = (Math.floor(statSync(config).mtimeMs / 1_000) + 1) * 1_000;
+async function waitPastConfigChange({ config }: HaproxyLayout): Promise<void> {
+  // The driver goes by the ctime, which is later than the mtime because the file is renamed into place.
+  const next = (Math.floor(statSync(config).ctimeMs / 1_000) + 1) * 1_000;
   await eventually("the clock has passed the file's modification second", () => Date.now() > next);
 }
 
@@ -57,7 +58,7 @@ testWithHaproxy(
     const desired = makeDesiredState([first, { ...second, admission: "drain" }]);
     await harness.converge(desired);
     const before = await harness.observe();
-    await waitPastConfigMtime(haproxy.layout);
+    await waitPastConfigChange(haproxy.layout);
     await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
     const after = await harness.observe();
     expect(after.process).not.toBe(before.process);
@@ -138,7 +139,7 @@ testWithHaproxy(
     const desired = makeDesiredState([toTestMember(web)]);
     await harness.converge(desired);
     writeFileSync(file, `# M\xfcller\n${harness.configText}`, "latin1");
-    await waitPastConfigMtime(haproxy.layout);
+    await waitPastConfigChange(haproxy.layout);
     await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
     const store = await ConfigStore.open({ file, directory: join(directory, "state"), backups: 1 });
     const text = (await store.read()) ?? "";
@@ -178,7 +179,7 @@ testWithHaproxy(
     await expect(harness.proxy.reload(desired, harness.configText)).rejects.toThrow(
       /master socket .*: connection refused/,
     );
-    await waitPastConfigMtime(haproxy.layout);
+    await waitPastConfigChange(haproxy.layout);
     await haproxy.run();
     const after = await harness.observe();
     expect(after.error).toBeUndefined();
