@@ -81,7 +81,7 @@ test("reports a timeout when the server never responds", async () => {
     requestTimeout: 200,
   });
   await load.waitForRequests(1);
-  expect(Object.keys((await load.stop()).losses)).toEqual(["post timeout nothing in 200 ms"]);
+  expect(Object.keys((await load.stop()).losses)).toEqual(["post timeout no response in 200 ms"]);
 });
 
 test("does not count an idle keep-alive connection closed by the server as a loss", async () => {
