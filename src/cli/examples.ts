@@ -44,7 +44,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   why: {
     "Explain what happened to web2": "why web2",
-    "Show the full timeline of web2 for the last day": "why -since 24h -all web2",
+    "Show the full timeline for web2 over the last 24 hours": "why -since 24h -all web2",
   },
   event: { "Broadcast a deploy event with a version as its payload": "event deploy v1.4.2" },
   query: {
@@ -58,8 +58,8 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   info: { "Print the agent's statistics as JSON": "info -format json" },
   monitor: { "Stream the agent's log, including debug messages": "monitor -log-level debug" },
   resolve: {
-    "Show the addresses of the members with the role web": "resolve web",
-    "Show the SRV records of the members with the role web": "resolve _web._tcp",
+    "Show the addresses of members tagged role=web": "resolve web",
+    "Show the SRV records of members tagged role=web": "resolve _web._tcp",
   },
   rtt: { "Estimate the round-trip time between web1 and db1": "rtt web1 db1" },
   reachability: { "Ping all members and print each ack": "reachability -verbose" },
@@ -75,8 +75,8 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     "Summarise all load balancers in the cluster": "lb status -all",
   },
   "lb watch": { "Keep a proxy in sync alongside a Serf agent": "lb watch -lb lb.json" },
-  "lb accept": { "Confirm a mass failure in the pool web": "lb accept -pool web" },
-  "lb forgive": { "Clear the flap damping penalty of web2": "lb forgive web2" },
+  "lb accept": { "Confirm a mass failure in the web pool": "lb accept -pool web" },
+  "lb forgive": { "Clear the flap penalty for web2": "lb forgive web2" },
   "lb override": {
     "Take web2 out of rotation for ten minutes": "lb override -for 10m web2 out",
     "Remove the override": "lb override web2 none",
@@ -103,7 +103,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   handlers: { "Show the status of each handler": "handlers" },
   "handlers log": {
-    "Show the last hour's failed runs with their output": "handlers log -failed -since 1h -output",
+    "Show failed runs from the last hour, including their output": "handlers log -failed -since 1h -output",
   },
   "handlers rerun": {
     "Repeat the most recent failed run": "handlers rerun",

@@ -77,28 +77,29 @@ export const simulateFlags = defineFlags({
   "-leave MEMBERS":
     "Number of members that leave gracefully at the same time, before any are killed (default 1).",
   "-stall MEMBERS":
-    "Number of members that stall temporarily, starting when the first member is killed (default 0).",
+    "Number of members that stall temporarily (default 0). The stalls begin when the first member is killed.",
   "-stall-for DURATION": "Duration of each stall (default 10s).",
   "-start START": {
     value: startModes,
     help:
-      "Initial state: cold (all members start together and join the first member) or settled (already " +
-      `converged). The default is cold for up to ${maxColdStartNodes} members.`,
+      "Initial state: cold (all members start together and join the first member) or settled " +
+      `(already converged). The default is cold for clusters of up to ${maxColdStartNodes} ` +
+      "members.",
   },
-  "-steady DURATION": "Duration of the idle traffic measurement (default 30s).",
+  "-steady DURATION": "How long to measure traffic while the cluster is idle (default 30s).",
   "-watch DURATION":
     "Time to keep running after members are killed. By default, the run ends when every " +
     "member has detected the failures, or after the maximum suspicion timeout.",
   "-compress":
-    "Compress messages as agents do, which slows the simulation considerably (default true " +
-    `for up to ${maxCompressingNodes} members).`,
+    "Compress messages in the same way as a real agent. This slows the simulation considerably " +
+    `(default true for clusters of up to ${maxCompressingNodes} members).`,
   "-disable-refusal-detection":
     "Always wait for the full suspicion timeout, even if a member's host refuses connections. Same as the agent flag.",
-  "-seed NUMBER": "Random seed (default 1). The same seed gives the same results.",
+  "-seed NUMBER": "Random seed (default 1). Runs with the same seed produce identical results.",
   "-repeat COUNT":
     "Number of runs per cluster size, each with a different random seed. The report shows medians and ranges.",
   "-format FORMAT": outputFormatFlag,
-  "-html FILE": "Also write a self-contained HTML report with plots, overwriting FILE.",
+  "-html FILE": "Also write a self-contained HTML report with charts to FILE. An existing file is overwritten.",
 });
 
 /** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */
@@ -175,8 +176,8 @@ function parseFaultCounts(args: ParsedArgs, nodes: number) {
   }
   if (affected * (nodes - affected) > maxObserverPairs) {
     throw new OperatorError(
-      `-nodes=${nodes}: tracking ${affected} affected members across ${nodes - affected} survivors ` +
-        "needs too much memory; kill, stall or remove fewer members",
+      `-nodes=${nodes}: tracking ${affected} affected members across ${nodes - affected} ` +
+        "survivors would require too much memory; kill, stall or remove fewer members",
     );
   }
   return counts;

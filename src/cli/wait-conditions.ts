@@ -142,7 +142,7 @@ export async function checkBalancersInSync(agent: RpcClient): Promise<WaitCondit
   const members = await fetchMembers(agent);
   const balancerNodes = getAliveMemberNames(members.filter(({ tags }) => tags.has(balancerTag)));
   if (balancerNodes.length === 0)
-    return { isMet: false, description: "no member has a load balancer" };
+    return { isMet: false, description: "no member is running a load balancer" };
   const recipients = { filterTags: new Map([[balancerTag, "."]]), awaited: balancerNodes };
   const differing = findDisagreement(members, await queryViewDigests(agent, recipients));
   if (differing !== undefined) return differing;

@@ -110,7 +110,7 @@ describe.for([
 
 test.for([
   ["nobody", 'Unknown member "nobody". Run "gossipd members" to list the members.\n'],
-  ["web3", "Cannot change the state of web3: its status is left, not alive.\n"],
+  ["web3", "Cannot change the state of web3 because it is not alive (status: left).\n"],
   ["no\nbody", 'Unknown member "no\\nbody". Run "gossipd members" to list the members.\n'],
 ])("drain %j fails for an unknown or departed member", async ([node, text]) => {
   expect(await runCliCommand(await startFakeCluster(), "drain", node as string)).toEqual(

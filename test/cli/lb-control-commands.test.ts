@@ -79,7 +79,7 @@ describe("lb control command exit codes", () => {
       code: 1,
       stdout: "",
       stderr:
-        "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".\n",
+        "No balancer responded. To list the members that run a balancer, use \"gossipd members -tag 'balancer=.+'\".\n",
     });
   });
 

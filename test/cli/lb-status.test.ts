@@ -440,7 +440,7 @@ edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
       code: 2,
       stdout: "",
       stderr:
-        "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".\n",
+        "No balancer responded. To list the members that run a balancer, use \"gossipd members -tag 'balancer=.+'\".\n",
     });
   });
 });

@@ -204,7 +204,7 @@ test.for([
   ],
   [
     ["-nodes=100000", "-kill=5%"],
-    "-nodes=100000: tracking 5001 affected members across 94999 survivors needs too much memory; kill, stall or remove fewer members",
+    "-nodes=100000: tracking 5001 affected members across 94999 survivors would require too much memory; kill, stall or remove fewer members",
   ],
 ] as const)("simulate rejects %j with a one-line error", async ([args, line]) => {
   expect(await runSimulate(...args)).toEqual(failureResult(`${line}\n`));
@@ -225,7 +225,7 @@ test("simulate rejects a positional argument and prints the usage", async () => 
   const { code, stdout } = await runSimulate("1000");
   expect(code).toBe(1);
   expect(stdout).toMatch(
-    /^simulate does not accept positional arguments\.\n\nUsage: gossipd simulate \[options\]\n/,
+    /^The simulate command does not accept positional arguments\.\n\nUsage: gossipd simulate \[options\]\n/,
   );
 });
 

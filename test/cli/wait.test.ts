@@ -313,7 +313,7 @@ describe("wait -lb-applied", () => {
     );
     expect(result).toMatchObject({
       code: 2,
-      stdout: "Condition not met: no member has a load balancer\n",
+      stdout: "Condition not met: no member is running a load balancer\n",
     });
   });
 });

@@ -198,63 +198,63 @@ export type PartialSettings = Partial<Settings>;
 const help: Readonly<Record<keyof Settings, string>> = {
   bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, [IPV6] or [IPV6]:PORT (default 0.0.0.0:7946).",
   interface:
-    "Network interface to bind to. If -bind specifies an address, it must belong to this interface. Otherwise, the agent uses the interface's first address that is not link-local.",
+    "Network interface to bind to. If -bind specifies an address, that address must belong to this interface. If it does not specify one, the agent uses the first address on the interface that is not link-local.",
   advertise:
-    "Address to advertise to other members (default: the bind address and port). When bound to all addresses, the agent advertises the local address that it uses to reach the seeds, and falls back to a private address.",
+    "Address to advertise to other members (default: the bind address and port). If the agent is bound to all addresses, it advertises the local address that it uses to reach the seed nodes. If that address cannot be determined, it advertises a private address.",
   configPaths:
     "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
-  nodeName: "Name of this member, which must be unique in the cluster (default: the hostname).",
+  nodeName: "Name of this member (default: the hostname). The name must be unique within the cluster.",
   tags: "Tag to set on this member.",
   role: "Deprecated. Use -tag role=ROLE instead.",
   tagsFile:
-    "File in which to persist tags across restarts. It is rewritten whenever the tags change. Cannot be combined with tags from flags, variables or configuration files.",
+    "File in which to persist tags across restarts. The file is rewritten whenever the tags change. This option cannot be used if tags are also set through flags, environment variables or configuration files.",
   encryptKey:
-    "Gossip encryption key: 16, 24 or 32 bytes, base64-encoded. All members must use the same key.",
+    "Secret key used to encrypt gossip traffic. The key must be 16, 24 or 32 bytes long and base64-encoded. All members must use the same key.",
   keyringFile:
-    "File containing a JSON array of base64-encoded encryption keys. The first key encrypts messages, and any of them can decrypt. Cannot be combined with -encrypt.",
+    "File containing a JSON array of base64-encoded encryption keys. The first key is used to encrypt outgoing messages, and all keys are used to decrypt incoming messages. Cannot be combined with -encrypt.",
   eventHandlers:
-    "Shell command to run for each event. An optional filter limits it to certain event types. With the state filter, it runs whenever the list of alive members changes.",
+    'Shell command to run for each event. An optional filter restricts the handler to specific event types. If the filter is "state", the handler runs whenever the list of alive members changes.',
   handlerTimeout:
-    "Maximum run time of an event handler, after which the handler and its child processes are terminated (default 60s; 0 disables the limit).",
+    "Maximum time that an event handler may run (default 60s; 0 disables the limit). When the timeout expires, the handler and its child processes are terminated.",
   handlerJournal:
-    "File in which to persist the history of handler runs across restarts. The file is limited to a few megabytes and readable only by its owner. Not available in Serf.",
+    "File in which to persist the history of handler runs across restarts. The file is limited to a few megabytes and is readable only by its owner. Not available in Serf.",
   lbFile:
-    "JSON file that configures the load balancers to keep in sync with the cluster. Equivalent to the load_balancer configuration key. Not available in Serf.",
+    "Path to a JSON file that defines the load balancers that the agent keeps in sync with the cluster. Equivalent to the load_balancer configuration key. Not available in Serf.",
   loadBalancer: "Inline load balancer configuration, in the same format as the -lb file.",
   startJoin:
-    "Address of a member to join at start-up. The agent exits if none of the addresses can be joined.",
+    "Address of a member to join at startup. The agent exits if it cannot join any of the specified addresses.",
   replayOnJoin: "Replay user events that were sent before this agent joined.",
   retryJoin:
-    "Address of a seed to join. The agent retries until the join succeeds, and resolves and joins the address again if the seed disappears from the cluster. Use exec=COMMAND to read addresses from a shell command, or a name that starts with an underscore to look up SRV records.",
+    "Address of a seed node to join. The agent retries until the join succeeds. If the seed later disappears from the cluster, the agent resolves the address again and rejoins. Use exec=COMMAND to read addresses from the output of a shell command. Names that start with an underscore are resolved as SRV records.",
   retryInterval:
-    "Maximum delay between -retry-join attempts; retries back off up to this value (default 30s, minimum 1s).",
+    "Maximum delay between -retry-join attempts (default 30s, minimum 1s). The delay increases after each failed attempt until it reaches this value.",
   retryMaxAttempts:
-    "Exit if no -retry-join seed has been reached after this many retry intervals (default 0, which retries forever).",
+    "Number of retry intervals after which the agent exits if it has not reached any -retry-join address. If set to 0 (the default), the agent retries indefinitely.",
   profile: "Timing profile for failure detection and gossip (default lan).",
   protocol: "Serf protocol version to use, from 2 to 5 (default 5).",
   compression: "Disable compression of outgoing messages.",
   refusalDetection:
     "Always wait for the full suspicion timeout, even if a member's host refuses connections. By default, a member is declared failed as soon as other members confirm that its host refuses connections. Not available in Serf.",
   isolationCheck:
-    "Suspect unresponsive members even when no member is reachable. By default, an agent that cannot reach any member assumes that its own network is down and gives them more time. Not available in Serf.",
+    "Mark unresponsive members as suspect even if no other member is reachable. By default, an agent that cannot reach any other member assumes that its own network is down and waits longer before declaring members failed. Not available in Serf.",
   broadcastTimeout:
     "Maximum time to wait for a leave, force-leave or tag change to be broadcast (default 5s, minimum 1s).",
   rpcAddr: "Address to bind the RPC listener to (default 127.0.0.1:7373).",
   rpcAuth: "Token that RPC clients must present to authenticate (default: no authentication).",
   httpAddr:
-    "Address to serve the HTTP API on, as HOST:PORT, PORT (binds to 127.0.0.1) or unix:/PATH (default: disabled). Not available in Serf.",
+    "Address to bind the HTTP API to, as HOST:PORT, PORT or unix:/PATH. If only a port is specified, the API binds to 127.0.0.1. The API is disabled by default. Not available in Serf.",
   httpToken:
-    "Bearer token required for HTTP requests that change state. If it is not set, such requests are accepted only over a Unix socket.",
+    "Bearer token required for HTTP requests that change state. If no token is set, these requests are accepted only over a Unix socket.",
   httpHosts:
-    "Additional hostnames that browsers may use to reach the HTTP server. This host's own names and local network names are always allowed.",
+    "Additional hostnames that browsers may use to reach the HTTP server. The host's own names and names on the local network are always allowed.",
   dnsAddr:
-    "Address to serve DNS on over UDP and TCP, as HOST:PORT or PORT (binds to 127.0.0.1). DNS is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
+    "Address to bind the DNS server (UDP and TCP) to, as HOST:PORT or PORT. If only a port is specified, the server binds to 127.0.0.1. The DNS server is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
   dnsDomain: "Domain under which DNS names are served (default gossipd).",
   dnsTtl: "TTL of DNS responses (default 0, which disables caching).",
   dnsServices:
-    'Additional DNS service names, each mapped to a member selector in the same syntax as load balancer pools, for example {"writes": "app=db,role=primary"}.',
+    'Map of additional DNS service names to member selectors. Selectors use the same syntax as in load balancer pools, for example {"writes": "app=db,role=primary"}.',
   dnsAllow:
-    "IP addresses and CIDR ranges, such as 10.0.0.0/8, that may query the DNS server (default: this host and private networks).",
+    "IP addresses and CIDR ranges, such as 10.0.0.0/8, that are allowed to query the DNS server. By default, queries are accepted from the local host and from private networks.",
   logLevel: "Log level: trace, debug, info, warn or err (default info).",
   logFormat:
     'Log format: text for Serf\'s format, or json for one JSON object per line (default text). Syslog and "gossipd monitor" always use text. Not available in Serf.',
@@ -262,54 +262,54 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
   skipLeaveOnInterrupt: "Stop immediately on SIGINT without leaving the cluster (default false).",
   drainTimeout:
-    "Maximum time that a graceful leave waits for the cluster's load balancers (members with a balancer tag) to drain this member (default 6s; 0 disables draining). Not available in Serf.",
+    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). The agent waits for every member that has the "balancer" tag. Not available in Serf.',
   reconnectInterval: "Interval between attempts to reconnect to failed members (default 30s).",
   reconnectTimeout:
-    "How long a failed member stays in the member list before it is reaped (default 24h).",
+    "How long a failed member remains in the member list before it is reaped (default 24h).",
   tombstoneTimeout:
-    "How long a member that has left stays in the member list before it is reaped (default 24h).",
+    "How long a member that has left remains in the member list before it is reaped (default 24h).",
   disableNameResolution:
     "Log name conflicts instead of resolving them by a majority vote of the members (default false).",
   disableCoordinates: "Disable network coordinates (default false).",
   validateNodeNames:
     "Require node names to contain only letters, digits, dashes and dots, and to be at most 128 characters long (default false).",
   msgpackTimeFormat:
-    "Accepted for compatibility with Serf. Has no effect, because no message contains a timestamp.",
+    "This key is accepted for compatibility with Serf. It has no effect because none of the messages contain a timestamp.",
   userEventSizeLimit: "Maximum size of a user event in bytes (default 512, maximum 9216).",
   querySizeLimit: "Maximum size of a query in bytes (default 1024).",
   queryResponseSizeLimit: "Maximum size of a query response in bytes (default 1024).",
   snapshotPath:
-    "File in which to persist known members and Lamport clocks, so that the agent rejoins the cluster after a restart.",
+    "File in which to persist known members and Lamport clocks, so that the agent can rejoin the cluster after a restart.",
   rejoinAfterLeave: "Rejoin the cluster recorded in the snapshot even after a graceful leave.",
   discover:
-    "Cluster name to use for discovering and joining members on the local network with multicast DNS (mDNS).",
+    "Name of the cluster to discover with multicast DNS (mDNS). The agent automatically joins members on the local network that use the same name.",
   mdnsInterface:
     "Network interface to use for mDNS (default: the value of -iface). If neither is set, the agent responds on all interfaces and sends queries on the interface with the default route.",
   mdnsDisableIpv4: "Disable mDNS over IPv4.",
   mdnsDisableIpv6: "Disable mDNS over IPv6.",
-  enableSyslog: 'Also send logs to syslog, with the tag "serf".',
+  enableSyslog: 'Send logs to syslog in addition to the normal log output. Messages are tagged "serf".',
   syslogFacility: "Syslog facility, such as LOCAL0 or DAEMON (default LOCAL0).",
   statsiteAddr: "Address (HOST:PORT) of a statsite server to send metrics to over TCP.",
   statsdAddr: "Address (HOST:PORT) of a statsd server to send metrics to over UDP.",
   checkTcp:
-    "Readiness check that passes when this port accepts a TCP connection. HOST defaults to 127.0.0.1.",
-  checkHttp: "Readiness check that passes when a GET request returns a status from 200 to 399.",
-  checkExec: "Readiness check that passes when this shell command exits with status 0.",
+    "Port to use for a TCP readiness check. The check passes if a connection can be established. HOST defaults to 127.0.0.1.",
+  checkHttp: "Endpoint to use for an HTTP readiness check. The check passes if a GET request returns a status code between 200 and 399.",
+  checkExec: "Shell command to run as a readiness check. The check passes if the command exits with status 0.",
   checkInterval:
     "Interval between readiness checks (default 1s). Until the application is ready, checks run at least every 200ms.",
   checkTimeout: "Timeout for each readiness check (default 1s).",
   checkRise:
-    "Number of consecutive successful checks required to mark the application ready (default 1).",
+    "Number of consecutive successful checks required to mark the application as ready (default 1).",
   checkFall:
-    "Number of consecutive failed checks required to mark the application not ready (default 3).",
+    "Number of consecutive failed checks required to mark the application as not ready (default 3).",
   restart:
-    "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and resets after 10s of uptime. Use on-failure:N to limit the number of consecutive restarts.",
+    "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and is reset once the application has been running for 10s. Use on-failure:N to limit the number of consecutive restarts.",
   stopSignal:
-    "Name or number of the signal sent to the application's process group to stop it (default TERM). Like TERM and INT, this signal starts a graceful shutdown when gossipd receives it.",
+    "Signal used to stop the application, specified by name or number (default TERM). The signal is sent to the application's process group. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
   stopDelay:
-    "Minimum time to stay in the draining state before the stop signal is sent (default 0). Use it with load balancers that do not acknowledge a drain, such as those driven by Serf handler scripts.",
+    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with load balancers that do not acknowledge a drain, such as those managed by Serf handler scripts.",
   stopTimeout:
-    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, but at least 1s, which fits within Docker's 10s grace period.",
+    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 1s. This allows the shutdown to complete within Docker's 10s grace period.",
 };
 
 /**
@@ -338,7 +338,7 @@ export type SettingOption = {
 
 const configDirAlias = {
   flag: "config-dir",
-  help: "Directory of configuration files. Every file ending in .json is loaded, in alphabetical order.",
+  help: "Directory of configuration files. All files ending in .json are loaded in alphabetical order.",
 };
 
 /** All settings, in the order in which the help lists them. */

@@ -42,14 +42,15 @@ export const agentCommand: CliCommand = {
       attempts. New events are queued and coalesced in the meantime. A retry
       omits members that have since joined or left, and a query is dropped once
       its deadline has passed. With -handler-journal, leave and failure events
-      interrupted by a crash are replayed on restart. Not available in Serf.
+      whose handlers were interrupted by a crash are replayed on restart. Not
+      available in Serf.
 
   state=SCRIPT
-      Receives the full list of alive members at startup and whenever the list
-      changes, and is retried until it exits with 0. Runs never overlap and
-      always get the current list. Use state:TAG=VALUE,TAG=VALUE=SCRIPT to
-      filter by tags, and state+json instead of state for JSON input. Not
-      available in Serf.
+      Runs at startup and whenever the list of alive members changes. The script
+      receives the full list and is retried until it exits with status 0. Runs
+      never overlap, and each run receives the current list. Use
+      state:TAG=VALUE,TAG=VALUE=SCRIPT to filter by tags, and use state+json
+      instead of state to receive the list as JSON. Not available in Serf.
 
   Use "gossipd handlers" to see the status of each handler, and
   "gossipd handlers test" to test a script.
@@ -63,15 +64,15 @@ ${wrapIndented(formatKeysWithFlags())}
   These keys have no flag:
 ${formatKeysWithoutFlags()}
 
-  The keys for the flags of "gossipd run" are also accepted.
+  Keys that correspond to "gossipd run" flags are also accepted.
 
 Environment variables:
 
-  To set a key in the environment, convert it to upper case, replace dots with
-  underscores and add the prefix GOSSIPD_, as in GOSSIPD_NODE_NAME or
-  GOSSIPD_MDNS_INTERFACE. GOSSIPD_CONFIG lists configuration files and
-  directories. Variables override files, and flags override variables. Empty
-  variables are ignored.
+  To set a key with an environment variable, convert the key to upper case,
+  replace dots with underscores and add the prefix GOSSIPD_, as in
+  GOSSIPD_NODE_NAME or GOSSIPD_MDNS_INTERFACE. GOSSIPD_CONFIG lists
+  configuration files and directories. Environment variables override
+  configuration files, and flags override both. Empty variables are ignored.
 
   Write a list as a JSON array or with one item per line. Addresses can also be
   separated by commas. Write tags as a JSON object, or as KEY=VALUE pairs

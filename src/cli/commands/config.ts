@@ -22,7 +22,7 @@ import { agentFlags, applicationFlags, toConfigInputs } from "./agent.js";
 const allFlags = markFlagsInherited([...agentFlags, ...applicationFlags]);
 
 const sharedDescription =
-  'It reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
+  'This command reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
 
 const checkCommand: CliCommand = {
   name: "config check",
@@ -76,9 +76,10 @@ const showCommand: CliCommand = {
   name: "config show",
   usage: "[agent options] [-format=FORMAT]",
   description:
-    "Prints the effective value of each setting and its source: a default, a file, an environment " +
-    `variable or a flag. ${sharedDescription} Each list item and tag has its own line, and secrets ` +
-    "are redacted. Invalid values are omitted and reported on standard error.",
+    "Prints the effective value of each setting and its source: a default, a file, an " +
+    `environment variable or a flag. ${sharedDescription} Each list item and tag is printed on a ` +
+    "separate line, and secrets are redacted. Invalid values are omitted and reported on " +
+    "standard error.",
   options: [...allFlags, outputFormatFlag],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
@@ -97,7 +98,7 @@ const showCommand: CliCommand = {
 export const configCommand: CliCommand = {
   name: "config",
   usage: "check|show [agent options]",
-  description: `Validates or shows the agent's configuration. ${sharedDescription}`,
+  description: `Validates or displays the agent's configuration. ${sharedDescription}`,
   options: [],
   subcommands: [
     { name: "check", summary: "Validate a configuration", command: checkCommand },

@@ -52,18 +52,18 @@ const defaultTimeout = seconds(30);
 const doctorFlags: readonly FlagSpec[] = [
   ...defineFlags({
     "-proxy-config FILE...":
-      "HAProxy or nginx configuration file to check, if it is managed by an event handler or by hand. Defaults to the files that the agent's handlers refer to.",
+      "HAProxy or nginx configuration file to check. Use this flag if the file is maintained manually or by an event handler. Defaults to the files referenced by the agent's handlers.",
     "-keepalived FILE":
-      "keepalived configuration file to check, if keepalived manages a virtual IP.",
+      "Path to the keepalived configuration file to check. Use this flag if keepalived manages a virtual IP.",
     "-service COMMAND...":
-      "Command line of a local service to check. Reports missing programs, files and directories, and whether the service's port is open.",
+      "Command line of a local service to check. The check reports any missing programs, files or directories, and verifies that the service's port is open.",
     "-try":
       "If a -service command is not listening on its port, run it for up to 3s and show its output.",
     "-rpc-addr HOST:PORT":
       "RPC address of the agent. Defaults to the address in the agent's configuration, then SERF_RPC_ADDR, then 127.0.0.1:7373.",
     "-rpc-auth TOKEN":
       "RPC authentication token. Defaults to the token in the agent's configuration, then SERF_RPC_AUTH.",
-    "-timeout DURATION": "Maximum time for all checks (default 30s).",
+    "-timeout DURATION": "Maximum time to wait for all checks to complete (default 30s).",
     "-verbose": "Also list passed and skipped checks.",
   }),
   outputFormatFlag,
@@ -78,7 +78,7 @@ const exitCodes = { well: 0, faults: 1, unable: 2 };
 export const doctorCommand: CliCommand = {
   name: "doctor",
   usage: "[options] [agent options]",
-  description: `Diagnoses problems with the cluster and its load balancers, and prints a cause and a fix for each, starting with the most likely root cause. It queries the running agent and checks the configuration given by flags and files: ports, join addresses, keys, handlers and load balancers. It makes no changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${inheritedAgentFlagsHelp}`,
+  description: `Diagnoses problems with the cluster and its load balancers. Each problem is reported with its cause and a suggested fix, and the most likely root cause is listed first. The command queries the running agent and checks the ports, join addresses, keys, handlers and load balancers specified in flags and configuration files. It does not make any changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${inheritedAgentFlagsHelp}`,
   options: [
     ...doctorFlags,
     ...markFlagsInherited(

@@ -7,10 +7,10 @@ export const eventCommand: CliCommand = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   description:
-    'Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Events have no responses; use "gossipd query" if you need a response.',
+    'Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Members do not respond to events. If you need a response, use "gossipd query" instead.',
   options: defineClientFlags({
     "-coalesce":
-      "Allow members to deliver only the latest of several events with the same name that arrive close together (default true). Use -coalesce=false to deliver every event.",
+      "Whether the event can be coalesced (default true). If several events with the same name arrive within a short period, handlers may receive only the latest. Use -coalesce=false to deliver every event.",
   }),
   tail: "payload",
   run: async (args, terminal) => {

@@ -27,9 +27,9 @@ const logCommand: CliCommand = {
   name: "handlers log",
   usage: "[options]",
   description:
-    "Lists recent handler runs, oldest first. The columns are run ID, start time, result, duration, retry or rerun, event and script. Failed runs do not affect the exit code.",
+    "Lists recent handler runs, oldest first. Each row shows the run ID, start time, result and duration, whether the run was a retry or a rerun, and the event and script. Failed runs do not affect the exit code.",
   options: defineClientFlags({
-    "-script COMMAND": "Show only runs of this script, exactly as it appears in the configuration.",
+    "-script COMMAND": "Show only runs of this script. The command must be specified exactly as it appears in the configuration.",
     "-node NAME": { value: "member", help: "Show only runs whose event included this member." },
     "-failed": "Show only unsuccessful runs.",
     "-since DURATION": "Show only runs that started within this period, such as 10m.",
@@ -73,7 +73,7 @@ const rerunCommand: CliCommand = {
   name: "handlers rerun",
   usage: "[options] [RUN|SCRIPT]",
   description:
-    'Repeats a handler run. RUN is a run ID from "gossipd handlers log". SCRIPT selects that script\'s last failed run, or its last run if none failed. The default is the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.',
+    'Repeats a handler run. RUN is a run ID from "gossipd handlers log". If you specify a SCRIPT instead, the command repeats that script\'s last failed run, or its most recent run if none have failed. If you specify neither, it repeats the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.',
   options: defineClientFlags({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": outputFormatFlag,
@@ -97,7 +97,7 @@ function parseRerunTarget({ positionals: [target, ...extra] }: ParsedArgs): {
 } {
   if (extra.length > 0)
     throw new UsageError(
-      "Too many arguments. Specify one run ID or one script, quoted if it contains spaces.",
+      "Too many arguments. Specify a single run ID or script. If the script contains spaces, enclose it in quotes.",
     );
   if (target === undefined) return {};
   return /^\d+$/.test(target) ? { id: Number(target) } : { script: target };
@@ -107,7 +107,7 @@ export const handlersCommand: CliCommand = {
   name: "handlers",
   usage: "[options] | COMMAND [options]",
   description:
-    "Shows the status of each event handler: its current activity, last run, failure counts and view of the membership. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
+    "Shows the status of each event handler, including its current activity, its last run, its failure counts and any membership changes that it has missed. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
   options: [outputFormatFlag, ...rpcFlags],
   subcommands: [
     { name: "log", summary: "List recent handler runs", command: logCommand },

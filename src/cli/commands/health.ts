@@ -17,7 +17,7 @@ export const healthCommand: CliCommand = {
   name: "health",
   usage: "[options]",
   description:
-    "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds, has joined the cluster (if join addresses are configured), and its application is no longer starting. Failures of other members and network partitions do not make it unhealthy. The exit code is 0 if it is healthy and 1 otherwise.",
+    "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds to requests, it has joined the cluster (if join addresses are configured), and its application has finished starting. Network partitions and failures of other members do not affect the result. The exit code is 0 if the agent is healthy and 1 otherwise.",
   options: defineClientFlags({
     "-ready":
       "Also fail while the member is draining or in maintenance. Use this for readiness probes.",

@@ -53,7 +53,7 @@ export const monitorCommand: CliCommand = {
   name: "monitor",
   usage: "[options]",
   description:
-    "Prints the agent's recent log lines, then streams its log and events until interrupted. The log level can be more verbose than the agent's own.",
+    "Prints the agent's recent log lines, then streams its log and events until interrupted. You can request a more verbose log level than the one that the agent is configured with.",
   options: defineClientFlags({
     "-log-level LEVEL": {
       value: ["trace", "debug", "info", "warn", "err"],

@@ -35,14 +35,14 @@ export const keysCommand: CliCommand = {
   name: "keys",
   usage: "[options]",
   description:
-    "Lists or changes the encryption keys on all members. To rotate a key, run -install and -use with the new key, then -remove with the old one. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
+    "Lists or changes the encryption keys on all members. To rotate a key, add the new key with -install, make it the primary key with -use, and then remove the old key with -remove. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
   options: defineClientFlags({
     "-install KEY":
-      "Add a base64-encoded key to every member's keyring. It is used only for decryption until you select it with -use.",
+      "Add a base64-encoded key to every member's keyring. The key is used only for decryption until you make it the primary key with -use.",
     "-use KEY":
-      "Make KEY the primary key, which encrypts messages. It must already be installed on every member.",
+      "Change the primary key, which is used to encrypt messages. The key must already be installed on every member.",
     "-remove KEY": "Remove a key from every member's keyring. The primary key cannot be removed.",
-    "-list": "List each key and the number of members that have it.",
+    "-list": "List all keys and the number of members on which each is installed.",
   }),
   run: async (args, terminal) => {
     const operation = parseKeyOperation(args);

@@ -31,19 +31,19 @@ const stateQueryTimeout: Millis = seconds(6);
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
-  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member stays in the cluster with the tag state=draining until you run "gossipd ready". Load balancers are the members that have the "balancer" tag. The exit code is 1 if any load balancer does not confirm before the timeout.',
+  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
 );
 
 export const maintCommand = createStateCommand(
   "maint",
   "maint",
-  'Takes NODE (default: the local member) out of rotation immediately, without waiting for in-flight requests. The member stays in the cluster with the tag state=maint until you run "gossipd ready". The exit code is 1 if any load balancer does not confirm before the timeout.',
+  'Takes NODE (default: the local member) out of rotation immediately, without waiting for in-flight requests. The member remains in the cluster with the tag state=maint until you run "gossipd ready". The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
 );
 
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". It deletes the member\'s state tag. Under "gossipd run", the tag follows the application\'s readiness checks again instead. The exit code is 1 if any load balancer does not confirm before the timeout.',
+  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
 );
 
 /**
@@ -133,7 +133,7 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
     );
   if (member.status !== "alive") {
     throw new OperatorError(
-      `Cannot change the state of ${quoted}: its status is ${member.status}, not alive.`,
+      `Cannot change the state of ${quoted} because it is not alive (status: ${member.status}).`,
     );
   }
   const responses = await withErrorPrefixAsync("Error sending query", () =>

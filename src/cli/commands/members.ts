@@ -13,9 +13,9 @@ export const anchoredPatternHelp = "The pattern is anchored at both ends.";
 
 /** Flags that filter the member list. */
 export const memberFilterFlags = defineFlags({
-  "-name REGEXP": `Show only members whose name matches. ${anchoredPatternHelp}`,
-  "-status REGEXP": "Show only members whose status matches (alive, leaving, left or failed).",
-  "-tag KEY=REGEXP...": `Show only members whose tag KEY matches. ${anchoredPatternHelp}`,
+  "-name REGEXP": `Show only members whose name matches the regular expression. ${anchoredPatternHelp}`,
+  "-status REGEXP": "Show only members whose status (alive, leaving, left or failed) matches the regular expression.",
+  "-tag KEY=REGEXP...": `Show only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
 });
 
 const epilogue = `Output formats:
@@ -45,7 +45,7 @@ export const membersCommand: CliCommand = {
   name: "members",
   usage: "[options]",
   description:
-    "Lists the members of the cluster, sorted by name. Text output has one row per member, so control characters are escaped, as are spaces in names. JSON output keeps the original values. Members that the agent's load balancers exclude for flapping are marked as flap-damped.",
+    "Lists the members of the cluster, sorted by name. In text output, control characters and any spaces in names are escaped so that each member occupies one row. JSON output preserves the original values. Members that the agent's load balancers have excluded because of flapping are marked as flap-damped.",
   options: [
     ...defineFlags({
       "-detailed": "Include protocol versions in text output.",
@@ -61,9 +61,9 @@ export const membersCommand: CliCommand = {
     ...defineClientFlags({
       "-role REGEXP": "Deprecated. Use -tag role=REGEXP instead.",
       "-agree":
-        "Compare every member's view of the cluster and report the differences. Serf agents do not respond. Supports text and json output.",
+        "Compare every member's view of the cluster and report the differences. Serf agents do not support this query. Only the text and json formats are supported.",
       "-watch":
-        "Keep running and show changes. Displays a live table on a terminal (press q to quit), and prints one line per change otherwise. Supports text and json output.",
+        "Watch for membership changes. If the output is a terminal, a live table is displayed (press q to quit). Otherwise, one line is printed for each change. Only the text and json formats are supported.",
     }),
   ],
   epilogue,

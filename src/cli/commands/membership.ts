@@ -62,7 +62,7 @@ export const tagsCommand: CliCommand = {
   name: "tags",
   usage: "[options]",
   description:
-    "Changes the running agent's tags and triggers a member-update event on every member. -delete is applied before -set.",
+    "Changes the running agent's tags and triggers a member-update event on every member. Tags specified with -delete are removed before those specified with -set are applied.",
   options: defineClientFlags({
     "-set KEY=VALUE...": "Add a tag or replace its value.",
     "-delete KEY...": "Delete a tag if it exists.",

@@ -26,14 +26,14 @@ export const queryCommand: CliCommand = {
     "-format FORMAT": outputFormatFlag,
     "-node NAME...": { value: "member", help: "Send the query only to this member." },
     "-tag KEY=REGEXP...":
-      'Send the query only to members whose tag KEY matches. Unlike in "gossipd members", the pattern is not anchored.',
+      "Send the query only to members whose value for the tag KEY matches the regular expression. Unlike the filters of the members command, the pattern is not anchored.",
     "-timeout DURATION":
       "Time to wait for responses, such as 15s or 500ms. The default grows with the cluster size (3.2s for up to 9 members).",
     "-no-ack": "Do not request acknowledgements.",
     "-relay-factor COUNT":
       "Number of other members that relay each response for redundancy (0 to 255, default 0).",
     "-early":
-      "Exit as soon as every alive recipient has responded. Members without a matching handler never respond. Not available in Serf.",
+      "Exit as soon as all alive members targeted by the query have responded. Members without a matching handler never respond. Not available in Serf.",
   }),
   tail: "payload",
   run: async (args, terminal) => {

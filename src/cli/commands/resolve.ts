@@ -15,7 +15,7 @@ export const resolveCommand: CliCommand = {
   name: "resolve",
   usage: "[options] NAME",
   description:
-    'Shows the DNS records that the agent returns for NAME, and why each member is included or excluded. The domain is optional. For example, "web" returns the members that have the tag role=web, "_web._tcp" adds their ports, and "db1.node" returns a single member. The exit code is 1 if the name has no addresses.',
+    'Shows the DNS records that the agent returns for NAME, and explains why each member is included or excluded. The domain suffix can be omitted. For example, "web" returns the members that have the tag role=web, "_web._tcp" also returns their ports, and "db1.node" returns a single member. The exit code is 1 if the name has no addresses.',
   options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
@@ -53,7 +53,7 @@ function formatResolution({
   const lines = [`${escapeControlsAndWhitespace(name)}: ${resultDescriptions[result]}`];
   if (rows.length + excluded.length > 0) lines.push(formatColumns([...rows, ...excluded]));
   if (maxRecords !== null && records.length > maxRecords) {
-    lines.push(`Each response contains ${maxRecords} of these, chosen at random.`);
+    lines.push(`Each DNS response contains a random subset of ${maxRecords} of these records.`);
   }
   if (servers.length === 0) {
     lines.push("This agent's DNS server is disabled. Enable it with -dns-addr.");

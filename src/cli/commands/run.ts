@@ -9,8 +9,8 @@ export const runApplicationCommand: CliCommand = {
   name: "run",
   usage: "[options] [agent options] -- APP [ARGS...]",
   description:
-    "Runs an application with a sidecar agent, typically as the main process of a container. " +
-    "The member is marked ready once the application passes its health checks, and is drained " +
+    "Runs an application with a sidecar agent, typically as the main process of a container. The " +
+    "member is marked as ready once the application passes its health checks, and is drained " +
     `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
   options: [...applicationFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
@@ -20,7 +20,8 @@ export const runApplicationCommand: CliCommand = {
   standard error. It runs in its own process group, and any processes left in
   that group are terminated when it exits. Its environment includes
   SERF_RPC_ADDR, so that it can run gossipd commands, and RUN_BY_GOSSIPD, which
-  identifies the processes of one start. The agent's secrets are removed.
+  identifies the processes that belong to the current run of the application.
+  The agent's secrets are removed from the environment.
 
 Exit code:
 
@@ -46,16 +47,17 @@ Signals:
   the application exits and is not restarted.
 
   HUP reloads the agent's configuration and is forwarded to the application.
-  QUIT, USR1, USR2, ALRM, WINCH and CONT are only forwarded. If an image uses
-  one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1, Apache: WINCH),
-  set -stop-signal to match, or the container will stop without draining.
+  QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded and have no other effect.
+  If an image uses one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1,
+  Apache: WINCH), set -stop-signal to match, or the container will stop without
+  draining.
 
 Interactive use (docker run -it):
 
   The application runs in the terminal's foreground, so job control works and
   Ctrl-C goes to the application instead of gossipd. An application stopped by
-  Ctrl-C is neither drained nor restarted. TERM still drains it. Use
-  -log-level err to keep the agent's log out of an interactive shell.
+  Ctrl-C is neither drained nor restarted. Sending TERM still triggers a drain.
+  Use -log-level err to keep the agent's log out of an interactive shell.
 
 Configuration:
 

@@ -26,14 +26,14 @@ export const simulateCommand: CliCommand = {
   name: "simulate",
   usage: "[options]",
   description:
-    "Simulates a cluster and reports convergence times, traffic per member and false " +
-    "positives. Members run the agent's protocol code on a virtual clock and network, so the " +
-    "same seed gives the same results. Each run has four phases: a user event, a tag change, " +
-    "graceful leaves and crashes.",
+    "Simulates a cluster and reports convergence times, traffic per member and false positives " +
+    "in failure detection. Members run the agent's protocol code on a virtual clock and network, " +
+    "so the results are reproducible for a given seed. Each run has four phases: a user event, a " +
+    "tag change, graceful leaves and crashes.",
   options: simulateFlags,
   run: async (args, terminal) => {
     if (args.positionals.length > 0)
-      throw new UsageError("simulate does not accept positional arguments.");
+      throw new UsageError("The simulate command does not accept positional arguments.");
     const print = createResultPrinter(args, terminal);
     const job = parseSimulationJob(args);
     const path = args.string("html");

@@ -25,10 +25,11 @@ export const topCommand: CliCommand = {
   name: "top",
   usage: "[options]",
   description:
-    "Shows a live view of the agent and its members: status, estimated and last measured " +
-    "round-trip time, lost probes, suspicions, local health, handlers and load balancers. " +
-    "Prints a single snapshot if the output is not a terminal. Serf agents report fewer " +
-    "details. Load balancers are shown only if you run the command on the agent's host.",
+    "Shows a live dashboard of the agent and the cluster. The dashboard includes member status, " +
+    "estimated and measured round-trip times, lost probes, suspicions, local health, handlers " +
+    "and load balancers. If the output is not a terminal, the command prints a single snapshot. " +
+    "Serf agents report fewer details. Load balancers are shown only if you run the command on " +
+    "the agent's host.",
   options: [
     ...memberFilterFlags,
     ...defineFlags({
@@ -36,7 +37,7 @@ export const topCommand: CliCommand = {
         value: memberSortOrders,
         help: "Sort order: trouble (problems first; the default), name or rtt (slowest first).",
       },
-      "-interval DURATION": "Refresh interval when no events arrive (default 1s, minimum 200ms).",
+      "-interval DURATION": "Interval between refreshes (default 1s, minimum 200ms). The display is also refreshed when an event arrives.",
       "-once": "Print one snapshot and exit, even on a terminal.",
     }),
     outputFormatFlag,

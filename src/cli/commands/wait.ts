@@ -42,18 +42,18 @@ export const waitCommand: CliCommand = {
   name: "wait",
   usage: "[options]",
   description:
-    "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, it also waits for the agent to start. The exit code is 0 on success, 1 on an error, and 2 on a timeout, in which case the unmet condition is printed.",
+    "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, the command waits for it to start. The exit code is 0 on success, 1 on error, and 2 on timeout. If the command times out, it prints the condition that was not met.",
   options: defineClientFlags({
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
-    "-exactly": "Require exactly -members matching members, instead of at least that many.",
-    "-name REGEXP": `Count only members whose name matches. ${anchoredPatternHelp}`,
-    "-status REGEXP": "Count only members whose status matches (default alive).",
-    "-tag KEY=REGEXP...": `Count only members whose tag KEY matches. ${anchoredPatternHelp}`,
+    "-exactly": "Treat -members as an exact count instead of a minimum.",
+    "-name REGEXP": `Count only members whose name matches the regular expression. ${anchoredPatternHelp}`,
+    "-status REGEXP": "Count only members whose status matches the regular expression (default alive).",
+    "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
     "-agree":
-      "Wait until all members agree with the agent on who is in the cluster. Serf agents are ignored.",
+      "Wait until all members have the same view of the cluster membership as the agent. Serf agents are ignored.",
     "-lb-applied":
       "Wait until every load balancer in the cluster is in sync with the agent's member list.",
     "-timeout DURATION": "Maximum time to wait (default 1m; 0 checks once).",

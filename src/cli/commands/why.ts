@@ -17,16 +17,16 @@ export const whyCommand: CliCommand = {
   name: "why",
   usage: "[options] NODE",
   description:
-    "Explains why a member failed, left or was suspected. Collects the event history for NODE " +
-    "from all members, then prints the likely cause and a merged timeline of failed probes, " +
-    "suspicions, recovery, handler runs and load balancer changes. Times are converted to the " +
-    "local clock. Serf agents keep no history and are listed separately. The exit code is 0 " +
-    "if a cause was found or there was no incident, 1 if NODE is unknown or the agent cannot " +
-    "be queried, and 2 if the cause is unknown or no member returned a history.",
+    "Explains why a member failed, left or was suspected. The command collects the event history " +
+    "for NODE from all members, then prints the likely cause and a merged timeline of failed " +
+    "probes, suspicions, recoveries, handler runs and load balancer changes. Times are converted " +
+    "to the local clock. Serf agents do not record a history and are listed separately. The exit " +
+    "code is 0 if a cause was found or there was no incident, 1 if NODE is unknown or the agent " +
+    "cannot be queried, and 2 if the cause is unknown or no member returned a history.",
   options: [
     ...defineFlags({
       "-since DURATION":
-        "How far back to search, such as 10m or 24h (default 1h). Each agent keeps at least its last 4,096 events.",
+        "How far back to search, such as 10m or 24h (default 1h). Each agent retains at least its last 4,096 events.",
       "-all": "Show the full timeline instead of only the most recent events.",
     }),
     outputFormatFlag,

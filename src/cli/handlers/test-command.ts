@@ -17,26 +17,27 @@ export const handlerTestCommand: CliCommand = {
   name: "handlers test",
   usage: "[options] SCRIPT",
   description:
-    "Runs a script as the agent would, with the same environment and standard input. No agent " +
-    "is needed. SCRIPT is a shell command, as in -event-handler but without a filter. This " +
-    "is not a dry run: the script is executed in the current directory. The report shows its " +
-    "exit status, its output, and the files that changed during the run in the current " +
-    "directory and in each -watch-dir. For member and state events, the script then runs " +
-    "again with hostile tags (spaces, glob patterns and commands) in a private copy of the " +
-    "current directory, which is deleted afterwards. The copy is not a sandbox: writes to " +
-    "absolute paths, to parent directories and to files over 1 MiB reach the real files. " +
-    "Changes to real files are never reverted, because another program may have made them. " +
-    "They are reported, and the previous content of each watched file is saved. The exit code " +
-    "is 0 if the script succeeded without warnings, and 1 otherwise.",
+    "Runs a script as the agent would, with the same environment and standard input. A running " +
+    "agent is not required. SCRIPT is a shell command in the same format as for -event-handler, " +
+    "but without a filter. This is not a dry run: the script is executed in the current " +
+    "directory. The report shows the script's exit status and output, and lists any files in the " +
+    "current directory or in a -watch-dir directory that changed during the run. For member and " +
+    "state events, the script is then run a second time with hostile tag values that contain " +
+    "spaces, glob patterns and shell commands. The second run uses a temporary copy of the " +
+    "current directory. The copy is not a sandbox: writes to absolute paths, to parent " +
+    "directories and to files larger than 1 MiB still modify the real files. Changes to real " +
+    "files are never reverted, because another program may have made them. Instead, the changes " +
+    "are reported, and the previous content of each watched file is saved. The exit code is 0 if " +
+    "the script succeeded without warnings, and 1 otherwise.",
   options: defineFlags({
     "-members FILE":
-      'JSON file with the event\'s members, in the format of "members -format json". Defaults to two sample web servers.',
+      'JSON file that lists the members to include in the event, in the same format as the output of "members -format json". Defaults to two sample web servers.',
     "-event KIND": {
       value: [...memberEventKinds, "state", "state+json", "user:NAME", "query:NAME"],
       help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
     },
     "-payload TEXT": "Payload of the user event or query.",
-    "-node NAME": "Node name of the simulated agent (default: the host name).",
+    "-node NAME": "Node name of the simulated agent (default: the hostname).",
     "-tag KEY=VALUE...": "Set a tag on the simulated agent.",
     "-watch-dir DIR...": "Also report changes to files in this directory.",
     "-timeout DURATION":
@@ -74,7 +75,7 @@ export const handlerTestCommand: CliCommand = {
 function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOptions {
   const [script, ...extra] = args.positionals;
   if (script === undefined || extra.length > 0) {
-    throw new UsageError("Exactly one script must be specified. Quote it if it contains spaces.");
+    throw new UsageError("Exactly one script must be specified. If the script contains spaces, enclose it in quotes.");
   }
   const file = args.string("members");
   const warn = (warning: string): void => terminal.err(`${warning}\n`);

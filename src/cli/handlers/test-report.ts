@@ -59,17 +59,17 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
     failed: failed && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
       (timedOutAfterExit || trial.heldMillis >= heldOutputThreshold) &&
-      `A background process kept the script's output open for ${formatDuration(trial.heldMillis)}. The agent waits for the output to close, up to handler_timeout. Redirect the output of background processes (>/dev/null 2>&1).`,
+      `A background process kept the script's output open for ${formatDuration(trial.heldMillis)}. The agent waits until the output is closed or handler_timeout expires. Redirect the output of background processes (>/dev/null 2>&1).`,
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
-        `The script left ${name} (PID ${pid}) running. This test terminated it, but the agent does not, so each event could leak a process.`,
+        `The script left ${name} (PID ${pid}) running. The process was terminated after this test, but the agent does not terminate leftover processes, so each event could leak one.`,
     ),
     "stdin-unread":
       hasUnreadInput &&
-      `The script left ${pluralize(trial.unreadBytes ?? 0, "byte")} of standard input unread. Read all of it, because one event can list several members.`,
+      `The script left ${pluralize(trial.unreadBytes ?? 0, "byte")} of standard input unread. Make sure that the script reads all of its input, because a single event can list several members.`,
     "hostile-failed":
       failedHostile &&
-      `The script failed when one member had a hostile tag (${hostile.trial.failure}), which also affects the other members in the event. Skip invalid members and continue.`,
+      `The script failed when one member had a hostile tag (${hostile.trial.failure}). This failure also affects the other members in the event. Change the script to skip invalid members and continue.`,
     slow:
       isSlow &&
       `The script took ${formatDuration(duration)}. New events are delayed and coalesced while it runs.`,
@@ -101,7 +101,7 @@ export async function formatHandlerTestReport(
     lines.push(formatHostileChanges(hostile.putBack));
   }
   if (outsideUnattributed.length > 0) {
-    lines.push("Other files named in the script that changed during the run:\n");
+    lines.push("Other files that are referenced by the script and changed during the run:\n");
     for (const path of outsideUnattributed) lines.push(`  ${escapeControlCharacters(path)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");

@@ -39,7 +39,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "accept",
     summary: "Confirm a mass failure and remove the held servers",
     description:
-      "Confirms that a mass failure is real. Balancers then remove the servers that they kept because too many members failed at the same time.",
+      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers.",
     options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
@@ -56,7 +56,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Force a member in or out of rotation",
     operands: "MEMBER ready|drain|out|none",
     description:
-      'Forces a member\'s servers into the state "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
+      'Sets the state of a member\'s servers to "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
     options: defineFlags({
       "-for DURATION": "Remove the override after this time (default: never).",
     }),
@@ -90,13 +90,13 @@ const controlCommands: readonly ControlCommandSpec[] = [
     name: "pause",
     summary: "Stop balancers from applying changes",
     description:
-      'Stops balancers from changing config files and proxies until you run "gossipd lb resume".',
+      'Prevents balancers from modifying configuration files or updating proxies until you run "gossipd lb resume".',
     parse: () => ({ kind: "pause" }),
   },
   {
     name: "resume",
     summary: "Resume paused balancers",
-    description: "Resumes paused balancers, which apply any pending changes immediately.",
+    description: "Resumes paused balancers. Any pending changes are applied immediately.",
     parse: () => ({ kind: "resume" }),
   },
 ];

@@ -33,11 +33,11 @@ export const lbApplyCommand: CliCommand = {
   name: "lb apply",
   usage: "[options]",
   description:
-    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs wait for each other. The exit code is 0 if every proxy is confirmed to be in sync.",
+    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync.",
   options: [
     ...lbConfigFlags,
     ...defineClientFlags({
-      "-timeout DURATION": `Time limit, including time spent waiting for concurrent runs (default ${formatDuration(defaultTimeout)}).`,
+      "-timeout DURATION": `Maximum time to wait for the sync to complete, including any time spent waiting for concurrent runs (default ${formatDuration(defaultTimeout)}).`,
       "-q": "Print only warnings and errors.",
     }),
   ],
@@ -74,7 +74,7 @@ export const lbRenderCommand: CliCommand = {
   name: "lb render",
   usage: "[options]",
   description:
-    "Prints the proxy config file for the current member list without writing it. If several balancers are configured, select one with -balancer.",
+    "Generates the proxy configuration from the current member list and prints it without writing it to disk. If several balancers are configured, select one with -balancer.",
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(1, async (args, terminal) => {
     const [preview, ...extra] = await loadPreviews(args, terminal);
@@ -89,7 +89,7 @@ export const lbDiffCommand: CliCommand = {
   name: "lb diff",
   usage: "[options]",
   description:
-    "Shows what a sync would change without applying it: a unified diff of the config file, followed by runtime API steps, reloads, held servers and rejected members. The exit code is 0 if there are no changes, 1 if there are changes, and 2 on error.",
+    "Shows the changes that a sync would make, without applying them. The output is a unified diff of the proxy configuration file, followed by any runtime API calls, reloads, held servers and rejected members. The exit code is 0 if there are no changes, 1 if there are changes, and 2 on error.",
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(2, async (args, terminal) => {
     const previews = await loadPreviews(args, terminal);
@@ -126,7 +126,7 @@ async function fetchAgentLbFile(agent: RpcClient): Promise<string> {
   const { lbFile: file } = await agent.ask("setup", {});
   if (file !== null) return file;
   throw new OperatorError(
-    "The agent's load balancer was not configured from a file. Specify one with -lb FILE.",
+    "The agent's load balancer was not configured from a file. Specify a configuration file with -lb FILE.",
   );
 }
 

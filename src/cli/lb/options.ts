@@ -6,7 +6,7 @@ import { getErrorHint } from "../rpc-options.js";
 
 export const lbConfigFlags = defineFlags({
   "-lb FILE":
-    'Load balancer config file, or an agent config file with a load_balancer section (default: $GOSSIPD_LB). Without a file, "gossipd lb status", "gossipd lb diff" and "gossipd lb render" use the running agent\'s configuration.',
+    "Path to a load balancer configuration file, or to an agent configuration file that contains a load_balancer section (default: $GOSSIPD_LB). If no file is specified, the status, diff and render subcommands use the configuration of the running agent.",
 });
 
 export const balancerSelectionFlags = defineFlags({

@@ -52,5 +52,5 @@ export async function queryBalancers(
 }
 
 export const noBalancerResponseError = new OperatorError(
-  "No balancer responded. List the members that run one with \"gossipd members -tag 'balancer=.+'\".",
+  "No balancer responded. To list the members that run a balancer, use \"gossipd members -tag 'balancer=.+'\".",
 );

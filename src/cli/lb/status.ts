@@ -47,11 +47,11 @@ export const lbStatusCommand: CliCommand = {
   name: "lb status",
   usage: "[options]",
   description:
-    "Shows each balancer's desired, on-disk and live state, its last sync and its next action. The exit code is 0 if every balancer is in sync or converging, 1 if one has failed, is paused or is keeping failed servers after a mass failure, and 2 if the status is unavailable or stale.",
+    "Shows the desired, on-disk and live state of each balancer, along with its last sync and its next action. The exit code is 0 if every balancer is in sync or converging. It is 1 if any balancer has failed, is paused or is retaining failed servers after a mass failure, and 2 if the status is unavailable or stale.",
   options: [
     ...lbConfigFlags,
     ...defineFlags({
-      "-all": "Summarise every balancer in the cluster and report whether they agree.",
+      "-all": "Show a summary of all balancers in the cluster and report whether they are consistent with each other.",
     }),
     outputFormatFlag,
     ...balancerQueryFlags,

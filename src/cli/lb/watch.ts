@@ -31,12 +31,12 @@ export const lbWatchCommand: CliCommand = {
   name: "lb watch",
   usage: "[options]",
   description:
-    'Keeps the proxies in sync with the member list of a running gossipd or Serf agent, using only its RPC interface. The proxies keep running when this command is stopped. If the agent becomes unreachable, all servers are kept while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
+    'Keeps the proxies in sync with the member list of a running gossipd or Serf agent. Only the agent\'s RPC interface is required. The proxies keep running when this command is stopped. If the agent becomes unreachable, the current servers remain in place while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
   options: [
     ...lbConfigFlags,
     ...defineClientFlags({
       "-poll DURATION":
-        "Interval between polls of the member list (default 1s). Polling detects changes sooner than events, which the agent can delay by up to 3s.",
+        "How often to poll the member list (default 1s). The agent can delay events by up to 3s, so polling detects changes sooner.",
       "-log-level LEVEL": {
         value: lbLogLevels,
         help: "Minimum level to log to stdout: trace, debug, info, warn or err (default info).",

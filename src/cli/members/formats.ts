@@ -108,7 +108,7 @@ function findHostNameProblem(
     if (!lower.endsWith(`.${domain}`)) return `not in the domain ${domain}`;
   }
   if (name === lower || counts.get(lower) === 1) return undefined;
-  return "differs from another member's name only in case";
+  return "name differs from another member's name only by case";
 }
 
 /**

@@ -152,7 +152,7 @@ function formatNoIncidents({ collected, since, status }: WhyReport): string {
   if (status === "alive" || status === undefined) {
     return `No incidents were recorded in the last ${formatDuration(since)}.`;
   }
-  return "No incidents were recorded: the status changed before the start of the available event history.";
+  return "No incidents were recorded. The member's status changed before the earliest event in the available history.";
 }
 
 function formatIncidentPeriod(
