@@ -49,7 +49,7 @@ const bundledPage = new URL("../page/page.html", import.meta.url);
 const pageRoute = defineGetRoute("/", "page", {
   summary: "Show the live dashboard",
   successResponse: createOpenApiResponse(
-    "A self-contained HTML page that only calls the /v1 API.",
+    "A self-contained HTML page that loads all of its data from the /v1 API.",
     stringSchema,
     "text/html",
   ),

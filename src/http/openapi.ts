@@ -28,9 +28,9 @@ const info = {
   version: "1",
   summary: "Inspect and control a gossipd agent and its cluster.",
   description:
-    "The API is served on the `-http-addr` addresses. Read requests need no authentication. " +
-    "Write requests need the agent's `http_token` as a bearer token, unless they use a Unix " +
-    "socket. Times are ISO 8601 in UTC, and durations are in milliseconds. Later versions " +
+    "The API is served on the `-http-addr` addresses. Read requests do not require authentication. " +
+    "Write requests require the agent's `http_token` as a bearer token, unless sent over a Unix " +
+    "socket. Timestamps are in ISO 8601 format (UTC), and durations are in milliseconds. Future versions " +
     "may add fields. Every GET endpoint also supports HEAD.",
   license: { name: "MIT", identifier: "MIT" },
 };
@@ -93,7 +93,7 @@ function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): Js
   };
   add(
     403,
-    "The Host header is not allowed, the request is cross-site, or a write was sent over TCP and no `http_token` is configured.",
+    "The Host header is not allowed, the request is cross-site, or a write request was sent over TCP and no `http_token` is configured.",
   );
   if (parameters || requestSchema) add(400, "A parameter or the request body is invalid.");
   if (requestSchema) {
@@ -122,7 +122,7 @@ const integers = (...names: string[]) =>
 const program = withDescription("The executable, without its arguments.", stringSchema);
 const runOrNull = nullableSchema(schemaRef("HandlerRun"));
 const payload = {
-  payload: withDescription("Null if the payload is not valid UTF-8.", nullableSchema(stringSchema)),
+  payload: withDescription("The payload as a string, or null if it is not valid UTF-8.", nullableSchema(stringSchema)),
   payloadBase64: stringSchema,
 };
 
@@ -140,7 +140,7 @@ const schemas = {
   VersionRange: integers("min", "max", "current"),
   MemberInfo: describedRecord("A cluster member, as seen by this agent.", {
     name: stringSchema,
-    address: withDescription("ip:port", stringSchema),
+    address: withDescription("The member's gossip address, as ip:port.", stringSchema),
     ip: stringSchema,
     port: integerSchema,
     status: enumSchema(...memberStatuses),
@@ -152,13 +152,13 @@ const schemas = {
       nullableSchema(numberSchema),
     ),
     lastRttMillis: withDescription(
-      "Round-trip time of the last probe that was acknowledged in time.",
+      "Round-trip time of the most recent probe that was acknowledged before the timeout.",
       nullableSchema(numberSchema),
     ),
     lastAckedAt: nullableSchema(dateTimeSchema),
     lostProbes: withDescription("Number of unanswered probes in the event history.", integerSchema),
     suspectedBy: withDescription(
-      "Members that suspect this member, earliest first. Empty if it is not suspected.",
+      "Names of the members that suspect this member, in the order in which they reported it. Empty if the member is not suspected.",
       arraySchema(stringSchema),
     ),
     suspectedSince: nullableSchema(dateTimeSchema),
@@ -170,7 +170,7 @@ const schemas = {
   }),
   ResolvedPlace: objectSchema({
     ip: stringSchema,
-    port: withDescription("Null if there is no SRV record.", nullableSchema(integerSchema)),
+    port: withDescription("The service port, or null if there is no SRV record.", nullableSchema(integerSchema)),
     weight: integerSchema,
     target: withDescription("The host name that resolves to this address.", stringSchema),
   }),
@@ -179,7 +179,7 @@ const schemas = {
     result: enumSchema("found", "empty", "unknown", "foreign"),
     places: arraySchema(schemaRef("ResolvedPlace")),
     some: withDescription(
-      "Maximum number of records per response, chosen at random. Null if there is no limit.",
+      "Maximum number of records per response. If more records match, a random subset is returned. Null if there is no limit.",
       nullableSchema(integerSchema),
     ),
     members: withDescription(
@@ -189,7 +189,7 @@ const schemas = {
           name: stringSchema,
           place: nullableSchema(schemaRef("ResolvedPlace")),
           reason: withDescription(
-            "Why the member is excluded, or another note about it.",
+            "The reason that the member was excluded, or additional information about the member.",
             stringSchema,
           ),
         }),
@@ -206,7 +206,7 @@ const schemas = {
     version: stringSchema,
     startedAt: dateTimeSchema,
     joined: withDescription(
-      "False if seeds are configured and no member list has been received yet.",
+      "Whether the agent has joined the cluster. False if seeds are configured but the agent has not yet received a member list.",
       booleanSchema,
     ),
     settled: withDescription(
@@ -214,9 +214,9 @@ const schemas = {
       booleanSchema,
     ),
     encrypted: booleanSchema,
-    health: withDescription("Lifeguard local health score. 0 is healthy.", integerSchema),
+    health: withDescription("Lifeguard local health score. A score of 0 means that the agent is healthy.", integerSchema),
     isolated: withDescription(
-      "True if the agent expects peers but receives no packets from any of them.",
+      "True if the agent expects other members to be alive but is not receiving packets from any of them.",
       booleanSchema,
     ),
     loopDelayMillis: schemaRef("LoopDelays"),
@@ -257,28 +257,28 @@ const schemas = {
     ],
   }),
   MemberEvent: describedRecord(
-    "The `member` event: members joined, left, failed, were updated or were reaped. Contains " +
-      "their current state.",
+    "The `member` event is sent when members join, leave, fail, are updated or are reaped. It contains " +
+      "the current state of those members.",
     {
       at: dateTimeSchema,
       event: enumSchema(...memberEventKinds),
       members: arraySchema(schemaRef("MemberInfo")),
     },
   ),
-  UserEvent: describedRecord("The `user` event: a user event was received.", {
+  UserEvent: describedRecord("The `user` event is sent when the agent receives a user event.", {
     at: dateTimeSchema,
     name: stringSchema,
     ltime: integerSchema,
     coalesce: booleanSchema,
     ...payload,
   }),
-  QueryEvent: describedRecord("The `query` event: a member sent a query.", {
+  QueryEvent: describedRecord("The `query` event is sent when the agent receives a query.", {
     at: dateTimeSchema,
     name: stringSchema,
     ltime: integerSchema,
   }),
   Reset: describedRecord(
-    "The `reset` event: the stream could not resume at the requested position. Fetch the current state again.",
+    "The `reset` event is sent when the stream cannot resume from the requested position. The client should fetch the current state again.",
     { why: enumSchema("restarted", "forgotten") },
   ),
   HandlerRun: objectSchema({
@@ -293,7 +293,7 @@ const schemas = {
     count: withDescription("Total number of members passed to the handler.", integerSchema),
     startedAt: dateTimeSchema,
     tookMillis: withDescription(
-      "Null if the run is in progress or was interrupted.",
+      "Duration of the run, or null if the run is in progress or was interrupted.",
       nullableSchema(numberSchema),
     ),
     attempt: integerSchema,
@@ -334,10 +334,10 @@ const schemas = {
     nodes: arraySchema(stringSchema),
     count: integerSchema,
     leftOut: withDescription(
-      "Members of the original run to which the event no longer applies.",
+      "Members that were included in the original run but were omitted because the event no longer applies to them.",
       arraySchema(stringSchema),
     ),
-    run: withDescription("Null if the run did not finish within the wait time.", runOrNull),
+    run: withDescription("The completed run, or null if it did not finish within `waitMillis`.", runOrNull),
   }),
   Server: describedRecord("The desired and live state of one server in a pool.", {
     node: stringSchema,
@@ -454,20 +454,20 @@ const schemas = {
   }),
   LbOrder: describedRecord("A load balancer command, as sent by `gossipd lb`.", {
     kind: withDescription(
-      "Command to run. Each corresponds to the `gossipd lb` subcommand of the same name.",
+      "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name.",
       enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
     ),
-    "balancer?": withDescription("Name of the balancer. Defaults to all balancers.", stringSchema),
+    "balancer?": withDescription("Name of the balancer to send the command to. Defaults to all balancers.", stringSchema),
     "pool?": withDescription(
-      "Pool whose held servers `accept` removes. Defaults to all pools.",
+      "For the `accept` command, the pool from which to remove held servers. Defaults to all pools.",
       stringSchema,
     ),
     "node?": withDescription(
-      "Name of the member that `forgive`, `override` or `prefer` applies to.",
+      "For the `forgive`, `override` and `prefer` commands, the name of the target member.",
       stringSchema,
     ),
     "admission?": withDescription(
-      "State that `override` forces the member into. `none` removes the override.",
+      "For the `override` command, the state to assign to the member. Use `none` to remove the override.",
       enumSchema(...adminStates, "none"),
     ),
     "for?": withDescription("Duration of an override, such as 10m.", stringSchema),

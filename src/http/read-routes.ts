@@ -34,9 +34,9 @@ export const readRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/members", "members", {
     summary: "List members, sorted by name",
     parameters: {
-      name: queryParamParsers.text("Regular expression that must match the whole name."),
-      status: queryParamParsers.text("Regular expression that must match the status."),
-      tag: queryParamParsers.pairs("Tag filter of the form KEY=REGEX. Can be repeated."),
+      name: queryParamParsers.text("Filter by member name. The value is a regular expression that must match the entire name."),
+      status: queryParamParsers.text("Filter by member status. The value is a regular expression."),
+      tag: queryParamParsers.pairs("Filter by tag, in the form KEY=REGEX. Can be specified multiple times."),
     },
     successResponse: createOpenApiResponse(
       "The members that match the filters.",
@@ -64,7 +64,7 @@ export const readRoutes: readonly HttpRoute[] = [
       ),
     },
     successResponse: createOpenApiResponse(
-      "The lookup result. Available even if the DNS server is disabled.",
+      "The result of the lookup. This endpoint is available even if the DNS server is disabled.",
       schemaRef("Resolution"),
     ),
     handler: async (c, { name = "" }) =>
@@ -74,7 +74,7 @@ export const readRoutes: readonly HttpRoute[] = [
     summary: "Stream events (server-sent events)",
     parameters: {
       since: queryParamParsers.text(
-        "Resume after this event ID, or from this ISO 8601 time. A `reset` event is sent first " +
+        "Event ID or ISO 8601 timestamp from which to resume the stream. A `reset` event is sent first " +
           "if some events are no longer available.",
       ),
     },
@@ -83,8 +83,8 @@ export const readRoutes: readonly HttpRoute[] = [
     },
     successResponse: createOpenApiResponse(
       "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
-        "`deed` (any other event history entry) and `reset` events, each with a JSON object " +
-        "as data. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
+        "`deed` (any other event history entry) and `reset` events. The data of each event is a JSON " +
+        "object. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
         "receives the events that it missed, if they are still buffered.",
       schemaRef("Event"),
       "text/event-stream",
@@ -100,13 +100,13 @@ export const readRoutes: readonly HttpRoute[] = [
     summary: "List the agent's event history, oldest first",
     parameters: {
       node: queryParamParsers.text(
-        "Return only entries about this member, and entries whose truncated member list may have included it.",
+        "Return only entries about this member. Entries with a truncated member list are also returned, because they may involve the member.",
       ),
       within,
       after: queryParamParsers.count("Return only entries whose `seq` is greater than this value."),
     },
     successResponse: createOpenApiResponse(
-      "The matching entries that are still retained.",
+      "The matching entries in the event history.",
       objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
     ),
     async handler(c, { after = 0, ...filter }) {
@@ -132,7 +132,7 @@ export const readRoutes: readonly HttpRoute[] = [
     summary: "List event handlers and their status",
     parameters: {},
     successResponse: createOpenApiResponse(
-      "The handlers, in configuration order.",
+      "The event handlers, in the order in which they are configured.",
       schemaRef("Handlers"),
     ),
     async handler(c) {
@@ -145,11 +145,11 @@ export const readRoutes: readonly HttpRoute[] = [
     parameters: {
       script: queryParamParsers.text("Return only runs of this handler."),
       node: queryParamParsers.text(
-        "Return only runs that included this member, and runs whose truncated member list may have included it.",
+        "Return only runs that included this member. Runs with a truncated member list are also returned, because they may have included the member.",
       ),
       within,
       limit: queryParamParsers.count(
-        "Maximum number of runs to return. The most recent runs are selected.",
+        "Maximum number of runs to return. If more runs match, the most recent ones are returned.",
       ),
     },
     successResponse: createOpenApiResponse(
@@ -170,7 +170,7 @@ export const readRoutes: readonly HttpRoute[] = [
     handler: (c) => sendJson(c, { ok: true }),
   }),
   defineGetRoute("/readyz", "readyz", {
-    summary: "Check that the agent is ready (joined, not leaving, and with stable membership)",
+    summary: "Check that the agent has joined the cluster, is not leaving and has a stable member list",
     successResponse: createOpenApiResponse("The agent is ready.", schemaRef("Readiness")),
     otherResponses: {
       503: createOpenApiResponse("The agent is not ready.", schemaRef("Readiness")),

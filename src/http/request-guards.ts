@@ -38,7 +38,7 @@ export function rejectIfBacklogged({ server }: HttpExchange): void {
   if (bytes <= server.limits.unsentBytes) return;
   throw new HttpError(
     503,
-    "too much response data is waiting for slow clients",
+    "response buffer limit exceeded because of slow clients",
     "Try again later.",
   );
 }

@@ -48,13 +48,13 @@ const messageFields = {
     "Payload as a UTF-8 string. Cannot be combined with `payloadBase64`.",
   ),
   payloadBase64: bodyFieldParsers.text(
-    "Binary payload in padded base64. Cannot be combined with `payload`.",
+    "Binary payload, encoded as base64 with padding. Cannot be combined with `payload`.",
   ),
 };
 
 const coalesceDescription =
-  "Whether handlers may receive only the latest of several events with the same name that " +
-  "arrive close together.";
+  "Whether the event can be coalesced. If several events with the same name arrive within a " +
+  "short period, handlers may receive only the latest.";
 
 export const eventRequestFields = {
   ...messageFields,
@@ -70,14 +70,14 @@ export const queryRequestFields = {
   acks: withFieldDefault(
     false,
     bodyFieldParsers.boolean(
-      "Whether each recipient acknowledges the query, even if it does not respond.",
+      "Whether to request an acknowledgement from each recipient, including those that do not send a response.",
     ),
   ),
   relayFactor: withFieldDefault(
     0,
     bodyFieldParsers.count(
       { minimum: 0, maximum: 255 },
-      "Number of other members that relay each response for redundancy.",
+      "Number of additional members through which each response is relayed, for redundancy.",
     ),
   ),
   timeoutMillis: bodyFieldParsers.count(
@@ -91,7 +91,7 @@ const waitDescription = "Maximum time to wait for the run to finish, in millisec
 export const rerunRequestFields = {
   id: bodyFieldParsers.count({ minimum: 1 }, "ID of the run to repeat."),
   script: bodyFieldParsers.text(
-    "Handler to rerun. Repeats its last failed run, or its last run if none failed.",
+    "Handler to rerun. The handler's most recent failed run is repeated. If no run has failed, its most recent run is repeated.",
   ),
   waitMillis: withFieldDefault(
     0,

@@ -10,14 +10,15 @@ import type { StringRecord } from "./members.js";
 export interface AgentOptions {
   /** Node name, which must be unique in the cluster. Default: the host name. */
   readonly name?: string | undefined;
-  /** Tags of this member, limited to 512 bytes in total. Default: none. */
+  /** Tags to set on the local member. Their total size is limited to 512 bytes. Default: none. */
   readonly tags?: StringRecord | undefined;
   /** File in which tags are persisted across restarts. Cannot be combined with `tags`. */
   readonly tagsFile?: string | undefined;
 
   /**
-   * Address to bind for gossip (UDP and TCP): `host`, `host:port`, `[v6]` or `[v6]:port`. The port
-   * defaults to 7946, and port 0 selects a free port. Default: `0.0.0.0:7946`.
+   * Address to bind to for gossip (UDP and TCP), in the form `host`, `host:port`, `[v6]` or
+   * `[v6]:port`. The port defaults to 7946, and port 0 selects a free port. Default:
+   * `0.0.0.0:7946`.
    */
   readonly bind?: string | undefined;
   /** Network interface whose address the agent binds to. */
@@ -33,8 +34,8 @@ export interface AgentOptions {
   /** Whether to declare a member failed early when its host refuses connections. Default: true. */
   readonly refusalDetection?: boolean | undefined;
   /**
-   * Whether to give unresponsive members more time while this node is isolated from all peers.
-   * Default: true.
+   * Whether to delay declaring other members failed while this node is isolated from all of its
+   * peers. Default: true.
    */
   readonly isolationCheck?: boolean | undefined;
 
@@ -43,19 +44,20 @@ export interface AgentOptions {
    */
   readonly encryptKey?: string | undefined;
   /**
-   * Path of a JSON file with an array of encryption keys. The first key encrypts, and all keys are
-   * tried for decryption. Cannot be combined with `encryptKey`.
+   * Path to a JSON file that contains an array of encryption keys. The first key is used for
+   * encryption, and all keys are tried for decryption. Cannot be combined with `encryptKey`.
    */
   readonly keyringFile?: string | undefined;
 
   /**
-   * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none responds.
-   * A seed that later disappears from the cluster is resolved and joined again.
+   * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none of them
+   * responds. If a seed later disappears from the cluster, the agent resolves its address again and
+   * tries to rejoin it.
    */
   readonly join?: readonly string[] | undefined;
   /**
-   * Like `join`, but startup does not wait. The addresses are retried in the background until one
-   * responds.
+   * Same as `join`, but startup does not wait for the join to succeed. The addresses are retried in
+   * the background until one responds.
    */
   readonly retryJoin?: readonly string[] | undefined;
   /**
@@ -64,14 +66,15 @@ export interface AgentOptions {
    */
   readonly retryInterval?: number | undefined;
   /**
-   * Stops the agent if no join succeeds within this many `retryInterval` periods.
+   * Number of `retryInterval` periods after which the agent stops if it has not joined the cluster.
    * Default: 0 (unlimited).
    */
   readonly retryMaxAttempts?: number | undefined;
   /** Whether to replay user events that were sent before the join. Default: false. */
   readonly replayOnJoin?: boolean | undefined;
   /**
-   * Cluster name for mDNS discovery. Members found under this name on the local network are joined.
+   * Cluster name for mDNS discovery. The agent joins members on the local network that advertise
+   * the same name.
    */
   readonly discover?: string | undefined;
   /**
@@ -90,7 +93,10 @@ export interface AgentOptions {
    */
   readonly rejoinAfterLeave?: boolean | undefined;
 
-  /** Shell commands to run on events, as `FILTER=SCRIPT` or `SCRIPT`. See `gossipd agent -h`. */
+  /**
+   * Shell commands to run when events occur, as `FILTER=SCRIPT` or `SCRIPT`. See
+   * `gossipd agent -h`.
+   */
   readonly eventHandlers?: readonly string[] | undefined;
   /**
    * Time after which a handler and its child processes are terminated. 0 disables the timeout.
@@ -99,14 +105,14 @@ export interface AgentOptions {
   readonly handlerTimeout?: number | undefined;
 
   /**
-   * File in which the history of handler runs is persisted across restarts. Default: in memory
-   * only.
+   * File in which the history of handler runs is persisted across restarts. By default, the history
+   * is kept only in memory.
    */
   readonly handlerJournal?: string | undefined;
 
   /**
-   * JSON file that configures the load balancers to keep in sync with cluster membership. Default:
-   * none.
+   * Path to the load balancer configuration file (`lb.json`). The agent keeps the configured load
+   * balancers in sync with cluster membership. Default: none.
    */
   readonly lbFile?: string | undefined;
   /** Inline load balancer configuration, with the same keys as `lbFile`. */
@@ -123,19 +129,19 @@ export interface AgentOptions {
    */
   readonly httpAddr?: readonly string[] | undefined;
   /**
-   * Token required for HTTP requests that modify state. Default: such requests are allowed only on
-   * a Unix socket.
+   * Token required for HTTP requests that modify state. If no token is set, these requests are
+   * allowed only on a Unix socket.
    */
   readonly httpToken?: string | undefined;
   /**
-   * Host names under which browsers may reach the HTTP server, in addition to the names of this
-   * machine and its network. Default: none.
+   * Additional host names that browsers may use to access the HTTP server. The names of this
+   * machine and its local network are always allowed. Default: none.
    */
   readonly httpHosts?: readonly string[] | undefined;
 
   /**
-   * Addresses for the DNS server (UDP and TCP): `host:port`, or a bare port on 127.0.0.1. Default:
-   * DNS is disabled.
+   * Addresses for the DNS server (UDP and TCP): `host:port`, or a port number alone to listen on
+   * 127.0.0.1. Default: DNS is disabled.
    */
   readonly dnsAddr?: readonly string[] | undefined;
   /** DNS domain under which members are served. Default: `gossipd`. */
@@ -154,14 +160,14 @@ export interface AgentOptions {
   readonly dnsAllow?: readonly string[] | undefined;
 
   /**
-   * Receives each log line, formatted as by `gossipd agent` but without the trailing newline.
-   * Default: logs are discarded.
+   * Function that is called with each log line, in the same format as `gossipd agent` but without
+   * the trailing newline. Default: logs are discarded.
    */
   readonly log?: ((line: string) => void) | undefined;
   /**
-   * A pino logger, or any object with the same level methods, that receives each log record as
-   * `logger.info({ component, ...fields }, message)`. The logger's own level applies, not
-   * `logLevel`. Default: none.
+   * A pino logger, or any object with the same level methods. Each record is logged with a call
+   * such as `logger.info({ component, ...fields }, message)`. Records are filtered by the logger's
+   * own level, and `logLevel` is ignored. Default: none.
    */
   readonly logger?: StructuredLogger | undefined;
   /** Minimum level of the lines passed to `log`. Default: `info`. */
@@ -178,8 +184,8 @@ export interface AgentOptions {
    */
   readonly broadcastTimeout?: number | undefined;
   /**
-   * Maximum time that a leave waits for the cluster's load balancers (members with a `balancer`
-   * tag) to stop sending requests to this member. 0 disables draining. Default: 6,000.
+   * Maximum time to wait, during a graceful leave, for the cluster's load balancers (members with a
+   * `balancer` tag) to stop sending requests to this member. 0 disables draining. Default: 6,000.
    */
   readonly drainTimeout?: number | undefined;
   /** Interval between attempts to reconnect to a failed member. Default: 30,000. */

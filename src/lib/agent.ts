@@ -57,8 +57,8 @@ import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
  */
 export class Agent {
   /**
-   * Resolves with the reason once the agent has stopped, whether through {@link leave}, {@link
-   * stop} or on its own.
+   * A promise that resolves when the agent stops, either because {@link leave} or {@link stop} was
+   * called or because the agent shut itself down. The value is the reason that the agent stopped.
    */
   readonly closed: Promise<string>;
   readonly #embedded: Embedded;
@@ -72,7 +72,8 @@ export class Agent {
    * them.
    *
    * Rejects with a single-line {@link OperatorError} if an option is invalid, an address is in use,
-   * a file cannot be read, or no `join` address responds. All resources are released in that case.
+   * a file cannot be read, or no `join` address responds. If startup fails, all resources are
+   * released.
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
@@ -118,7 +119,7 @@ export class Agent {
 
   /**
    * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
-   * why each member is included or excluded. Does not require `dnsAddr`.
+   * why each member is included or excluded. The DNS server does not have to be enabled.
    */
   async resolve(name: string): Promise<Resolution> {
     const { liveSettings, dns } = this.#embedded.context;
@@ -134,8 +135,9 @@ export class Agent {
 
   /**
    * Subscribes `listener` to future events that match `name`. Events are delivered in order and are
-   * coalesced in the same way as for event handlers. Returns an idempotent function that
-   * unsubscribes. Throws an {@link OperatorError} if `name` is not a valid event name.
+   * coalesced in the same way as for event handlers. Returns a function that removes the listener
+   * and is safe to call more than once. Throws an {@link OperatorError} if `name` is not a valid
+   * event name.
    */
   on<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
     validateSubscription(name, listener);
@@ -144,9 +146,9 @@ export class Agent {
 
   /**
    * Joins a cluster through the members at `addresses` (`host` or `host:port`). Resolves with the
-   * number of members contacted. Rejects with an {@link OperatorError} if none responded or the
-   * agent has left. If `replay` is true (default: false), listeners also receive user events sent
-   * before the join.
+   * number of members contacted. Rejects with an {@link OperatorError} if no member responded or
+   * the agent has already left the cluster. If `replay` is true (default: false), listeners also
+   * receive user events sent before the join.
    */
   async join(
     addresses: readonly string[],
@@ -160,8 +162,9 @@ export class Agent {
   }
 
   /**
-   * Gracefully leaves the cluster and stops the agent. Other members see it as `left`. This takes a
-   * few seconds, and repeated calls wait for the first one to finish.
+   * Gracefully leaves the cluster and stops the agent. Other members see the agent as `left`.
+   * Leaving takes a few seconds. If a leave is already in progress, this method waits for it to
+   * finish.
    */
   async leave(): Promise<void> {
     if (!this.#lifecycle.isClosed)
@@ -171,7 +174,7 @@ export class Agent {
 
   /**
    * Stops the agent without notifying the cluster, so other members will see it as `failed`.
-   * Running handlers get three seconds to finish and are then terminated.
+   * Handlers that are still running after three seconds are terminated.
    */
   async stop(): Promise<void> {
     await this.#lifecycle.close("stopped");
@@ -184,8 +187,9 @@ export class Agent {
 
   /**
    * Forces the failed member `node` into the `left` state. If `prune` is true (default: false), the
-   * member is removed from the member list immediately. An unknown name is not an error. Rejects
-   * with an {@link OperatorError} if the change is not broadcast within `broadcastTimeout`.
+   * member is removed from the member list immediately. No error is reported if the member does not
+   * exist. Rejects with an {@link OperatorError} if the change is not broadcast within
+   * `broadcastTimeout`.
    */
   async forceLeave(
     node: string,
@@ -209,10 +213,10 @@ export class Agent {
   }
 
   /**
-   * Broadcasts a user event to all members, including the local one. If `coalesce` is true (the
-   * default, as for `gossipd event`), listeners receive only the latest of several events with the
-   * same name that arrive close together. Rejects with an {@link OperatorError} if the name and
-   * payload exceed `userEventSizeLimit`.
+   * Broadcasts a user event to all members, including the local one. As with `gossipd event`,
+   * `coalesce` defaults to true. When it is true and several events with the same name arrive
+   * within a short period, listeners receive only the latest. Rejects with an {@link OperatorError}
+   * if the name and payload exceed `userEventSizeLimit`.
    */
   async userEvent(
     name: string,
@@ -255,8 +259,9 @@ export class Agent {
   }
 
   /**
-   * Adds the base64-encoded `key` to every member's keyring. Like all key operations, rejects with
-   * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
+   * Adds the base64-encoded `key` to every member's keyring. All key operations reject with a
+   * {@link KeyError} if any member reports an error or does not respond, or if the cluster is not
+   * encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
     return await this.#runKeyOperation("install", key);
@@ -272,7 +277,7 @@ export class Agent {
     return await this.#runKeyOperation("remove", key);
   }
 
-  /** Lists the installed keys, with the number of members that have each one. */
+  /** Lists the keys in the cluster and the number of members on which each key is installed. */
   async listKeys(): Promise<KeyReport> {
     return await this.#runKeyOperation("list", "");
   }

@@ -5,19 +5,20 @@ import type { Member } from "./members.js";
 
 /**
  * Types of membership change. A member joins, leaves gracefully, fails, updates its tags, or is
- * reaped long after it left or failed. A member that returns with a new address is reported as
- * failed or left at the old address, and then as joined at the new one.
+ * reaped (removed from the member list) some time after it left or failed. A member that rejoins
+ * with a new address is reported as failed or left at the old address, and then as joined at the
+ * new one.
  */
 export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" | "reap"}`;
 
 /**
- * A change in cluster membership. Changes are coalesced until none has arrived for one second, up
- * to a maximum of three seconds. Each member is reported with its final state.
+ * A change in cluster membership. Changes are coalesced and delivered after a quiet period of one
+ * second, with a maximum delay of three seconds. Each member is reported with its final state.
  */
 export interface MemberEvent {
   /** Type of the change. */
   readonly type: MemberEventType;
-  /** The affected members, sorted by name. Never empty. */
+  /** The affected members, sorted by name. The array is never empty. */
   readonly members: readonly Member[];
 }
 
@@ -32,8 +33,8 @@ export interface UserEvent {
   /** Lamport time. An event that causally follows another has a higher value. */
   readonly ltime: number;
   /**
-   * Whether the event can be coalesced, so that listeners receive only the latest of several with
-   * the same name.
+   * Whether the event can be coalesced. If several events with the same name arrive within a short
+   * period, listeners may receive only the latest.
    */
   readonly coalesce: boolean;
 }
@@ -60,8 +61,9 @@ export interface QueryEvent {
 export type ClusterEvent = MemberEvent | UserEvent | QueryEvent;
 
 /**
- * An event name to subscribe to: an event type, `user:NAME` or `query:NAME` for user events or
- * queries with a specific name (such as `user:deploy`), or `*` for all events.
+ * The name of an event to subscribe to. Use an event type to receive all events of that type, or
+ * `*` to receive every event. Use `user:NAME` or `query:NAME`, such as `user:deploy`, to receive
+ * only user events or queries with that name.
  */
 export type EventName =
   | MemberEventType
@@ -81,8 +83,9 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
       : ClusterEvent;
 
 /**
- * An event listener, called once per event in order. If it throws or rejects, the error is emitted
- * as a process warning (see `process.on("warning")`) and other listeners are not affected.
+ * An event listener. It is called once for each event, in order. If it throws or rejects, the error
+ * is emitted as a process warning (see `process.on("warning")`) and other listeners are not
+ * affected.
  */
 export type Listener<Event> = (event: Event) => unknown;
 

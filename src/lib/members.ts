@@ -25,8 +25,8 @@ export interface Member {
 }
 
 /**
- * Selects the members that match every given pattern. As in `gossipd members`, patterns are RE2
- * regular expressions that must match the entire value.
+ * A filter that selects the members that match all of the specified patterns. As in
+ * `gossipd members`, patterns are RE2 regular expressions that must match the entire value.
  */
 export interface MemberFilter {
   /** Pattern for the member name. */

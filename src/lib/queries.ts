@@ -11,8 +11,8 @@ export interface QueryOptions {
    */
   readonly filterTags?: StringRecord | undefined;
   /**
-   * Whether each recipient acknowledges the query immediately, even if it does not respond.
-   * Default: false.
+   * Whether to request an immediate acknowledgement from each recipient, including those that do
+   * not send a response. Default: false.
    */
   readonly requestAck?: boolean | undefined;
   /**
@@ -21,13 +21,16 @@ export interface QueryOptions {
    */
   readonly relayFactor?: number | undefined;
   /**
-   * Time to wait for responses, in milliseconds. The default (or 0) is several seconds and grows
-   * with cluster size.
+   * Time to wait for responses, in milliseconds. If omitted or 0, the timeout is several seconds
+   * and increases with the cluster size.
    */
   readonly timeout?: number | undefined;
 }
 
-/** An acknowledgement of a query or a response to it. Each member yields at most one of each. */
+/**
+ * An acknowledgement of a query or a response to it. At most one acknowledgement and one response
+ * are returned for each member.
+ */
 export type QueryReply =
   | { readonly type: "ack"; readonly from: string }
   | { readonly type: "response"; readonly from: string; readonly payload: Uint8Array };

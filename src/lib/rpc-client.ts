@@ -53,8 +53,8 @@ export interface RpcAddress {
  *
  * On failure, methods reject with an {@link OperatorError} that carries the agent's error message
  * or explains why there was no response. Requests time out after ten seconds, or after one minute
- * if they wait for the cluster, and a timeout closes the connection. The client keeps the process
- * alive until {@link close} is called.
+ * for operations that wait for other members. The connection is closed when a request times out.
+ * The client keeps the process alive until {@link close} is called.
  *
  * @example
  * ```js
@@ -64,14 +64,15 @@ export interface RpcAddress {
  * ```
  */
 export class RpcClient {
-  /** Resolves with the reason when the connection closes. */
+  /** A promise that resolves when the connection closes. The value is the reason that it closed. */
   readonly closed: Promise<string>;
   readonly #connection: WireClient;
 
   /**
-   * Connects to an agent, and authenticates if `authKey` is set. Rejects with an {@link
-   * OperatorError} if the agent does not respond within ten seconds or the key is wrong. If the
-   * agent requires a key and none is given, the connection succeeds but every request rejects.
+   * Connects to an agent, and authenticates if `authKey` is set. Rejects with an
+   * {@link OperatorError} if the agent does not respond within ten seconds or the key is invalid.
+   * If the agent requires a key and none is given, the connection succeeds but every request is
+   * rejected.
    */
   static async connect(options: RpcAddress = {}): Promise<RpcClient> {
     const target = parseRpcTarget(options);
@@ -95,7 +96,8 @@ export class RpcClient {
 
   /**
    * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
-   * why each member is included or excluded. Requires a gossipd agent, but not `dnsAddr`.
+   * why each member is included or excluded. This method is not supported by Serf agents. The
+   * agent's DNS server does not have to be enabled.
    */
   async resolve(name: string): Promise<Resolution> {
     return await this.#connection.ask("resolve", { name: validateString("name", name) });
@@ -109,8 +111,8 @@ export class RpcClient {
   /**
    * Subscribes `listener` to events that match `name`. Once the promise resolves, events are
    * delivered in order and are coalesced in the same way as for event handlers. Resolves with a
-   * function that unsubscribes. Rejects with an {@link OperatorError} if `name` is not a valid
-   * event name.
+   * function that removes the listener. Rejects with an {@link OperatorError} if `name` is not a
+   * valid event name.
    */
   async on<Name extends EventName>(
     name: Name,
@@ -143,9 +145,9 @@ export class RpcClient {
 
   /**
    * Instructs the agent to join a cluster through the members at `addresses` (`host` or
-   * `host:port`). Resolves with the number of members contacted, and rejects with an {@link
-   * OperatorError} if none responded. If `replay` is true (default: false), the agent also receives
-   * user events sent before the join.
+   * `host:port`). Resolves with the number of members contacted, and rejects with an
+   * {@link OperatorError} if no member responded. If `replay` is true (default: false), the agent
+   * also receives user events sent before the join.
    */
   async join(
     addresses: readonly string[],
@@ -159,7 +161,8 @@ export class RpcClient {
   }
 
   /**
-   * Instructs the agent to leave the cluster gracefully and shut down. Resolves once it has left.
+   * Instructs the agent to leave the cluster gracefully and shut down. Resolves once the agent has
+   * left.
    */
   async leave(): Promise<void> {
     await this.#connection.leave();
@@ -167,7 +170,8 @@ export class RpcClient {
 
   /**
    * Forces the failed member `node` into the `left` state. If `prune` is true (default: false), the
-   * member is removed from the member list immediately. An unknown name is not an error.
+   * member is removed from the member list immediately. No error is reported if the member does not
+   * exist.
    */
   async forceLeave(
     node: string,
@@ -191,9 +195,9 @@ export class RpcClient {
   }
 
   /**
-   * Broadcasts a user event to all members. If `coalesce` is true (the default, as for `gossipd
-   * event`), listeners receive only the latest of several events with the same name that arrive
-   * close together.
+   * Broadcasts a user event to all members. As with `gossipd event`, `coalesce` defaults to true.
+   * When it is true and several events with the same name arrive within a short period, listeners
+   * receive only the latest.
    */
   async userEvent(
     name: string,
@@ -219,8 +223,9 @@ export class RpcClient {
   }
 
   /**
-   * Adds the base64-encoded `key` to every member's keyring. Like all key operations, rejects with
-   * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
+   * Adds the base64-encoded `key` to every member's keyring. All key operations reject with a
+   * {@link KeyError} if any member reports an error or does not respond, or if the cluster is not
+   * encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
     return toKeyReport(await this.#connection.keys("install", validateString("key", key)));
@@ -236,14 +241,14 @@ export class RpcClient {
     return toKeyReport(await this.#connection.keys("remove", validateString("key", key)));
   }
 
-  /** Lists the installed keys, with the number of members that have each one. */
+  /** Lists the keys in the cluster and the number of members on which each key is installed. */
   async listKeys(): Promise<KeyReport> {
     return toKeyReport(await this.#connection.keys("list"));
   }
 
   /**
-   * Returns the Vivaldi network coordinate of `node`, or undefined if the agent does not know it
-   * yet.
+   * Returns the Vivaldi network coordinate of `node`, or undefined if the coordinate is not yet
+   * available.
    */
   async coordinate(node: string): Promise<Coordinate | undefined> {
     return await this.#connection.coordinate(validateString("node", node));

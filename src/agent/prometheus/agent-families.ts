@@ -14,11 +14,11 @@ import {
  */
 export const processMetricFamilies: MetricFamilies = {
   "gossipd_build_info{version,node_version}": {
-    help: "Constant 1, labelled with the gossipd and Node.js versions.",
+    help: "A metric with a constant value of 1, labelled with the gossipd and Node.js versions.",
     read: () => ({ [packageVersion]: { [process.versions.node]: 1 } }),
   },
   "gossipd_node_info{node}": {
-    help: "Constant 1, labelled with the name of the local member.",
+    help: "A metric with a constant value of 1, labelled with the name of the local member.",
     read: ({ serf }) => ({ [serf.local.name]: 1 }),
   },
   "gossipd_event_loop_delay_seconds{percentile}": {
@@ -76,7 +76,7 @@ export const handlerMetricFamilies: MetricFamilies = {
     read: createPerScriptReader(({ counts }) => counts.timeouts),
   },
   "gossipd_handler_retries_total{script}": {
-    help: "Total number of event handler runs that retried a failed run.",
+    help: "Total number of event handler retries.",
     read: createPerScriptReader(({ counts }) => counts.retries),
   },
   "gossipd_handler_given_up_total{script}": {
@@ -167,6 +167,6 @@ export const clientMetricFamilies: MetricFamilies = {
     truncated:
       "gossipd_dns_truncated_total Total number of DNS responses that omitted members because of the message size limit.",
     dropped:
-      "gossipd_dns_dropped_total{reason} Total number of DNS queries dropped by the rate limit or by dns_allow, by reason.",
+      "gossipd_dns_dropped_total{reason} Total number of DNS queries dropped because they exceeded the rate limit or were not permitted by dns_allow, by reason.",
   }),
 };

@@ -30,7 +30,7 @@ const poolFamilies: MetricFamilies<PoolStatus> = {
     read: ({ servers }) => countByLabel(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
-    help: "Desired number of servers in the pool, by the reason for their admin state.",
+    help: "Desired number of servers in the pool. The `cause` label is the reason that a server is in its admin state.",
     read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
@@ -61,7 +61,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     read: ({ appliedAt }) => (appliedAt === null ? undefined : Date.parse(appliedAt) / 1_000),
   },
   "gossipd_balancer_condition{condition}": {
-    help: "Condition of the load balancer: 1 for the current condition and 0 for all others.",
+    help: "Condition of the load balancer. The value is 1 for the current condition and 0 for all others.",
     read: ({ condition }) =>
       balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
@@ -72,7 +72,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
       "gossipd_balancer_changes_total Total number of reconciliations that changed the config file or the running proxy.",
     failures: "gossipd_balancer_failures_total Total number of failed reconciliations.",
     refusals:
-      "gossipd_balancer_refusals_total Total number of generated config files that the proxy refused because they failed validation.",
+      "gossipd_balancer_refusals_total Total number of generated config files that failed the proxy's validation check.",
     reloads: "gossipd_balancer_reloads_total Total number of confirmed proxy reloads.",
     reloadFailures: "gossipd_balancer_reload_failures_total Total number of failed proxy reloads.",
     rollbacks:
@@ -104,7 +104,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     read: ({ damped }) => damped.filter(({ until }) => until !== null).length,
   },
   gossipd_balancer_old_workers: {
-    help: "Number of old proxy workers that are still finishing connections after a reload.",
+    help: "Number of old proxy worker processes that are still draining connections after a reload.",
     read: ({ lingering }) => lingering,
   },
 };

@@ -63,7 +63,7 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
   const registers = [registry];
   const roundTrips = new Histogram({
     name: "gossipd_probe_round_trip_seconds",
-    help: "Round-trip time in seconds of direct pings that were acknowledged in time.",
+    help: "Round-trip time of direct pings in seconds. Pings that timed out are not included.",
     buckets: roundTripBuckets,
     registers,
   });

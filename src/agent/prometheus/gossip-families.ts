@@ -31,19 +31,19 @@ export const gossipMetricFamilies: MetricFamilies = {
   },
   ...createFamiliesFromFields(({ joinState }) => joinState, {
     hasJoined:
-      "gossipd_joined Whether the agent has joined the cluster or has no seeds to join (1), or is still trying to join (0).",
+      "gossipd_joined Whether the agent has joined the cluster (1) or is still trying to join (0). The value is also 1 if no seeds are configured.",
     isSettled:
-      "gossipd_settled Whether membership is stable (1) or not (0). Stable means joined, with no suspects and no changes for two seconds.",
+      "gossipd_settled Whether membership is stable (1) or not (0). Membership is stable if the agent has joined, no member is suspected and nothing has changed for two seconds.",
   }),
   ...createFamiliesFromFields(({ now, serf }) => serf.health(now()), {
     isolated:
-      "gossipd_isolated Whether the agent expects other members but cannot reach any of them (1) or not (0).",
+      "gossipd_isolated Whether the agent is isolated (1) or not (0). The agent is isolated if it expects other members to be alive but cannot reach any of them.",
     awareness:
       "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 8 (most degraded).",
   }),
   ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
     conflicts:
-      "gossipd_name_conflicts_total Total number of name conflicts, in which two addresses claimed the same member name.",
+      "gossipd_name_conflicts_total Total number of name conflicts detected. A conflict occurs when members at two different addresses use the same name.",
   }),
   ...createFamiliesFromFields(({ serf }) => serf.counters, {
     membersRefused:
@@ -65,7 +65,7 @@ export const gossipMetricFamilies: MetricFamilies = {
       "gossipd_claims_refused_total Total number of membership updates rejected because they were invalid or the member table was full.",
     probes: "gossipd_probes_total Total number of probes started.",
     probesFailed:
-      "gossipd_probes_failed_total Total number of probes that received no direct or indirect ack, making the target a suspect.",
+      "gossipd_probes_failed_total Total number of probes that received neither a direct nor an indirect ack. A failed probe marks the target as suspect.",
     probesDegraded:
       "gossipd_probes_degraded_total Total number of probes whose interval was extended because local health was degraded.",
     suspicionsDegraded:
@@ -80,7 +80,7 @@ export const gossipMetricFamilies: MetricFamilies = {
 
   // Network traffic and broadcast queues.
   "gossipd_packets_total{direction,kind}": {
-    help: "Total number of UDP gossip packets, by direction and the kind of their first message.",
+    help: "Total number of UDP gossip packets, by direction and kind. The `kind` label is the type of the first message in the packet.",
     read: ({ serf }) => readByKind(getPacketTraffic(serf.swimCounters.traffic), "count"),
   },
   "gossipd_packet_bytes_total{direction,kind}": {
@@ -142,7 +142,7 @@ export const gossipMetricFamilies: MetricFamilies = {
 
   // User events, queries and responses.
   "gossipd_messages_ignored_total{reason}": {
-    help: "Total number of user events and queries ignored as duplicates, as too old, or because a buffer was full.",
+    help: "Total number of user events and queries that were ignored because they were duplicates, were too old or did not fit in a buffer.",
     read: ({ serf: { counters } }) => ({
       duplicate: counters.duplicates,
       late: counters.tooOld,
@@ -168,7 +168,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     read: ({ serf }) => serf.resourceCounts().queriesRunning,
   },
   gossipd_coordinates_rejected_total: {
-    help: "Total number of network coordinate updates rejected for an invalid coordinate or round-trip time.",
+    help: "Total number of network coordinate updates rejected because the coordinate or round-trip time was invalid.",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
   ...createFamiliesFromFields(({ serf }) => serf.counters, {

@@ -46,11 +46,11 @@ const fraction = numberDecoder("a fraction of the pool", 0, 1);
 /** Health check keys. `path` applies only if `type` is "http". */
 export const healthCheckKeys = {
   type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
-    "Health check type. `http` passes on any response to a GET with a status below 500, or on a non-HTTP response. `tcp` passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to a GET, such as PostgreSQL. With `http`, the balancer relies on gossip alone for such services.",
+    "Health check type. An `http` check sends a GET request and passes if the status is below 500 or the response is not HTTP. A `tcp` check passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to GET requests, such as PostgreSQL. If you use `http` for such a service, the balancer relies on gossip alone.",
   ),
   path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
   timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
-    "Timeout for each attempt. A service that takes longer is treated as unresponsive, even when its member has just joined, so choose a path that responds quickly.",
+    "Timeout for each attempt. A service that does not respond within this time is treated as unresponsive, even if the member has only just joined. Choose a health check path that responds quickly.",
   ),
   tries: keyWithDefault(integerDecoder("a number of attempts", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",
@@ -59,63 +59,63 @@ export const healthCheckKeys = {
 
 export const exclusivePoolKeys = {
   epochTag: keyWithDefault(tag, "role_epoch").describe(
-    "Tag that holds the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
+    "Name of the tag that contains the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
   ),
   noPrimary: keyWithDefault(enumDecoder("hold", "refuse"), "refuse").describe(
-    "What to do when no member matches: `hold` keeps the last primary unless its service is unresponsive; `refuse` empties the pool.",
+    "Action to take when no member matches the selector. `hold` keeps the last primary unless its service is unresponsive. `refuse` removes all servers from the pool.",
   ),
 };
 
 export const poolKeys = {
   name: optionalKey(identifierDecoder("a name"), "the first value in `members`").describe(
-    "Pool name, unique within the balancer. It appears in the marker lines (`# gossipd begin NAME`) and is the name of the HAProxy backend.",
+    "Name of the pool, which must be unique within the balancer. It is used in the marker lines (`# gossipd begin NAME`) and as the name of the HAProxy backend.",
   ),
   select: requiredKey(selectorDecoder).describe(
-    'Tag selector for the pool\'s members. For example, `role=web,zone in (a|b),!lb=off,app` matches members whose role is "web", whose zone is "a" or "b", whose lb tag is not "off", and that have an app tag.',
+    'Tag selector that determines which members belong to the pool. For example, `role=web,zone in (a|b),!lb=off,app` matches members whose role is "web", whose zone is "a" or "b", whose lb tag is not "off", and that have an app tag.',
     "members",
   ),
   port: optionalKey(
     integerDecoder("a port", 1, 65_535),
     "members without the tag are rejected",
-  ).describe("Service port for members that lack the tag named by `port_tag`."),
-  portTag: keyWithDefault(tag, "port").describe("Tag that holds a member's service port."),
+  ).describe("Default service port. Used for members that do not have the tag specified by `port_tag`."),
+  portTag: keyWithDefault(tag, "port").describe("Name of the tag that contains a member's service port."),
   addressTag: keyWithDefault(tag, "lb_addr").describe(
-    "Tag that holds a member's service IP address, if it differs from the gossip address.",
+    "Name of the tag that contains a member's service IP address, if it differs from the gossip address.",
   ),
   weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
-    "Weight for members that lack the tag named by `weight_tag`.",
+    "Default server weight. Used for members that do not have the tag specified by `weight_tag`.",
   ),
-  weightTag: keyWithDefault(tag, "weight").describe("Tag that holds a member's weight (0 to 256)."),
+  weightTag: keyWithDefault(tag, "weight").describe("Name of the tag that contains a member's weight (0 to 256)."),
   requiredTags: keyWithDefault(listDecoder(tag, 0, 32), []).describe(
-    "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List the tags that your template prints, so that one bad member cannot make rendering fail for the whole pool.",
+    "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List every tag that your template uses, so that a single misconfigured member cannot cause rendering to fail for the whole pool.",
   ),
   includeSelf: keyWithDefault(booleanDecoder, false).describe(
-    "Allow the member that runs the balancer to be a server in the pool.",
+    "Allow the local member, which runs the balancer, to be included in the pool.",
   ),
   maxServers: keyWithDefault(integerDecoder("a number of servers", 1, serverLimit), 1_000).describe(
-    "Maximum number of servers. Members are sorted by name, and those over the limit are rejected.",
+    "Maximum number of servers in the pool. Members are sorted by name, and those beyond the limit are rejected.",
   ),
   exclusive: keyWithDefault(
     withBooleanToggle(objectDecoder(exclusivePoolKeys)),
     undefined,
   ).describe(
-    "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with `epoch_tag` and `no_primary`.",
+    "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with the keys `epoch_tag` and `no_primary`.",
   ),
   serverOptions: optionalKey(
     serverOptionsDecoder,
     "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
-    "Action for a suspect member. `drain` stops new requests. `weight` reduces its weight to a tenth. `out` stops new requests and closes its sessions. This fails over fastest, but a false suspicion then drops requests that the proxy cannot retry. `none` does nothing.",
+    "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. This provides the fastest failover, but if the suspicion is false, requests that the proxy cannot retry are lost. `none` takes no action.",
   ),
   maxSuspects: keyWithDefault(fraction, 0.25).describe(
-    "Maximum fraction of the pool that can be taken out of rotation on suspicion. At least one server always remains.",
+    "Maximum fraction of the pool that can be taken out of rotation because members are suspected. At least one server always remains in rotation.",
   ),
   probe: keyWithDefault(
     withFalseToDisable(objectDecoder(healthCheckKeys)),
     collectDefaults(healthCheckKeys),
   ).describe(
-    "Health check that confirms a suspicion or failure: the server is removed only if the balancer cannot reach its service either. Set to `false` to rely on gossip alone.",
+    "Health check used to confirm that a suspected or failed member is down. The server is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
   ),
   drainLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
     "Maximum time to wait for in-flight requests on a draining server before closing its sessions.",
@@ -124,7 +124,7 @@ export const poolKeys = {
 
 export const reloadThrottleKeys = {
   quiet: keyWithDefault(durationDecoder(0, minutes(10)), 50).describe(
-    "Debounce period: changes are applied once no further change has arrived for this long.",
+    "Debounce period. Pending changes are applied after this period elapses with no new changes.",
   ),
   maxDelay: keyWithDefault(durationDecoder(0, minutes(10)), 500).describe(
     "Maximum time that debouncing can delay a change.",
@@ -133,10 +133,10 @@ export const reloadThrottleKeys = {
     "Minimum time between reloads. Changes made through the runtime API are not delayed.",
   ),
   maxLingering: keyWithDefault(integerDecoder("a number of processes", 1, 1_000), 5).describe(
-    "Postpone reloads while at least this many old workers are still finishing connections.",
+    "Limit on the number of old worker processes that are still draining connections. Reloads are postponed while the limit is reached.",
   ),
   reloadPatience: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
-    "Maximum time that `max_lingering` can postpone a reload.",
+    "Maximum time to postpone a reload because the `max_lingering` limit has been reached.",
   ),
   retry: keyWithDefault(durationRangeDecoder(durationDecoder(10, minutes(60))), [
     seconds(1),
@@ -160,13 +160,13 @@ export const poolSafeguardKeys = {
     "Allow a pool to become empty when all its members have left.",
   ),
   disputeLimit: keyWithDefault(durationDecoder(0), minutes(5)).describe(
-    "Maximum time to keep a failed member whose service still passes every health check.",
+    "Maximum time to keep a member in the pool after it is declared failed, provided that its service continues to pass health checks.",
   ),
 };
 
 export const flapDampingKeys = {
   halfLife: keyWithDefault(durationDecoder(seconds(1)), seconds(20)).describe(
-    "Half-life of the flap penalty. Each failure, and each return after an absence, adds 1 to a member's penalty.",
+    "Half-life of the flap penalty. A member's penalty increases by 1 each time it fails and each time it returns after an absence.",
   ),
   suppress: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000), 3).describe(
     "Penalty at which a flapping member is taken out of rotation.",
@@ -187,23 +187,23 @@ function collectDefaults<T>(shape: ConfigSchema<T>): T {
 /** Keys that are common to all kinds of proxy. */
 export const balancerKeys = {
   name: optionalKey(identifierDecoder("a name"), "its `kind`").describe(
-    "Balancer name, shown in status output and logs. Make it unique in the cluster to address this balancer individually.",
+    "Name of the balancer, as shown in status output and logs. To send commands to this balancer individually, choose a name that is unique in the cluster.",
   ),
   file: requiredKey(filePathDecoder("the path of the proxy config file")).describe(
-    "Proxy config file that the balancer manages.",
+    "Path to the proxy config file that the balancer manages.",
     "config",
   ),
   template: optionalKey(
     filePathDecoder("the path of a template"),
     "only the managed blocks are written",
-  ).describe("LiquidJS template that generates the whole config file."),
+  ).describe("Path to a LiquidJS template from which the entire config file is generated."),
   pools: requiredKey(listDecoder(objectDecoder(poolKeys), 1, maxPools)).describe(
     "Server pools to manage in the config file.",
   ),
   governor: keyWithDefault(
     objectDecoder(reloadThrottleKeys),
     collectDefaults(reloadThrottleKeys),
-  ).describe("Debounce and reload throttle settings."),
+  ).describe("Settings for debouncing changes and throttling reloads."),
   guard: keyWithDefault(
     objectDecoder(poolSafeguardKeys),
     collectDefaults(poolSafeguardKeys),
@@ -213,13 +213,13 @@ export const balancerKeys = {
     collectDefaults(flapDampingKeys),
   ).describe("Flap damping settings, or `false` to disable damping."),
   checkTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
-    "Timeout for config validation. A validation that times out is killed and counts as a failure.",
+    "Timeout for config validation. If the timeout expires, the validation command is killed and the validation is treated as failed.",
   ),
   reloadTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
-    "Timeout for a reload.",
+    "Maximum time to wait for the proxy to reload.",
   ),
   dryRun: keyWithDefault(booleanDecoder, false).describe(
-    "Report planned changes in the status and log without writing or applying them.",
+    "Report planned changes in the status output and the log without writing or applying them.",
   ),
   backups: keyWithDefault(integerDecoder("a number of files", 1, 100), 5).describe(
     "Number of known-good config files to keep in `state_dir`.",
@@ -241,20 +241,20 @@ const haproxyKeys = {
   ).describe("Path of the master socket (HAProxy's `-S` argument), used for reloads."),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
-    "the running HAProxy that uses the config file, or else the file's `pidfile`",
+    "detected from the running HAProxy process that uses the config file, or else taken from `pidfile` in the config file",
   ).describe(
-    "PID file of the HAProxy master, used to reload with SIGUSR2 when there is no master socket.",
+    "Path to the PID file of the HAProxy master process. If there is no master socket, HAProxy is reloaded by sending SIGUSR2 to this process.",
   ),
   mode: keyWithDefault(enumDecoder("auto", "slots", "dynamic", "reload"), "auto").describe(
-    "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` uses `add server`. `reload` reloads HAProxy for every change. `auto` picks the best mode for the HAProxy version.",
+    "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` adds servers with the `add server` runtime command. `reload` reloads HAProxy for every change. `auto` selects the best mode for the HAProxy version.",
   ),
   slots: keyWithDefault(integerDecoder("a number of slots", 1, serverLimit), 8).describe(
-    "Initial number of free slots in a pool, and the number added when they run out.",
+    "Number of free server slots to allocate for each pool. When all slots are in use, the same number is added again.",
   ),
   stateFile: optionalKey(
     filePathDecoder("the path of a file"),
     "the `server-state-file` in the config file",
-  ).describe("File that preserves server state across reloads."),
+  ).describe("Path to the file in which server state is preserved across reloads."),
   allowBindChanges: keyWithDefault(booleanDecoder, false).describe(
     "Allow reloads that change `bind` lines. If a new address is already in use, HAProxy refuses connections for about two seconds.",
   ),
@@ -271,13 +271,13 @@ const nginxKeys = {
   mainFile: optionalKey(
     filePathDecoder("the path of a file"),
     "`config`, or else the main config file of the running nginx",
-  ).describe("Main nginx config file. Set this if `config` is an included file."),
+  ).describe("Path to the main nginx config file. Set this if `config` refers to a file that the main file includes."),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
-    "the running nginx that uses the config file, or else the `pid` in its main config file",
-  ).describe("PID file of the nginx master."),
+    "detected from the running nginx process that uses the config file, or else taken from `pid` in the main config file",
+  ).describe("Path to the PID file of the nginx master process."),
   generation: optionalKey(httpUrlDecoder, "none").describe(
-    'URL of a location that reports which config nginx is running. The location block must contain the lines "# gossipd begin generation" and "# gossipd end generation".',
+    'URL of an nginx location that reports which version of the config is loaded. The location block must contain the lines "# gossipd begin generation" and "# gossipd end generation".',
   ),
 };
 
@@ -289,10 +289,10 @@ const commandKeys = {
     'Command that reloads the proxy, as a list of arguments such as `["nginx", "-s", "reload"]`.',
   ),
   confirm: optionalKey(commandLineDecoder, "only the exit status of `reload` is checked").describe(
-    "Command that exits with status 0 once the proxy is running the new config.",
+    "Command that confirms a reload. It must exit with status 0 once the proxy is running the new config.",
   ),
   line: keyWithDefault(singleLineDecoder("a server line"), "server %n %h weight %w").describe(
-    "Format of each server line in the managed block: `%n` is the member name, `%a` the address, `%p` the port, `%w` the weight and `%h` address:port.",
+    "Format of each server line in the managed block. The supported placeholders are `%n` (member name), `%a` (address), `%p` (port), `%w` (weight) and `%h` (address:port).",
   ),
   emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(
     "Line written to the managed block when the pool has no servers. If empty, no line is written.",
@@ -304,7 +304,7 @@ export const keysByProxyKind = { haproxy: haproxyKeys, nginx: nginxKeys, command
 
 export const virtualIpKeys = {
   address: requiredKey(ipv4CidrDecoder).describe(
-    "Virtual IP in CIDR notation. Balancers with the same address share it; balancers with different addresses are independent.",
+    "Virtual IP address in CIDR notation. The address fails over between all balancers that are configured with it. Balancers configured with different addresses operate independently.",
   ),
   interface: optionalKey(
     identifierDecoder("an interface"),
@@ -317,16 +317,16 @@ export const virtualIpKeys = {
     urlPathDecoder,
     "a TCP check, which does not detect a hung process",
   ).describe(
-    "Path for an HTTP check that the proxy answers itself, such as HAProxy's `monitor-uri`. Any status below 500 passes.",
+    "Path to request in HTTP health checks. Use a path that the proxy serves itself, such as HAProxy's `monitor-uri`. The check passes if the status is below 500.",
   ),
   checkInterval: keyWithDefault(durationDecoder(50, minutes(1)), 250).describe(
-    "Interval between checks. The next standby takes over after two consecutive checks fail on both the virtual IP and the active node's own address.",
+    "Interval between health checks. The next standby balancer takes over after two consecutive checks fail on both the virtual IP and the active node's own address.",
   ),
   checkTimeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
     "Timeout for each check.",
   ),
   holdDown: keyWithDefault(durationDecoder(0, minutes(10)), seconds(2)).describe(
-    "How long a balancer stays at the lowest priority after it unexpectedly loses the virtual IP. The time doubles with each loss within 5 minutes, up to 1 minute.",
+    "Period for which a balancer is demoted to the lowest priority after it unexpectedly loses the virtual IP. The period doubles each time the balancer loses the address again within 5 minutes, up to a maximum of 1 minute.",
   ),
 };
 
@@ -340,7 +340,7 @@ export const lbTopLevelKeys = {
     "Interval between periodic full syncs.",
   ),
   watchInterval: keyWithDefault(durationDecoder(100), seconds(1)).describe(
-    "Interval between checks for proxy restarts and server drift. If there are more than 100 servers and all are ready, drift is checked less often: every 10s for 1,000 servers.",
+    "Interval between checks for proxy restarts and server drift. If there are more than 100 servers and all are ready, drift is checked less often (for example, every 10s with 1,000 servers).",
   ),
   settleTime: keyWithDefault(durationDecoder(0, minutes(10)), seconds(1)).describe(
     "How long membership must be stable after start-up before the balancer writes its first change.",
@@ -349,7 +349,7 @@ export const lbTopLevelKeys = {
     "Maximum time to wait for stable membership at start-up. The limit applies only if the agent has joined the cluster.",
   ),
   trackFile: optionalKey(filePathDecoder("the path of a file"), "none").describe(
-    "File to write for keepalived's `track_file`. It contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
+    "Path to the file that gossipd writes for keepalived's `track_file` option. The file contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
   ),
   virtualIp: optionalKey(objectDecoder(virtualIpKeys), "none").describe(
     "Settings for a virtual IP that fails over between balancers without keepalived.",

@@ -10,21 +10,21 @@ import { code, codeBlock, type Sections, table } from "./markdown.js";
 
 /** The generator fails if the agent sets a variable that is not described here, or the reverse. */
 const descriptions: Readonly<Record<string, string>> = {
-  SERF_EVENT: "Event type: one of the five `member-*` types, `user`, `query` or `state`.",
+  SERF_EVENT: "Type of the event. The value is `user`, `query`, `state` or one of the five `member-*` types.",
   SERF_SELF_NAME: "Name of the local member.",
-  SERF_SELF_ROLE: "The local member's `role` tag, or an empty string.",
+  SERF_SELF_ROLE: "Value of the local member's `role` tag, or an empty string if the tag is not set.",
   SERF_TAG_NAME:
-    "One variable for each tag of the local member. `NAME` is the tag's name in upper case, with `_` in place of any character other than a letter or digit.",
+    "Value of a tag on the local member. One variable is set for each tag. `NAME` is the tag name in upper case, and any character other than a letter or digit is replaced with `_`.",
   SERF_RPC_ADDR:
-    "The agent's RPC address, so that `gossipd members` in a script queries the agent that runs it. A value in the agent's own environment takes precedence. Not set by Serf.",
+    "RPC address of the agent. This allows commands in the handler, such as `gossipd members`, to connect to the agent that invoked it. If the variable is already set in the agent's environment, that value is used instead. Serf does not set this variable.",
   SERF_USER_EVENT: "Name of the user event.",
   SERF_USER_LTIME: "Lamport time of the user event.",
   SERF_QUERY_NAME: "Name of the query.",
   SERF_QUERY_LTIME: "Lamport time of the query.",
   SERF_MEMBER_PORTS:
-    "One `NAME<TAB>ADDRESS:PORT` line for each member on stdin, with its gossip port. Truncated at 64 KiB. Not set by Serf.",
+    "Gossip address and port of each member that is passed on stdin, as one `NAME<TAB>ADDRESS:PORT` line per member. The value is truncated at 64 KiB. Serf does not set this variable.",
   SERF_MEMBER_PORTS_OMITTED:
-    "Number of members missing from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
+    "Number of members omitted from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
 };
 
 function createMember(name: string, host: number, tags: Readonly<Record<string, string>>): Member {
