@@ -90,9 +90,9 @@ export function checkAgent(
   const score = Number(stats.get("serf")?.get("health_score") ?? 0);
   if (score === 0) health.ok("probes are acknowledged on time");
   else {
-    health.warn(`local health is degraded (score ${score} of 8): probe acks are late or missing`, {
+    health.warn(`local health is degraded (score ${score} of 8): probe acknowledgements are late or missing`, {
       cause: "the host or its network is overloaded, or the process was paused",
-      remedy: "check the load on this host with top, and watch health_score in gossipd info",
+      remedy: "check the load on this host with top, and monitor health_score in the output of gossipd info",
     });
   }
   if (setup !== undefined) checkRestartNeeded(options.agentConfig, setup, findings);
@@ -149,7 +149,7 @@ function checkRestartNeeded(
       cause: `the host's address changed to ${newAddress} after the agent started`,
       remedy: [
         `restart the agent with ${newAddress} in -bind or -advertise`,
-        "or omit the address, so that the agent follows the host's address automatically",
+        "or omit the address so that the agent detects address changes automatically",
       ],
     });
   }

@@ -136,7 +136,7 @@ async function checkBalancerProxy(
     const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
     const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
-      "gossipd has not added any servers; see the findings for the balancer's pools and members";
+      "gossipd has not added any servers; see the pool and member checks for this balancer";
     return checkProxy(
       { ...balancer, proxy, path, isInSync, pools, reloadRemedy: reload, emptyCause },
       deps,
@@ -220,7 +220,7 @@ function explainNotReady(
       return {
         cause,
         remedy:
-          "fix the application problems reported for these members; they then become ready automatically",
+          "fix the application problems reported for these members; the members will then become ready automatically",
       };
     }
     return {
@@ -229,7 +229,7 @@ function explainNotReady(
     };
   }
   return {
-    cause: "the members are not responding: their agents were killed or their hosts are down",
+    cause: "the members are not responding because their agents were killed or their hosts are down",
     remedy: [
       restartRemedy,
       ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
@@ -271,7 +271,7 @@ function describeMemberTags(
   const localMembers = members.filter(({ name }) => name === self);
   const alivePeers = members.filter(({ name, status }) => name !== self && status === "alive");
   if (alivePeers.length === 0)
-    return "the agent has no live peers: it has not joined a cluster, or no other member has joined";
+    return "the agent has no live peers; either it has not joined a cluster or no other member has joined yet";
   const tag = select.terms[0]?.tag ?? "";
   const descriptions = alivePeers
     .slice(0, 8)
@@ -304,7 +304,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
     findings.fail(
       `${formatCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
       {
-        cause: "the last sync did not complete; the proxy keeps its last valid configuration",
+        cause: "the last sync did not complete, so the proxy is still using its last valid configuration",
         remedy:
           "fix the error (the balancer retries automatically); for details, run: gossipd lb status",
       },
@@ -321,7 +321,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       findings.warn(`pool ${hold.pool} is not being updated yet: ${hold.reason}`, { remedy });
     } else {
       const nodes = hold.nodes.slice(0, 5).join(", ");
-      const remedy = `if the members are permanently gone, run: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
+      const remedy = `if the members have been removed permanently, run: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
       findings.warn(
         `removals from pool ${hold.pool} are on hold${nodes === "" ? "" : ` (${nodes})`}: ${hold.reason}`,
         { remedy },
@@ -337,12 +337,12 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   for (const { node, until } of status.damped) {
     if (until === null) continue;
     const remaining = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;
-    const summary = `member ${node} is flapping and stays out of rotation for another ${formatDuration(remaining)}`;
+    const summary = `member ${node} is flapping and will remain out of rotation for another ${formatDuration(remaining)}`;
     findings.warn(summary, { remedy: `gossipd why ${quotePositionalArgument(node)}` });
   }
   if (condition === "warming up") {
     const age = Math.round((Date.now() - Date.parse(status.since)) / 1_000);
-    const summary = `waiting for membership to stabilise (for ${formatDuration(age * 1_000)})`;
+    const summary = `waiting for membership to stabilise (${formatDuration(age * 1_000)} elapsed)`;
     const remedy = "join an existing member: gossipd join ADDRESS";
     if (age < 30) findings.skip(summary);
     else findings.fail(summary, { cause: "the agent has not joined a cluster", remedy });

@@ -54,7 +54,7 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   const peerCount = getAlivePeers(context).length;
   if (peerCount > 0) return findings.ok(`${members.length} members, ${peerCount + 1} alive`);
   if (seeds.length > 0) {
-    const summary = `the agent has not joined any of its seeds: ${seeds.slice(0, 5).join(", ")}`;
+    const summary = `the agent has not joined any of the configured seed nodes: ${seeds.slice(0, 5).join(", ")}`;
     return findings.fail(summary, {
       remedy: `retry the join to see the error: gossipd join ${quotePositionalArgument(seeds[0] ?? "")}`,
     });
@@ -113,13 +113,13 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
   }
   if (reachability.tcp === "answers") {
     return createFindings("reach").fail("marked as failed; reachable over TCP but not over UDP", {
-      cause: "a firewall is probably blocking UDP, which gossip and probes use",
+      cause: "a firewall is probably blocking UDP, which is required for gossip and probes",
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
   }
   const seenAt = await peers.findObservedAddress(name);
   if (seenAt !== undefined) {
-    return findings.warn(`marked as failed; its packets come from ${seenAt} instead`, {
+    return findings.warn(`marked as failed, but its packets are arriving from a different address (${seenAt})`, {
       cause: "the host's address has changed, or it is behind NAT",
       remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
     });
@@ -212,7 +212,7 @@ function checkInbound(
   if (noUdp.length > 0) {
     findings.fail(`${address} is unreachable over UDP from ${formatNameList(noUdp, 5)}`, {
       cause: noUdp.every(({ reach: reachability }) => reachability.tcp === "answers")
-        ? "TCP works, so a firewall is probably blocking UDP, which gossip and probes use"
+        ? "TCP works, so a firewall is probably blocking UDP, which is required for gossip and probes"
         : undefined,
       remedy: formatAllowUdpRemedy(port),
     });
@@ -266,8 +266,8 @@ function checkClockSkew(responses: ReachabilityResponses): readonly Finding[] {
     const summary = `the clock on ${name} is ${(skew / 1_000).toFixed(1)}s ${ahead > 0 ? "ahead of" : "behind"} the local clock`;
     findings.warn(summary, {
       cause:
-        "the clocks are not synchronised, which affects log timestamps and certificate checks but not gossip",
-      remedy: "enable NTP on the host with the wrong time: timedatectl set-ntp true",
+        "the clocks are not synchronised; this affects log timestamps and certificate validation, but does not affect gossip",
+      remedy: "enable NTP on the host whose clock is incorrect: timedatectl set-ntp true",
     });
   }
   return findings.okIfNoProblems(`synchronised with ${pluralize(responses.size, "peer")}`);
@@ -305,8 +305,8 @@ async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<rea
     return findings.fail(summary, {
       cause: "a key rotation was not completed, or a member was offline during the rotation",
       remedy: [
-        "see how many members have each key: gossipd keys -list",
-        "install the key to keep (gossipd keys -install KEY) and remove the other (gossipd keys -remove KEY)",
+        "check how many members have each key installed: gossipd keys -list",
+        "install the key that you want to keep (gossipd keys -install KEY), then remove the other key (gossipd keys -remove KEY)",
       ],
     });
   }

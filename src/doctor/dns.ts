@@ -21,14 +21,14 @@ export async function checkDnsResolution(
   if (server === undefined || record?.target !== name) return [];
   const findings = new FindingCollector("names", "DNS resolution");
   const addresses = await resolveName(name).catch(() => undefined);
-  if (addresses?.includes(record.ip)) return findings.ok(`the system resolver resolves ${name}`);
+  if (addresses?.includes(record.ip)) return findings.ok(`the system resolver can resolve ${name}`);
   const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
   const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
   const problem = addresses
     ? `resolves ${name} to ${addresses.join(", ")} instead of ${record.ip}`
     : `cannot resolve ${name}`;
   return findings.warn(`the system resolver ${problem}`, {
-    cause: `the agent serves DNS on ${host}:${port}, but the system resolver does not forward ${domain} to it`,
+    cause: `the agent serves DNS on ${host}:${port}, but the system resolver does not forward queries for ${domain} to it`,
     remedy: [
       `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
       `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,

@@ -46,7 +46,7 @@ export async function checkExecutable(context: ProgramCheckContext): Promise<rea
   if (loader !== undefined && getPathKind(loader) === "missing") {
     findings.fail(`cannot be executed: the dynamic loader ${loader} is missing`, {
       cause: "it was built for a different C library (glibc on Debian, musl on Alpine)",
-      remedy: "build the program on the base image that will run it, or link it statically",
+      remedy: "build the program on the same base image that it will run on, or link it statically",
     });
   }
   const isBinary = loader !== undefined || bytes.includes(0);
@@ -126,7 +126,7 @@ function resolveInterpreter(
   const alternative = findInPath(name, path);
   const summary = `the interpreter in the shebang line, ${isEnv ? argument : program}, was not found${isEnv ? " in PATH" : ""}`;
   findings.fail(summary, {
-    cause: 'a missing interpreter makes the script fail with "not found" (exit status 126 or 127)',
+    cause: 'if the interpreter is missing, the script fails with "not found" (exit status 126 or 127)',
     remedy: alternative
       ? `change line 1 of ${file} to: #!${alternative}`
       : `install ${name}, or change line 1 of ${file} to an installed interpreter such as #!/bin/sh`,

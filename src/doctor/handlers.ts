@@ -119,15 +119,15 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
   }
   const elapsed = running === null ? 0 : now - Date.parse(running.startedAt);
   if (running !== null && elapsed > slowRunThreshold) {
-    const summary = `a run has been in progress for ${formatDuration(Math.round(elapsed))} and is blocking later events`;
+    const summary = `the handler has been running for ${formatDuration(Math.round(elapsed))} and is blocking later events`;
     findings.warn(summary, {
       remedy:
-        "start long-running commands in the background with their output redirected, so that the script can exit",
+        "run long-running commands in the background and redirect their output so that the script can exit",
     });
   }
   const mean = counts.runs === 0 ? 0 : times.sumMillis / counts.runs;
   if (mean > slowRunThreshold) {
-    findings.warn(`runs take ${formatDuration(Math.round(mean))} on average`, {
+    findings.warn(`the handler takes ${formatDuration(Math.round(mean))} on average to complete`, {
       remedy: "list the duration of each run: gossipd handlers log",
     });
   }
@@ -172,6 +172,6 @@ function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): strin
   if (exitStatus === 127 && missing !== undefined) return `install ${missing}, or correct its path`;
   const denied = /([\w./-]+): Permission denied/.exec(lastLine)?.[1];
   if (denied !== undefined)
-    return `give the agent's user access to the file; check its permissions with: ls -l ${quotePath(denied)}`;
-  return `read the full output of run ${id}: gossipd handlers log -failed -output`;
+    return `grant the agent's user access to the file; to check the current permissions, run: ls -l ${quotePath(denied)}`;
+  return `view the full output of run ${id}: gossipd handlers log -failed -output`;
 }

@@ -175,12 +175,12 @@ async function checkMasterSocket(
     loaded.fail(`cannot query the master process: ${state.message}`, { remedy });
   } else if (state.failed > 0) {
     const failedReloads = state.failed === 1 ? "reload" : `${state.failed} reloads`;
-    const seePorts = "check whether another process holds a bind port: ss -ltnp";
+    const seePorts = "check whether another process is listening on one of HAProxy's ports: ss -ltnp";
     loaded.fail(
       `the last ${failedReloads} failed, so HAProxy is still using the previous configuration`,
       {
         cause:
-          "this is usually caused by an error that validation cannot detect, such as a bind address in use; see HAProxy's log",
+          "this is usually caused by an error that validation cannot detect, such as a bind address that is already in use; see HAProxy's log",
         remedy: [`haproxy -c -f ${file}`, seePorts, reloadRemedy],
       },
     );
@@ -206,12 +206,12 @@ async function checkWithoutSocket(context: ProcessCheckContext): Promise<void> {
     if (newest === 0 || modifiedAt - newest <= mtimeTolerance) return;
     loaded.warn(`${file} was modified after HAProxy started`, {
       cause:
-        "HAProxy keeps using the previous configuration unless it is reloaded or updated through the runtime API",
+        "HAProxy continues to use the previous configuration until it is reloaded or updated through the runtime API",
       remedy: [reloadRemedy, hint],
     });
   } else if (isInSync === true) {
     running.skip(
-      "no HAProxy process was found, but the balancer is in sync, so HAProxy probably runs in another container",
+      "no HAProxy process was found, but the balancer is in sync, so HAProxy is probably running in another container",
     );
   } else {
     const cause = owners.map(describePortOwner).join("; ") || undefined;
@@ -297,7 +297,7 @@ async function describeListener(parsed: ParsedHaproxyConfig): Promise<string> {
 }
 
 function formatSocketRemedy(path: string): string {
-  return `add to the global section: stats socket ${path} mode 600 level admin`;
+  return `add this line to the global section: stats socket ${path} mode 600 level admin`;
 }
 
 function formatStartRemedy({ file, proxy: { masterSocket, pidFile } }: ProxyCheckContext): string {

@@ -30,7 +30,7 @@ export function explainMissingPath(path: string, hints: readonly string[] = []):
   if (getPathKind(directory) !== "folder") return `${directory} is not a directory`;
   const similar = findSimilarPath(path, hints);
   return similar === undefined
-    ? `the directory ${directory} exists but has no entry with that name`
+    ? `the directory ${directory} exists but does not contain a file with that name`
     : `a similar file exists: ${similar}`;
 }
 
@@ -137,7 +137,7 @@ export function checkReadableFile(
   const createRemedy =
     sample === undefined
       ? "create the file"
-      : `start from the sample: install -D ${getQuotedBundledPath(sample)} ${quotePath(file)}`;
+      : `copy the sample file: install -D ${getQuotedBundledPath(sample)} ${quotePath(file)}`;
   findings.fail("file does not exist", {
     cause: explainMissingPath(file),
     remedy:
@@ -165,7 +165,7 @@ export function checkWritableDirectory(
   } else if (kind !== "folder") findings.fail(`${directory} is not a directory (${purpose})`);
   else if (!canAccess(directory, constants.W_OK)) {
     findings.fail(`the directory ${directory} is not writable by the current user (${purpose})`, {
-      cause: "files are replaced atomically, which needs write access to their directory",
+      cause: "files are replaced atomically, which requires write access to the parent directory",
       remedy: `run the agent as the directory's owner, or run: chown $(id -un) ${quotePath(directory)}`,
     });
   }

@@ -52,7 +52,7 @@ async function reportListenError(
           remedy: [
             holder === undefined
               ? `find the process: ss -l${protocol === "TCP" ? "t" : "u"}np 'sport = :${port}'`
-              : `stop ${holder} if it is an old agent`,
+              : `stop ${holder} if it is a previous instance of the agent`,
             `or use a different port: ${flag} ${formatHostPort(host, port + 1)}`,
           ],
         },
@@ -60,7 +60,7 @@ async function reportListenError(
     }
     case "EADDRNOTAVAIL":
       return findings.fail(`${host} is not an address of this host`, {
-        cause: `the local addresses are ${listLocalIps().join(", ")}`,
+        cause: `this host's addresses are ${listLocalIps().join(", ")}`,
         remedy: `set ${flag} to a local address; behind NAT, set the public address with -advertise`,
       });
     case "EACCES":

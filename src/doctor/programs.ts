@@ -76,7 +76,7 @@ export function findProxyProgram(
     return systemPath;
   }
   findings.fail(`${binary} is not installed`, {
-    cause: "the executable is needed to validate the configuration and serve traffic",
+    cause: "the executable is required to validate the configuration and serve traffic",
     remedy: [
       formatInstallRemedy(binary),
       'or, if it is installed elsewhere, set "binary" to its path',

@@ -236,7 +236,7 @@ async function checkListedMembers(
     const roleTags = new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`));
     const roles = [...roleTags].join(", ");
     findings.fail(`no live member has the tag role=${role}`, {
-      cause: roles === "" ? "the agent has no live peers" : `live members have ${roles}`,
+      cause: roles === "" ? "the agent has no live peers" : `the live members are tagged ${roles}`,
       remedy: createHostRemedy(
         "each web server",
         `gossipd tags -set role=${shellQuoteIfNeeded(role)}`,
@@ -259,7 +259,7 @@ async function checkListedMembers(
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {
   if (handler === undefined) {
     const remedy = `start the agent with: -event-handler '*=${getQuotedBundledPath("handlers/haproxy.sh")}'`;
-    return { cause: "the agent has no event handler to add the missing members", remedy };
+    return { cause: "no event handler is configured to add the missing members", remedy };
   }
   const { host, port } = context.target;
   // Serf agents do not support `handlers rerun`.
@@ -272,7 +272,7 @@ function explainUnlisted(context: ProxyTaskContext, handler: string | undefined)
     rerun,
   ];
   return {
-    cause: "the handler did not run for these members, failed, or writes to a different file",
+    cause: "the handler failed, did not run for these members, or writes to a different file",
     remedy,
   };
 }

@@ -95,7 +95,7 @@ async function checkServerGroups(
       groupResults.length < total ? `; ${total - groupResults.length} not checked` : "";
     if (up > 0)
       return pool.ok(`${up} of ${pluralize(total, "server")} accepting connections${untried}`);
-    if (untried) return pool.skip(`too many servers to check them all${untried}`);
+    if (untried) return pool.skip(`too many servers to check${untried}`);
     const failures = groupResults.map((findings) =>
       findings.find(({ result }) => result === "fail"),
     );
@@ -121,7 +121,7 @@ function explainValidationError(
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
-      : `${title} cannot start or reload with an invalid configuration; a running process keeps its previous configuration`;
+      : `${title} cannot start or reload with an invalid configuration; if it is already running, it continues to use the previous configuration`;
   const change = line ? [`${fixVerb} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
   return {
     cause,
@@ -142,7 +142,7 @@ function checkMarkers(
   const markerError = pools.length > 0 && catchOperatorError(inspection.validateMarkers);
   if (markerError instanceof Error) {
     findings.fail(markerError.message, {
-      cause: "gossipd only edits the managed block between its markers",
+      cause: "gossipd only edits the block between the begin and end markers",
       remedy: pools.map(
         (pool) =>
           `add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" to the ${group}`,

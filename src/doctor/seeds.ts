@@ -39,7 +39,7 @@ async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Fi
   const addresses = await deps.resolveSeed(seed);
   if (typeof addresses === "string") {
     return findings.fail(addresses, {
-      cause: "the name is not in DNS or /etc/hosts",
+      cause: "the host name was not found in DNS or /etc/hosts",
       remedy: [
         `getent hosts ${quotePositionalArgument(seed.replace(/^.*\//, "").replace(/:\d+$/, ""))}`,
         "or use an IP address instead of the name",
@@ -63,7 +63,7 @@ async function checkSeedAddress(
       if (reachability.udp === "answers")
         return findings.ok(`an agent responds at ${address} over TCP and UDP`);
       return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
-        cause: "a firewall is probably blocking UDP, which gossip and probes use",
+        cause: "a firewall is probably blocking UDP, which is required for gossip and probes",
         remedy: createHostRemedy(
           "both hosts",
           `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
@@ -73,7 +73,7 @@ async function checkSeedAddress(
       return reportKeyMismatch(target, deps, findings.forSubject(subject, "keys"));
     case "refused":
       return findings.fail(`connection to ${address} refused`, {
-        cause: "no agent is running there, or it listens on a different address or port",
+        cause: "no agent is running on that host, or the agent is listening on a different address or port",
         remedy: [
           "start an agent on that host with this address in -bind or -advertise",
           createHostRemedy("that host", `ss -ltnp 'sport = :${port}'`),
@@ -100,7 +100,7 @@ async function reportKeyMismatch(
 ): Promise<readonly Finding[]> {
   if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
     return findings.fail("the seed does not use encryption, but this agent does", {
-      cause: "all members must share a key, or all must run without encryption",
+      cause: "either all members must use the same encryption key, or encryption must be disabled on all of them",
       remedy:
         "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this agent",
     });
@@ -109,7 +109,7 @@ async function reportKeyMismatch(
     ? "the seed probably uses a different encryption key"
     : "it probably requires encryption";
   return findings.fail(`accepts connections but does not respond to this agent: ${reason}`, {
-    cause: "the encryption settings differ, or the port belongs to another program",
+    cause: "the encryption settings do not match, or another program is using the port",
     remedy: [
       "start this agent with the key from the seed's configuration: -encrypt KEY",
       ...(deps.encrypted ? [createHostRemedy("a cluster member", "gossipd keys -list")] : []),

@@ -230,7 +230,7 @@ async function checkTrialRun(
   const lastLines = output.trim().split("\n").slice(-3).join(" | ");
   const cause = lastLines === "" ? undefined : `last output: ${lastLines}`;
   if (timedOut) {
-    const summary = "started successfully in a trial run and was stopped again";
+    const summary = "started successfully in a trial run and was then stopped";
     return findings.warn(summary, { cause, remedy: `start the service: ${command}` });
   }
   const exit = code === undefined ? signal : `status ${code}`;

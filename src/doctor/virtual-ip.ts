@@ -35,13 +35,13 @@ export function checkVirtualIp(
     });
   }
   if (local !== undefined && local.interface === null) {
-    findings.fail(`no local interface is on a network that contains ${ip}`, {
+    findings.fail(`no local interface is on the same subnet as ${ip}`, {
       remedy: "set virtual_ip.interface to one of the interfaces listed by: ip addr",
     });
   }
   if (local?.cutOff === true) {
-    findings.fail("not claimed by this node, which can reach fewer than half of the members", {
-      remedy: "remove each member that is permanently gone: gossipd force-leave NODE",
+    findings.fail("not claimed by this node because it can reach fewer than half of the members", {
+      remedy: "remove any members that are permanently offline: gossipd force-leave NODE",
     });
   } else if (local?.state === "unfit" && local.trouble === null) {
     findings.warn(`this node is not eligible to hold the virtual IP: ${local.reason}`, {
@@ -174,7 +174,7 @@ function checkVrrpScript(
     : findInPathOrSystemDirectories(program, path) !== undefined;
   if (program !== "" && !exists) {
     findings.fail(`${title} runs ${program}, which was not found`, {
-      cause: "a check script that cannot be executed always fails",
+      cause: "the check always fails if its script cannot be executed",
       remedy: `install ${program}, or correct the script of ${title} in ${file}`,
     });
   }
@@ -226,7 +226,7 @@ function checkTrackFile({ body, title }: KeepalivedBlock, findings: FindingColle
   const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
   if (path === undefined || getPathKind(path) === "file") return;
   findings.warn(`${title} reads ${path}, which does not exist`, {
-    cause: "gossipd creates this file only if it is configured as track_file",
+    cause: "gossipd only creates this file if track_file is set to its path",
     remedy: `set "track_file": "${path}" in the load balancer configuration`,
   });
 }

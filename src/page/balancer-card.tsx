@@ -137,14 +137,14 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
     add(
       "warn",
       "Flapping",
-      `${node} is kept out of rotation for another ${formatRemaining(until)}`,
+      `${node} will remain out of rotation for another ${formatRemaining(until)}`,
     );
   }
   for (const { pool, node, reason: detail } of refused.slice(0, maxNotices)) {
     add("warn", "Rejected", `${truncateMiddle(node, 60)} in pool ${pool}: ${detail}`);
   }
   if (lingering > 0) {
-    add("info", "Reload", `${pluralize(lingering, "old worker")} still finishing open connections`);
+    add("info", "Reload", `${pluralize(lingering, "old worker")} still draining connections`);
   }
   return notices.length === 0 ? null : <ul class="notices">{notices}</ul>;
 }

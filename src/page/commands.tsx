@@ -25,7 +25,7 @@ export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCo
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
   return {
     where: isOnLoopback(rpc)
-      ? `Run on the host of ${name}:`
+      ? `Run on the same host as ${name}:`
       : `Run on a host that can reach ${rpc}:`,
     command: `gossipd why${address} ${shellQuoteIfNeeded(member)}`,
     hints: rpcAuth ? ["This agent requires an RPC token. Set SERF_RPC_AUTH first."] : [],

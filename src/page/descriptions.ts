@@ -100,7 +100,7 @@ const describers: {
     return describe("Members", "info", [toMemberLink(node), " changed address"], cause);
   },
   strayed({ held: advertisedAddress, node, seen: observedAddress }) {
-    const cause = `It advertises ${advertisedAddress}, but its packets come from ${observedAddress}`;
+    const cause = `The member advertises ${advertisedAddress}, but its packets come from ${observedAddress}`;
     return describe("Members", "bad", [toMemberLink(node), " advertises the wrong address"], cause);
   },
   contested({ claimed: conflictingAddress, held: knownAddress, node }) {
@@ -218,7 +218,7 @@ function describeProbe(event: AgentEventOfKind<"probe">): EventDescription {
 
 const tcpOutcomeLabels = {
   acked: "TCP ping succeeded",
-  silent: "TCP connected but got no response (the process may be frozen)",
+  silent: "TCP connection established but no response received (the process may be frozen)",
   closed: "TCP connection closed without a response (another program may be using the port)",
   refused: "TCP connection refused",
   unreachable: "host unreachable over TCP",
@@ -252,13 +252,13 @@ const memberEventLabels = {
 } as const;
 
 const stallLabels = {
-  paused: "No CPU time; the process or its host was paused or overloaded",
+  paused: "The process received no CPU time because it or its host was paused or overloaded",
   busy: "The event loop was blocked",
   clock: "The system clock jumped, for example after a suspend",
 } as const;
 
 const applyMethodLabels = {
-  none: "needed no proxy changes",
+  none: "made no changes to the proxy",
   runtime: "updated the proxy without a reload",
   reload: "reloaded the proxy",
 };

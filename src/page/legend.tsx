@@ -5,13 +5,13 @@ import { type DisplayStatus, displayStatuses } from "./members.js";
 
 const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   alive: "Responds to direct or indirect probes.",
-  suspected: "Failed a probe. It is marked as failed unless it refutes the suspicion in time.",
-  failed: "Stopped responding. Agents keep trying to reconnect, by default for 24 hours.",
+  suspected: "Did not respond to a probe. The member will be marked as failed unless it refutes the suspicion in time.",
+  failed: "Stopped responding. By default, agents attempt to reconnect for 24 hours.",
   starting: "Alive, but its application is not ready for traffic yet.",
-  draining: "Alive, but receives no new requests. In-flight requests may finish.",
-  drained: "Has no in-flight requests left on this agent's load balancers.",
+  draining: "Alive, but receives no new requests. In-flight requests are allowed to complete.",
+  drained: "All in-flight requests through this agent's load balancers have completed.",
   maintenance: "Alive, but out of rotation until you run gossipd ready.",
-  leaving: "Is leaving the cluster gracefully.",
+  leaving: "In the process of leaving the cluster gracefully.",
   left: "Left the cluster gracefully.",
 };
 

@@ -139,7 +139,7 @@ export class PageFeed {
         const { done, value } = await chunks.read();
         if (done) return "the agent closed the connection";
         for (const { name, data } of reader.read(decoder.decode(value, { stream: true }))) {
-          if (name === "reset") return "events were missed and the page must resynchronise";
+          if (name === "reset") return "the page missed some events and must resynchronise";
           this.#update(applyStreamEvent(this.#state, JSON.parse(data)));
           this.#scheduleRefresh(stream);
         }

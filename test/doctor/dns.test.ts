@@ -16,7 +16,7 @@ const resolution: Resolution = {
 test("passes when the system resolver returns the member's address", async () => {
   const lookup = async (): Promise<string[]> => ["10.0.0.1"];
   expect(summarizeFindings(await checkDnsResolution(resolution, lookup))).toEqual([
-    `ok: the system resolver resolves ${name}`,
+    `ok: the system resolver can resolve ${name}`,
   ]);
 });
 
@@ -24,7 +24,7 @@ test("suggests resolver configuration when the lookup fails", async () => {
   const lookup = () => Promise.reject(new Error("ENOTFOUND"));
   const report = formatProblems(await checkDnsResolution(resolution, lookup));
   expect(report).toContain(`the system resolver cannot resolve ${name}`);
-  expect(report).toContain("does not forward my.cluster");
+  expect(report).toContain("does not forward queries for my.cluster");
   expect(report).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
   expect(report).toContain("server=/my.cluster/127.0.0.1#8600");
 });

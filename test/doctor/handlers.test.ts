@@ -209,7 +209,7 @@ describe("checkHandlerRuns", () => {
 
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
-    expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has been in progress for 1m");
+    expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has been running for 1m");
     const slow = { ...state, times: { sumMillis: 9_000, buckets: [] } };
     expect(formatProblems(checkHandlerRuns(slow, now))).toContain("9s on average");
     const seen = { present: 1, gone: ["old"], unknown: ["web2"] };

@@ -86,7 +86,7 @@ test("reports an unresolvable seed, a closed port and a listener that is not an 
   const refused = formatProblems(await checkSeeds(["127.31.7.10:9"], createDeps()));
   expect(refused).toContain("connection to 127.31.7.10:9 refused");
   const nonAgent = formatProblems(await checkSeeds([`${host}:${port}`], createDeps()));
-  expect(nonAgent).toContain("or the port belongs to another program");
+  expect(nonAgent).toContain("or another program is using the port");
 });
 
 test("downgrades unreachable seeds to warnings when one seed responds", async () => {

@@ -26,6 +26,6 @@ test("reports servers beyond the check limit as not checked instead of healthy",
   expect(summarizeFindings(findings.filter(({ check }) => check === "pool"))).toEqual([
     "ok: 250 of 250 servers accepting connections",
     "ok: 6 of 10 servers accepting connections; 4 not checked",
-    "skipped: too many servers to check them all; 3 not checked",
+    "skipped: too many servers to check; 3 not checked",
   ]);
 });

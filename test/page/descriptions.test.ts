@@ -50,7 +50,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   ],
   [
     lost,
-    "Probe of web failed: Direct ping timed out; indirect ping sent via a and b (2 nacks); TCP connected but got no response (the process may be frozen)",
+    "Probe of web failed: Direct ping timed out; indirect ping sent via a and b (2 nacks); TCP connection established but no response received (the process may be frozen)",
   ],
   [
     { ...lost, helpers: [], nacks: 0, tcp: "untried", unheard: true },
@@ -124,7 +124,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   ],
   [
     { kind: "stalled", node: "edge", how: "paused", took: 2_300 },
-    "This agent stalled for 2.3 s: No CPU time; the process or its host was paused or overloaded",
+    "This agent stalled for 2.3 s: The process received no CPU time because it or its host was paused or overloaded",
   ],
   [{ kind: "health", node: "edge", score: 0 }, "Local health recovered"],
   [

@@ -254,7 +254,7 @@ export function parseAgentEvent(value: Readonly<Record<string, unknown>>): Agent
 }
 
 const applyMethodLabels = {
-  none: "found nothing to change",
+  none: "made no changes",
   runtime: "applied changes through the runtime API",
   reload: "applied changes with a reload",
 } as const;
@@ -278,7 +278,7 @@ function describeProbe(probe: AgentEventOfKind<"probe">, fmt: ExplanationFormatt
   if (probe.unheard) clauses.push("no packets received from any member");
   if ((probe.delay ?? 0) * 5 >= duration)
     clauses.push(`local timers fired ${fmt.duration(probe.delay ?? 0)} late`);
-  if (probe.heard === true) clauses.push("other packets from the target still arrived");
+  if (probe.heard === true) clauses.push("other packets from the target were still received");
   return clauses.join("; ");
 }
 

@@ -71,14 +71,14 @@ function crashPlots(results: readonly ClusterSizeResult[]): Plot[] {
   return [
     createTimePlot(
       "Failure dissemination",
-      "Percentage of surviving members that have marked a crashed member as failed, across all crashes.",
+      "Percentage of surviving members that have marked a crashed member as failed. Results are aggregated over all crashes.",
       secondsAxis("seconds since the crash"),
       percentAxis("members notified, %"),
       crashes.map(({ colour, dashed, ends, label }) => toLine(label, colour, ends.curve, dashed)),
     ),
     createTimePlot(
       "Detection times",
-      "Cumulative percentage of crashed members detected by every surviving member.",
+      "Cumulative percentage of crashes that have been detected by all surviving members.",
       secondsAxis("seconds since the crash"),
       percentAxis("crashes detected by all, %"),
       crashes.map(({ ends: { all, allTimes }, ...line }) => ({

@@ -68,6 +68,6 @@ function isOutOfMemory(error: unknown): boolean {
 function createOutOfMemoryError(nodes: number, heapMiB: number): OperatorError {
   const available = formatMemory(heapMiB * bytesPerMiB);
   return new OperatorError(
-    `-nodes=${nodes}: the simulation ran out of memory (${available} available); use fewer members`,
+    `-nodes=${nodes}: the simulation ran out of memory (${available} available); reduce the number of members`,
   );
 }

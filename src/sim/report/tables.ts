@@ -37,7 +37,7 @@ export function buildTables(
 function joinTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Join convergence (all members join through one seed)",
-    note: "Time until half, 99 % and all of the members have a complete member list.",
+    note: "Time until 50%, 99% and 100% of members have a complete member list.",
     columns: ["members", "half", "99 %", "all", "incomplete"],
     rows: results.flatMap(({ join, nodes }) =>
       join === undefined ? [] : [[formatCount(nodes), ...disseminationCells(join)]],
@@ -90,7 +90,7 @@ function crashTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Failure detection time",
     note:
-      "First: time until any member detects the failure. All: time until every survivor detects it. " +
+      "The 'first' columns show the time until any member detects the failure, and the 'all' columns show the time until all surviving members detect it. " +
       "Each crashed member is one sample. A killed process refuses connections; a lost " +
       "host does not respond.",
     columns: ["members", "crashed", "number", ...headers("first"), ...headers("all"), "missed"],
@@ -105,8 +105,8 @@ function trafficTable(results: readonly ClusterSizeResult[], compression: boolea
   return {
     title: "Outgoing traffic per member, per second",
     note:
-      "Steady: while the cluster is idle. Overall: the whole run. UDP includes 28 bytes of IP " +
-      `and UDP headers per packet; TCP excludes headers. ${compression ? "Compression is on, as it is by default in agents." : "Compression is off; agents enable it by default, which shrinks push/pulls and large packets."}`,
+      "The 'steady' columns are measured while the cluster is idle, and the 'overall' columns over the entire run. UDP traffic includes 28 bytes of IP " +
+      `and UDP headers per packet; TCP traffic excludes headers. ${compression ? "Compression is enabled, which is the default for agents." : "Compression is disabled. Agents enable it by default to reduce the size of push/pull messages and large packets."}`,
     columns: ["members", "steady: packets", "UDP", "TCP", "overall: packets", "UDP", "TCP"],
     rows: results.map(({ nodes, overall, steady }) => {
       const cells = [steady, overall].flatMap(({ packets, tcpBytes, udpBytes }) => [
@@ -125,7 +125,7 @@ function falsePositiveTable(results: readonly ClusterSizeResult[]): ReportTable 
   return {
     title: "False positives",
     note:
-      "How many healthy members were declared failed, and how many members were notified. Stalled " +
+      "The number of healthy members that were incorrectly declared failed, and the number of members that were notified. Stalled " +
       "and leaving members are counted separately.",
     ...buildRows(results, ({ excusedAlarms, falseAlarms: { believedFor, members, views } }) => ({
       "declared failed": formatCount(members),
@@ -153,7 +153,7 @@ function formatFalsePositives(members: number, views: number): string {
 function costTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Simulation cost",
-    note: "Virtual time is per run. CPU time and memory cover all runs for each cluster size.",
+    note: "Virtual time is reported per run. CPU time and memory usage are measured across all runs for each cluster size.",
     ...buildRows(results, ({ cost, seeds, virtualTime }) => ({
       runs: formatCount(seeds.length),
       "virtual time": formatMedianRange(virtualTime, formatSimTime),

@@ -31,7 +31,7 @@ export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
   const conflicts = evidence.getEvents("contested");
   if (conflicts[0] !== undefined) {
     const { claimed: claimedAddress, held: knownAddress } = conflicts[0].deed;
-    const reason = `both addresses answered probes for that name from ${fmt.names(getReporterNames(conflicts))}`;
+    const reason = `both addresses responded under that name to probes from ${fmt.names(getReporterNames(conflicts))}`;
     return { ...result(knownAddress, claimedAddress), confidence: "certain", because: [reason] };
   }
   const moves = evidence.getEvents("moved");
@@ -79,10 +79,10 @@ export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
     summary: `${name} is at ${observedAddress} but advertises ${knownAddress}.`,
     because: [
       isSelfReported
-        ? `it reported at ${fmt.clock(last.at)} that its host's address had changed`
+        ? `it reported a change of host address at ${fmt.clock(last.at)}`
         : `${fmt.names(reporters)} received its packets from that address, so its host's address ` +
           "has changed or it is behind NAT",
-      "it still advertises the address that it started with",
+      "it is still advertising its original address",
     ],
     advice:
       `Restart the agent on ${name} with a reachable address in -bind or -advertise, or omit ` +
@@ -156,7 +156,7 @@ export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
     summary: `${name} left the cluster gracefully.`,
     because: [
       observers.size === 0
-        ? `it started leaving at ${fmt.clock(first.at)}`
+        ? `it began a graceful leave at ${fmt.clock(first.at)}`
         : `${fmt.names(observers)} received its leave message at ${fmt.clock(first.at)}`,
     ],
   };

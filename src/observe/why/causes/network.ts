@@ -52,7 +52,7 @@ export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
     summary: `One-way network failure: ${name} can send packets, but packets sent to it are lost.`,
     because: [
       `${fmt.names(reporters)} received packets from it while probes to it failed`,
-      wasIsolated && "it reports receiving no packets from any member",
+      wasIsolated && "it reports that it received no packets from any member",
     ],
     advice: `Check the firewall, NAT and security group rules for traffic to ${name}.`,
   };
@@ -77,7 +77,7 @@ export const diagnoseIsolation: DiagnosisRule = (evidence, fmt, name) => {
       `it lost contact with ${fmt.names(lost)}${wasIsolated ? " and received no packets from any member" : ""}`,
       detectors.length > 0 && `${fmt.names(detectors)} also failed to reach it`,
     ],
-    advice: `Check the network link, switch port and network settings of ${name}.`,
+    advice: `Check the network connection, switch port and network settings for ${name}.`,
   };
 };
 
@@ -110,7 +110,7 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
       `${nearSide} lost contact with ${farSide} at about the same time`,
       confirmingReports.length > 0
         ? `${fmt.names(getReporterNames(confirmingReports))} lost contact with the other side but not with each other`
-        : "no member on that side confirmed this, so a shared power or network outage is also possible",
+        : "none of the unreachable members confirmed the partition, so they may instead have been affected by a power or network outage",
     ],
     advice: "Check the switches, routers and tunnels between the two sides.",
   };
@@ -127,17 +127,17 @@ export const diagnoseHostDown: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "host-gone",
     confidence: reporters.length > 1 ? "likely" : "possible",
-    summary: `The host of ${name} ${isResolved ? "was" : "is"} unreachable: powered off, hung or disconnected.`,
+    summary: `The host of ${name} ${isResolved ? "was" : "is"} unreachable. It may have been powered off, hung or disconnected.`,
     because: [
       reporters.length > 0
-        ? `UDP probes and TCP connections from ${fmt.names(reporters)} got no response`
+        ? `UDP probes and TCP connections from ${fmt.names(reporters)} received no response`
         : `${fmt.names(failures.map(({ deed: event }) => event.by))} declared it failed`,
       relays.size > 0 && `indirect probes via ${fmt.names(relays)} also failed`,
       describeLastAck(evidence, fmt),
     ],
     advice: isResolved
       ? undefined
-      : `Check that the host of ${name} is up and connected to the network.`,
+      : `Check that the host running ${name} is up and connected to the network.`,
   };
 };
 

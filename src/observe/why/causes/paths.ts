@@ -21,11 +21,11 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
       confidence: "certain",
       summary: `${accuser} wrongly suspected ${name} because ${accuser} itself was stalled.`,
       because: [
-        `${accuser} reports that it ${stall.deed.how === "busy" ? "was busy" : "got no CPU time"} ` +
+        `${accuser} reports that it ${stall.deed.how === "busy" ? "was busy" : "was starved of CPU time"} ` +
           `for ${fmt.duration(stall.deed.took)}, until ${fmt.clock(stall.at)}`,
         `no other member suspected ${name}`,
       ],
-      advice: `Check the host of ${accuser} for CPU starvation or pauses.`,
+      advice: `Check whether the host running ${accuser} is starved of CPU time or is being paused.`,
     };
   }
   const late = evidence
@@ -67,7 +67,7 @@ export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
         : `${accuser} also lost contact with ${fmt.names(peerFailures.map((failure) => failure.node))}`,
       `no other member suspected ${name}`,
     ],
-    advice: `Check the network link of ${accuser}.`,
+    advice: `Check the network connection on ${accuser}.`,
   };
 };
 
@@ -136,7 +136,7 @@ export const diagnoseLossyPaths: DiagnosisRule = (evidence, fmt, name) => {
       : `There is packet loss between ${fmt.names(reporters)} and ${name}; other members are unaffected.`,
     because: describeProbeFailures(indirectProbes, fmt),
     advice: isWidespread
-      ? `Check the network link of ${name}.`
+      ? `Check the network connection on ${name}.`
       : `Check the routes, firewalls and links between ${fmt.names(reporters)} and ${name}.`,
   };
 };
@@ -168,7 +168,7 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
         ...reasons,
         `${fmt.name(prober)} has the same problem with ${fmt.names(otherLostPeers)}`,
       ],
-      advice: `Allow UDP on the gossip port of ${fmt.name(prober)}, in both directions.`,
+      advice: `Allow inbound and outbound UDP traffic on the gossip port of ${fmt.name(prober)}.`,
     };
   }
   const between =
@@ -180,7 +180,7 @@ export const diagnoseUdpBlocked: DiagnosisRule = (evidence, fmt, name) => {
     summary: `UDP is blocked ${between}; TCP works.`,
     because: reasons,
     advice:
-      "Allow both UDP and TCP on the gossip port, in both directions, in firewalls and security groups.",
+      "Configure firewalls and security groups to allow inbound and outbound UDP and TCP traffic on the gossip port.",
   };
 };
 
@@ -199,9 +199,9 @@ function diagnoseSinglePath(
       cause: "accuser",
       confidence: "likely",
       members: [prober],
-      summary: `The packet loss is at ${proberName}, not at ${name}.`,
+      summary: `The packet loss is occurring at ${proberName}, not at ${name}.`,
       because: [...reasons, `${proberName} has the same problem with ${fmt.names(otherLostPeers)}`],
-      advice: `Check the network link of ${proberName}.`,
+      advice: `Check the network connection on ${proberName}.`,
     };
   }
   return {

@@ -19,9 +19,9 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
       cause: "path",
       confidence: "likely",
       members: reporters,
-      summary: `TCP connections to ${name} are being refused although its agent kept running.`,
+      summary: `TCP connections to ${name} are being refused even though its agent has not stopped.`,
       because: [...reasons, "it reports that its agent was running the whole time"],
-      advice: `Check for a firewall rule that rejects TCP to the gossip port of ${name}.`,
+      advice: `Check for a firewall rule that rejects TCP connections to the gossip port of ${name}.`,
     };
   }
   const { isResolved } = evidence.incident;
@@ -53,7 +53,7 @@ export const diagnoseForeignListener: DiagnosisRule = (evidence, fmt, name) => {
       `connections from ${fmt.names(getReporterNames(closed))} were accepted and then closed without a response`,
       describeLastAck(evidence, fmt),
     ],
-    advice: `Check which process listens on the gossip port of ${name}, and compare encryption keys and labels.`,
+    advice: `Check which process is listening on the gossip port of ${name}, and verify that the encryption keys and labels match.`,
   };
 };
 
@@ -77,7 +77,7 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
       return { cause: "overloaded", confidence: "certain", summary, because: reasons, advice };
     }
     const summary = `${name} stalled because its process${stallKind === "clock" ? " or host" : ""} was paused.`;
-    const advice = `Check ${name} for SIGSTOP, a suspended or migrated virtual machine, a frozen container or swapping.`;
+    const advice = `Check whether the agent on ${name} received SIGSTOP, its virtual machine was suspended or migrated, its container was frozen, or its host was swapping.`;
     return { cause: "paused", confidence: "certain", summary, because: reasons, advice };
   }
   const silent = evidence.getFailedProbes("silent");
@@ -88,7 +88,7 @@ export const diagnoseStall: DiagnosisRule = (evidence, fmt, name) => {
     confidence: "likely",
     summary: evidence.incident.isResolved
       ? `The agent process on ${name} stalled.`
-      : `The agent process on ${name} exists but is unresponsive: stopped, frozen or hung.`,
+      : `The agent process on ${name} exists but is not responding. It may be stopped, frozen or hung.`,
     because: [describeSilentConnections(evidence, fmt), describeLastAck(evidence, fmt)],
     advice: `Check ${name} for a stopped process (state T), a frozen container, an attached debugger or blocked disk I/O.`,
   };
@@ -106,7 +106,7 @@ export const diagnoseSlowAcks: DiagnosisRule = (evidence, fmt, name) => {
     confidence: reporters.length > 1 ? "likely" : "possible",
     summary: `${name} responded slowly because of overload or network latency.`,
     because: [
-      `${fmt.names(reporters)} received a late ack ${fmt.times(count)}, taking up to ${fmt.duration(worst)}`,
+      `${fmt.names(reporters)} received a late ack ${fmt.times(count)} (slowest response: ${fmt.duration(worst)})`,
     ],
     advice: `Check the CPU load on ${name} and the network latency between these members.`,
   };
@@ -134,7 +134,7 @@ function stallsExplainOutage(
 }
 
 const stallDescriptions = {
-  paused: "it got no CPU time",
+  paused: "it was starved of CPU time",
   busy: "its event loop was blocked",
   clock: "it was suspended (or its clock jumped)",
 } as const;
