@@ -247,7 +247,7 @@ class AgentRunner {
     if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
     const { signal } = forwarded;
     this.#warn(
-      `Warning: the application exited after a forwarded ${signal}, so load balancers did not drain it first. If this is its stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}`,
+      `Warning: the application exited after a forwarded ${signal}, so it was not drained from load balancers first. If this is the application's stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}`,
     );
   }
 

@@ -64,7 +64,7 @@ export function createCommandProxy(
       if (template !== undefined) return renderTemplate({ template, desired, lines });
       if (current === undefined) {
         throw new OperatorError(
-          `${file} does not exist; create it with gossipd marker lines, or set "template"`,
+          `${file} does not exist; create the file and add the gossipd marker lines, or set "template"`,
         );
       }
       return replaceManagedBlocks(current, lines, { file });
@@ -90,7 +90,7 @@ export function createCommandProxy(
       const isLoaded = observed.process === computeShortHash(text);
       const reason = isLoaded
         ? undefined
-        : "the current config has not been loaded by the reload command";
+        : "the reload command has not been run successfully for the current config";
       return { steps: [], reload: reason, waits: [], recheckAfter: undefined };
     },
 

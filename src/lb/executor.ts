@@ -154,7 +154,7 @@ function createWriteHandlers(
       try {
         await writePrivateFile(nodeFileSystem, path, Buffer.from(text));
       } catch (error) {
-        throw toFileSystemError(`cannot save a backup in ${path}`, error);
+        throw toFileSystemError(`cannot save a backup to ${path}`, error);
       }
       return path;
     },

@@ -52,7 +52,7 @@ export class RpcServer {
       evict: (socket) => socket.destroy(),
       onFull: () => {
         const fields = { connections: limits.connections };
-        log.warn(fields, "too many rpc clients, rejecting new connections");
+        log.warn(fields, "too many RPC clients; rejecting new connections");
       },
     });
     this.#server.on("connection", (socket) => this.#accept(socket));
@@ -70,7 +70,7 @@ export class RpcServer {
   async listen(host: string, port: number): Promise<number> {
     const bound = await bindServer(this.#server, { host, port });
     this.#server.on("error", (error) => {
-      this.#host.log.error({ reason: getErrorMessage(error) }, "failed to accept rpc connection");
+      this.#host.log.error({ reason: getErrorMessage(error) }, "failed to accept RPC connection");
     });
     return bound;
   }

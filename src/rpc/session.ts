@@ -78,7 +78,7 @@ export class RpcSession {
     } catch (error) {
       if (error instanceof FramingError) {
         const fields = { client: this.#client, reason: error.message };
-        this.#host.log.warn(fields, "malformed rpc request, closing the connection");
+        this.#host.log.warn(fields, "malformed RPC request; closing the connection");
       } else if (!this.#socket.destroyed) {
         throw error;
       }
@@ -113,7 +113,7 @@ export class RpcSession {
   #startDeadline(): void {
     this.#deadline ??= setTimeout(() => {
       const fields = { client: this.#client, limit: this.#host.limits.requestTimeout };
-      this.#host.log.warn(fields, "rpc request timed out, closing the connection");
+      this.#host.log.warn(fields, "RPC request timed out; closing the connection");
       this.#socket.destroy();
     }, this.#host.limits.requestTimeout);
   }
@@ -197,7 +197,7 @@ export class RpcSession {
       if (error instanceof InvariantError) throw error;
       const reason = getErrorMessage(error);
       if (!(error instanceof OperatorError)) {
-        this.#host.log.error({ command, reason }, "rpc request failed");
+        this.#host.log.error({ command, reason }, "RPC request failed");
       }
       return { error: reason, body: encode() };
     }

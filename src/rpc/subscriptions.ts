@@ -130,9 +130,9 @@ export class RpcSubscriptions {
     const { counters, limits, log } = this.#host;
     return new RecordQueue(this.#writer, limits.queuedRecords, (dropped, caughtUp) => {
       const fields = { client: this.#client, seq, dropped };
-      if (!caughtUp) return log.warn(fields, "rpc client is too slow, dropping records");
+      if (!caughtUp) return log.warn(fields, "RPC client is too slow; dropping records");
       counters.droppedRecords += dropped;
-      log.warn(fields, "slow rpc client missed records");
+      log.warn(fields, "dropped records for a slow RPC client");
     });
   }
 

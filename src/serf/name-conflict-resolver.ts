@@ -144,7 +144,7 @@ export class NameConflictResolver {
     if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
     const remoteEndpoint = formatAddress(claimants.theirs);
-    const reason = `node name '${config.name}' is already in use at ${remoteEndpoint}, and the cluster voted for that node ${count}; set a unique name with -node`;
+    const reason = `node name '${config.name}' is already in use at ${remoteEndpoint}, and the conflict was resolved in favour of that node ${count}; set a unique name with -node`;
     localState.stopped = true;
     localState.outbox.push({ kind: "stop", reason });
   }

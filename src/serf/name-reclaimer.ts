@@ -186,7 +186,7 @@ export class NameReclaimer {
     const { log, gossipIntervals, isActive, timers } = this.#ctx;
     const wait = pollDelays[attempt.polls];
     if (wait === undefined) {
-      log.warn({}, "some members still have this node's previous address or are not responding");
+      log.warn({}, "some members still list this node at its previous address or are not responding");
       this.#finishAttempt(now, attempt);
       return;
     }
@@ -238,7 +238,7 @@ export class NameReclaimer {
     } else if (unaware.length > 0 || votes.length < swim.members.activeCount - 1) {
       this.#schedulePoll(now, attempt);
     } else {
-      log.info({ members: votes.length }, "all members have this node's current address");
+      log.info({ members: votes.length }, "all members now list this node at its current address");
       this.#finishAttempt(now, attempt);
     }
   }

@@ -133,7 +133,7 @@ export function matchesFilters(
     if (filter.kind === "nodes") return filter.nodes.includes(config.name);
     cost += estimateRegexCost(filter.expr);
     if (cost > maxQueryCost) {
-      log.warn({ cost }, "query filters too large to evaluate");
+      log.warn({ cost }, "query filters are too large to evaluate");
       return false;
     }
     const pattern = patterns.compile(filter.expr);

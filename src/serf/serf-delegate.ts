@@ -140,7 +140,7 @@ export class SerfDelegate implements SwimLayerDelegate {
       case "conflict-response":
       case "key-request":
       case "key-response":
-        log.warn({ kind: message.kind }, "received message of unexpected kind");
+        log.warn({ kind: message.kind }, "received message of unexpected type");
         return undefined;
     }
   }

@@ -246,7 +246,7 @@ export class Serf {
   /** The local member. Available once `start` has been called. */
   get local(): Member {
     const member = this.#ctx.membership.get(this.#ctx.config.name);
-    assert(member !== undefined, "the local member must exist after start");
+    assert(member !== undefined, "local member not found after startup");
     return member;
   }
 

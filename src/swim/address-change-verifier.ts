@@ -150,7 +150,7 @@ export class AddressChangeVerifier {
         else
           host.log.debug(
             { member: name },
-            "ignoring address change; member responds only at its current address",
+            "ignoring address change; member is only reachable at its current address",
           );
       } else if (isAtNewAddress || alive.incarnation > member.incarnation) {
         listener.handleMove(time, member, alive);

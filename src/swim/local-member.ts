@@ -200,7 +200,7 @@ export class LocalMember {
 
   #broadcastAlive(meta: Bytes, onFinished?: () => void): void {
     const { local, sender } = this.#ctx;
-    assert(meta.length <= maxMetaBytes, "Serf must keep the node metadata within maxMetaBytes");
+    assert(meta.length <= maxMetaBytes, "node metadata exceeds maxMetaBytes");
     local.incarnation = getRefutationIncarnation(local.incarnation, 0);
     local.meta = meta;
     sender.broadcast(this.#aliveMessage(), local.name, onFinished);

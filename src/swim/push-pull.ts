@@ -80,7 +80,7 @@ export function startPushPull(
   const handleResponse = (time: Instant, outcome: StreamOutcome): string | undefined => {
     if (outcome.kind === "failure") return outcome.reason;
     if (outcome.kind === "push-pull") return mergeState(ctx, time, to, { ...outcome, join }, join);
-    return `received a message of kind ${outcome.kind}, expected push-pull`;
+    return `unexpected message type ${outcome.kind} (expected push-pull)`;
   };
   const deadline = now + config.timing.streamTimeout;
   const isPeer = (member: SwimMember): boolean => isSameAddress(member.address, to);

@@ -110,7 +110,7 @@ export class StreamManager {
     const { config, counters, host } = this.#ctx;
     if (this.#inboundCount >= maxInboundStreams) {
       counters.streamsRefused += 1;
-      host.log.debug({ from: formatAddress(from) }, "too many streams are open");
+      host.log.debug({ from: formatAddress(from) }, "too many open streams");
       return undefined;
     }
     host.log.debug({}, `Stream connection from=${formatAddress(from)}`);

@@ -13,6 +13,6 @@ export function findQuarantinePath(path: string, isFree: (name: string) => boole
     if (isFree(name)) return name;
   }
   throw new OperatorError(
-    `too many backup files (${maxQuarantinedFiles}) match ${path}.unreadable-*; remove some of them`,
+    `too many backup files (${maxQuarantinedFiles}) match ${path}.unreadable-*; delete the ones that are no longer needed`,
   );
 }

@@ -109,7 +109,7 @@ export function parseLabelHeader(bytes: Bytes, expected: string): number | undef
   let length = 0;
   if (bytes[0] === messageTypes.label) {
     if (bytes[1] === undefined) return undefined;
-    if (bytes[1] === 0) throw new DecodeError("label", "label header has an empty label");
+    if (bytes[1] === 0) throw new DecodeError("label", "label header contains an empty label");
     length = labelPrefixBytes + bytes[1];
     if (bytes.length < length) return undefined;
     label = decodeText(bytes.subarray(labelPrefixBytes, length));

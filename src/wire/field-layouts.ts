@@ -100,7 +100,7 @@ export const versionVectorLayout: FieldLayout<Bytes> = {
     const value = ipLayout.read(reader);
     if (value.length === versionsBytes || value.length === 0) return value;
     if (value.length > versionsBytes) return value.slice(0, versionsBytes);
-    throw new DecodeError("malformed", "member version field must be six bytes long");
+    throw new DecodeError("malformed", "member version field must be 6 bytes long");
   },
 };
 

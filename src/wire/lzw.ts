@@ -45,7 +45,7 @@ const compressed = new StructLayout({
  * because memberlist 0.2.2 panics on that.
  */
 export function compressFrame(frame: Bytes): Bytes {
-  assert(frame.length > 0, "a frame to compress must not be empty");
+  assert(frame.length > 0, "cannot compress an empty frame");
   return encodeWithLayout(
     compressed,
     { algorithm: 0, lzw: lzwCompress(frame) },

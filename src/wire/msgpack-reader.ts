@@ -162,8 +162,8 @@ export class MsgpackReader {
   /** Reads an unsigned integer no greater than `max`. */
   uint(max: number): number {
     const value = this.#integer(this.#byte());
-    if (value < 0) throw new DecodeError("malformed", "negative number in an unsigned field");
-    if (value > max) throw new DecodeError("limit", "number too large for its field");
+    if (value < 0) throw new DecodeError("malformed", "unsigned field contains a negative number");
+    if (value > max) throw new DecodeError("limit", "number is out of range for its field");
     return value;
   }
 
@@ -172,7 +172,7 @@ export class MsgpackReader {
     const tag = this.#byte();
     // Check the raw bytes, because the largest int64 rounds up to an out-of-range double.
     if (tag === 0xcf && (this.#bytes[this.position] ?? 0) > 0x7f) {
-      throw new DecodeError("limit", "number too large for its field");
+      throw new DecodeError("limit", "number is out of range for its field");
     }
     return this.#integer(tag);
   }

@@ -53,7 +53,7 @@ export class MsgpackWriter {
 
   /** Writes an integer in [-2^63, 2^64). Values beyond the safe integer range are rounded. */
   int(value: number): void {
-    assert(Number.isInteger(value), "the value of an integer field must be an integer");
+    assert(Number.isInteger(value), "cannot encode a non-integer value in an integer field");
     if (value < 0) this.#writeNegative(value);
     else if (value <= 0x7f) this.byte(value);
     else if (value <= 0xff) this.#writeSized(0xcc, value, 1);
@@ -169,7 +169,7 @@ export class MsgpackWriter {
   #writeInt64(header: number, value: number): void {
     assert(
       value < two32 * two32 && value >= -two32 * 0x8000_0000,
-      "an integer must fit in 64 bits",
+      "integer does not fit in 64 bits",
     );
     const high = Math.floor(value / two32);
     this.#writeSized(header, high, 4);

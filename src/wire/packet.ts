@@ -101,7 +101,7 @@ function decodeCompound(state: PacketDecodeState, frame: Bytes, depth: number): 
   for (const { end, start } of parts) {
     if (state.errors.length >= maxPacketErrors) return;
     if (state.messages.length >= maxPacketMessages) {
-      throw new DecodeError("limit", "packet has too many messages");
+      throw new DecodeError("limit", "packet contains too many messages");
     }
     const cached = findCachedAlive(frame, start, end);
     if (cached === undefined) decodeFrame(state, frame.subarray(start, end), depth + 1);

@@ -78,12 +78,12 @@ const userEvent = new StructLayout({
  */
 const filter: MsgpackLayout<Bytes> = {
   write(writer, bytes) {
-    assert(bytes.length > 0, "a filter must have a type byte");
+    assert(bytes.length > 0, "query filter is missing its type byte");
     writer.bytes(bytes);
   },
   read(reader) {
     const bytes = reader.bytes() ?? emptyBytes;
-    if (bytes.length === 0) throw new DecodeError("malformed", "query has an empty filter");
+    if (bytes.length === 0) throw new DecodeError("malformed", "query contains an empty filter");
     return bytes;
   },
 };
@@ -201,7 +201,7 @@ export interface RelayMessage extends DecodedValue<typeof udpAddress> {
 /** The wrapped message follows the relay header verbatim. */
 const relay: MsgpackLayout<RelayMessage> = {
   write(writer, relayed) {
-    assert(relayed.message.length > 0, "a relayed message must have a type byte");
+    assert(relayed.message.length > 0, "relayed message is missing its type byte");
     relayHeader.write(writer, { address: relayed, destNode: relayed.destNode });
     writer.raw(relayed.message);
   },

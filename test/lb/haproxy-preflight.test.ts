@@ -56,7 +56,7 @@ describe("bind directives", () => {
     const live = withBinds(":80", ":81").binds;
     expect(() => rejectBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
     expect(() => rejectBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
-      `${file}, line 4: "bind :82 ssl" was added; set "allow_bind_changes" to true to reload with changed bind lines`,
+      `${file}, line 4: "bind :82 ssl" was added; set "allow_bind_changes" to true to allow reloads that change bind lines`,
     );
     expect(() => rejectBindChanges(withBinds(":80").binds, live, file)).toThrow(
       `"bind :81" was removed`,

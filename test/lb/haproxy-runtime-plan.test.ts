@@ -309,12 +309,12 @@ describe("planRuntimeUpdates: reloads", () => {
 
   test("requires a reload when the config file has spare slots that the running HAProxy lacks", () => {
     const { reload } = plan({ ...serving, lines: [web1, "server s02 127.0.0.1:1 disabled"] });
-    expect(reload).toBe("web: the running HAProxy lacks 1 of the 2 slots in the config file");
+    expect(reload).toBe("web: the running HAProxy process is missing 1 of the 2 slots defined in the config file");
   });
 
   test("requires a reload when the only ready server must change its address", () => {
     const { reload, steps, waits } = plan({ ...serving, served: ["s01 10.0.0.9 ready 1"] });
-    expect(reload).toBe("web: a reload is needed to change the addresses of all ready servers");
+    expect(reload).toBe("web: a reload is required because all ready servers are changing address");
     expect(steps).toEqual([]);
     expect(waits).toEqual(["web/s01: will drain once another server is ready"]);
   });

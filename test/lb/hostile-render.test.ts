@@ -294,7 +294,7 @@ test("fails with the member's name when it lacks a tag that the template uses, u
     }),
   );
   await expect(render(config, "", decideDesiredState(config, view))).rejects.toThrow(
-    /line 1: undefined variable: s\.tags\.zone: tag zone is missing or unsafe to print on web1 and 1 more; add "required_tags": \["zone"\] to the pool to reject such members/,
+    /line 1: undefined variable: s\.tags\.zone: tag zone is missing or contains unsafe characters on web1 and 1 more; add "required_tags": \["zone"\] to the pool to reject such members/,
   );
   const strict = createConfig("nginx", directory, { template });
   const desired = decideDesiredState(strict, view);

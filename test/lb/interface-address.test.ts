@@ -31,7 +31,7 @@ test.for([
       new RecordedLog(),
     );
     await expect(interfaceAddress[step]()).rejects.toThrow(
-      `${error}: the ip command had no effect`,
+      `${error}: the ip command succeeded, but the interface's addresses did not change`,
     );
   },
 );

@@ -76,7 +76,7 @@ test.for([
   {
     text: "global\n",
     error:
-      'f.cfg has no managed block for web; add the lines "# gossipd begin web" and "# gossipd end web" where the servers should go',
+      'f.cfg has no managed block for web; add the lines "# gossipd begin web" and "# gossipd end web" where the server list should be inserted',
   },
   {
     text: "x\n# gossipd begin web\n",

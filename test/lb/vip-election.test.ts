@@ -109,7 +109,7 @@ test("does not fail over when the holder's agent exits but the address is still 
   expect(await cluster.downtime(30_000)).toBe(0);
   expect(cluster.holders).toBe("lb1");
   expect(cluster.machine("lb2").virtualIp?.status().reason).toBe(
-    "lb1 is failed, but the address still responds",
+    "lb1 is failed, but the virtual IP is still responding",
   );
   cluster.machine("lb2").unreachableSince.clear();
   cluster.start("lb1");
@@ -179,7 +179,7 @@ test("does not take a virtual IP that is served by a host that has not claimed i
   await cluster.advance(20_000);
   expect(cluster.holders).toBe("web1");
   expect(cluster.machine("lb1").virtualIp?.status().reason).toBe(
-    "the address is in use, but no member claims it",
+    "the virtual IP is in use, but no member has claimed it",
   );
 });
 

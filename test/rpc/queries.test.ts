@@ -130,7 +130,7 @@ test("drops replies for a slow client but always delivers the done record", asyn
   const long = "x".repeat(100_000);
   for (let index = 0; index < 200; index += 1) query?.listener(response(`n${index}`, long));
   query?.listener(done);
-  expect(fixture.warnings.join()).toContain("rpc client is too slow, dropping records");
+  expect(fixture.warnings.join()).toContain("RPC client is too slow; dropping records");
   client.resume();
   const types: PlainValue[] = [];
   while (types.at(-1) !== "done") {

@@ -90,7 +90,7 @@ test.for([
   client.send(...values);
   expect(await client.readUntilClose()).toEqual([]);
   expect(fixture.warnings).toEqual([
-    expect.stringContaining("malformed rpc request, closing the connection"),
+    expect.stringContaining("malformed RPC request; closing the connection"),
   ]);
   expect(fixture.api.calls).toEqual([]);
 });
@@ -299,7 +299,7 @@ test("rejects clients above the connection limit and warns once", async () => {
     expect(await (await fixture.client()).readUntilClose()).toEqual([]);
   }
   expect(fixture.warnings).toEqual([
-    'warn too many rpc clients, rejecting new connections {"connections":2}',
+    'warn too many RPC clients; rejecting new connections {"connections":2}',
   ]);
   expect(fixture.server.counters).toMatchObject({ accepted: 2, refused: 3 });
   clients[0]?.destroy();

@@ -177,7 +177,7 @@ test("drops records for a slow client without blocking other clients", async () 
   await eventually("the drops to be logged", () => fixture.warnings.length === 2);
   const lost = fixture.server.counters.droppedRecords;
   expect(fixture.warnings).toEqual([
-    expect.stringMatching(/^warn rpc client is too slow, dropping records .*"seq":2,"dropped":1/),
+    expect.stringMatching(/^warn RPC client is too slow; dropping records .*"seq":2,"dropped":1/),
     expect.stringMatching(`"seq":2,"dropped":${lost}`),
   ]);
   expect(lost).toBeGreaterThan(0);

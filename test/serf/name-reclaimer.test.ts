@@ -237,7 +237,7 @@ describe("a node that rejoins", () => {
     const restarted = restartAtNewAddress(mixed);
     mixed.cluster.run(seconds(20));
     expect(restarted.log.messagesAt("info")).toContain(
-      "all members have this node's current address",
+      "all members now list this node at its current address",
     );
     const queryCount = mixed.gossipdNodes[0]?.serf.counters.queries;
     mixed.cluster.run(minutes(2));

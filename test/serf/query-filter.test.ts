@@ -61,6 +61,6 @@ test("does not match if the total cost of the expressions exceeds the limit", ()
   expect(match([heavy, heavy])).toEqual({ matched: true, warned: [] });
   expect(match([heavy, heavy, heavy])).toEqual({
     matched: false,
-    warned: ["query filters too large to evaluate"],
+    warned: ["query filters are too large to evaluate"],
   });
 });

@@ -184,7 +184,7 @@ describe("join", () => {
     expect(results[0]?.contacted).toBe(0);
     expect(results[0]?.failures.map(({ reason }) => reason)).toEqual([
       "Node 'm2' protocol version (9) is incompatible: [1, 5]",
-      "received a message of kind ack, expected push-pull",
+      "unexpected message type ack (expected push-pull)",
       "received invalid msgType (99)",
     ]);
   });

@@ -116,7 +116,7 @@ export class AddressMonitor {
       // one, so log it only at debug level.
       log.debug(
         { reason: asOperatorError(error).message },
-        "waiting for the host to get a new address",
+        "waiting for a new IP address to be assigned to this host",
       );
     }
     if (this.#cancelPoll !== undefined) this.#schedulePoll();
@@ -160,7 +160,7 @@ export class AddressMonitor {
     ];
     log.warn(
       { advertised: advertisedText, address: successorText },
-      "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart the agent with the new address, or omit the option to follow address changes automatically",
+      "host address no longer matches -bind or -advertise, so other members cannot reach this agent; restart the agent with the new address, or remove the option so that address changes are detected automatically",
     );
     history.record({
       kind: "strayed",

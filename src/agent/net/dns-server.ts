@@ -118,7 +118,7 @@ export class DnsServer {
     } catch (error) {
       const hint =
         getErrnoCode(error) === "EACCES"
-          ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE, so use a higher port such as 8600"
+          ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE (alternatively, use a higher port such as 8600)"
           : "";
       const listenAddress = formatHostPort(host, port);
       const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;

@@ -163,7 +163,7 @@ export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Add
     if (seedIp === undefined || !(isLoopbackIp(seedIp) || isSameIp(seedIp, ip))) return [];
     const suggestion = formatHostPort(host, defaultGossipPort);
     return [
-      `Warning: seed ${text} is this agent's own address, because a seed without a port defaults to this agent's port (${port}). Did you mean ${suggestion}?`,
+      `Warning: seed ${text} is this agent's own address, because no port was specified and the default is this agent's port (${port}). Did you mean ${suggestion}?`,
     ];
   });
 }

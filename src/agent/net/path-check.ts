@@ -100,7 +100,7 @@ export function createNetworkPathCheck(context: PathContext, probe = probePathLa
       // The lazy import can fail if an upgrade has replaced the program's files.
       log.debug(
         { reason: getErrorMessage(error) },
-        "failed to diagnose the network path to a member",
+        "failed to run connectivity diagnostics for a member",
       );
     } finally {
       isDiagnosing = false;
@@ -160,10 +160,10 @@ export function diagnoseNetworkPath(
 const natMessage =
   "advertised address is unreachable, and other members see this agent at a different address (NAT); set -advertise to an address that they can reach, and forward its TCP and UDP port to this agent";
 const wrongAddressMessage =
-  "advertised address is unreachable, and other members see this agent at another of its local addresses; set -advertise to the address on the network shared with them";
+  "advertised address is unreachable, and other members receive this agent's traffic from a different local address; set -advertise to this host's address on the cluster network";
 const inboundBlockedMessage =
-  "inbound UDP to the advertised address is blocked, although UDP replies reach other ports on this host; allow UDP to the gossip port, or set -advertise to an address that other members can reach";
+  "inbound UDP to the advertised address is blocked, but other ports on this host can receive UDP replies; allow UDP traffic to the gossip port, or set -advertise to an address that other members can reach";
 const outboundBlockedMessage =
-  "outbound UDP to a member is blocked, although inbound UDP and TCP work; allow UDP to that member's gossip port";
+  "outbound UDP to a member is blocked, but inbound UDP and TCP are working; allow UDP traffic to that member's gossip port";
 const udpBlockedMessage =
-  "no UDP packets are arriving from a member, although TCP works; allow UDP on the gossip port in both directions";
+  "no UDP packets are arriving from a member, but it is reachable over TCP; allow UDP traffic on the gossip port in both directions";

@@ -81,7 +81,7 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
           `invalid state ${quoted} (expected one of: ${validStates.join(", ")})`,
         );
       }
-      log.info({ state, from: query.from }, "state changed by another member");
+      log.info({ state, from: query.from }, "state changed at the request of another member");
       // A member without a state tag counts as ready.
       if (state === "ready") await tags.update(new Map(), [stateTag]);
       else await tags.update(new Map([[stateTag, state]]), []);

@@ -71,7 +71,7 @@ export class DnsComponent implements Component {
       if (ip !== undefined && isPublicIp(ip) && !isUnspecifiedIp(ip)) {
         log.warn(
           { address: address.host },
-          "DNS server is listening on a public address; check that dns_allow restricts its clients",
+          "DNS server is listening on a public address; make sure that dns_allow only permits trusted clients",
         );
       }
     }

@@ -253,7 +253,7 @@ export class LbComponent {
       const reason = getErrorMessage(error);
       log.warn(
         { reason },
-        "failed to set the balancer tag; draining members will not wait for this load balancer",
+        "failed to set the balancer tag; members will not wait for this load balancer when they drain",
       );
     });
   }

@@ -134,7 +134,7 @@ export class ScriptRunner {
     for (const run of this.#running) run.stop(killGrace);
     if (await this.#waitForRunning(killGrace + postKillWait)) return;
     const scripts = this.#running.size;
-    this.#host.log.error({ scripts }, "abandoning handler processes that could not be killed");
+    this.#host.log.error({ scripts }, "failed to kill handler processes; no longer waiting for them to exit");
   }
 
   async #waitForRunning(timeout: Millis): Promise<boolean> {
@@ -148,7 +148,7 @@ export class ScriptRunner {
     if (writtenBytes > output.length) {
       log.debug(
         { script, writtenBytes, keptBytes: output.length },
-        "handler output truncated; keeping only the end",
+        "handler output truncated; the oldest output was discarded",
       );
     }
     log.debug({}, `Event '${event.kind}' script output: ${journal.redactOutput(result)}`);

@@ -140,7 +140,7 @@ function backUpJournal(path: string, log: StructuredLogger): boolean {
     copyFileSync(path, backupPath, constants.COPYFILE_EXCL);
     log.warn(
       { path, backup: backupPath },
-      "handler journal was written by a newer gossipd version; moved it to a backup file and started a new journal",
+      "handler journal was written by a newer gossipd version; backed it up and started a new journal",
     );
     return true;
   } catch (error) {

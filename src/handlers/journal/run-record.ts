@@ -112,7 +112,7 @@ export function rebuildEventForRerun(
     const members = currentMembers.filter(
       ({ name, status }) => status === "alive" && recordedNames.has(name),
     );
-    if (members.length === 0) return { refusal: "none of the event's members are still alive" };
+    if (members.length === 0) return { refusal: "none of the members in the event are still alive" };
     return { kind, members };
   }
   if (isDepartureEvent(kind)) {
@@ -121,11 +121,11 @@ export function rebuildEventForRerun(
     const affected = names.flatMap((name) => known.get(name) ?? []);
     const members = affected.filter(({ status }) => status !== "alive");
     return members.length === 0
-      ? { refusal: "all of the event's members have rejoined" }
+      ? { refusal: "all members in the event have rejoined" }
       : { kind, members };
   }
   if (kind.startsWith("query:")) {
-    return { refusal: "it handled a query, and queries cannot be replayed" };
+    return { refusal: "queries cannot be replayed" };
   }
   return message ?? { refusal: "the event's payload was not recorded" };
 }

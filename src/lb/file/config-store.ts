@@ -170,7 +170,7 @@ export class ConfigStore {
       const before = await readFileIfExists(this.#disk, target);
       if (!buffersEqual(before, this.#lastRead)) {
         throw new OperatorError(
-          `${this.#file} was modified by another process during the update; it was not overwritten and will be read again`,
+          `${this.#file} was modified by another process during the update; the file was not overwritten, and the update will be retried`,
         );
       }
       if (before !== undefined) await this.#ring.backUp(before);
@@ -225,7 +225,7 @@ export class ConfigStore {
       if (before !== undefined && !buffersEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);
-      assert(this.#staged !== undefined, "the restored config file must be staged");
+      assert(this.#staged !== undefined, "the restored config file was not staged");
       const { bytes: restored } = this.#staged;
       await this.#install(this.#staged, target, before);
       this.#staged = undefined;
@@ -286,7 +286,7 @@ export class ConfigStore {
     } catch (error) {
       await overwrite(file, before, before.length).catch((restoreError) => {
         throw toFileSystemError(
-          `${this.#file} is partially written and will be completed on the next attempt`,
+          `${this.#file} was only partially written; the write will be completed on the next attempt`,
           restoreError,
         );
       });

@@ -196,7 +196,7 @@ function locateBlocks(
   if (missing.length > 0) {
     const pairs = missing.map((name) => quoteMarkers(name).join(" and "));
     throw new OperatorError(
-      `${file} has no managed block for ${missing.join(", ")}; add the lines ${pairs.join(", then ")} where the servers should go`,
+      `${file} has no managed block for ${missing.join(", ")}; add the lines ${pairs.join(", then ")} where the server list should be inserted`,
     );
   }
   const optionalNames = optional.filter((name) => !pools.includes(name));

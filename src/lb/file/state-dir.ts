@@ -193,7 +193,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   } finally {
     await rm(tempPath, { force: true });
   }
-  throw new OperatorError(`cannot lock ${directory}: other processes keep acquiring the lock`);
+  throw new OperatorError(`cannot lock ${directory}: the lock was repeatedly acquired by other processes`);
 }
 
 /**

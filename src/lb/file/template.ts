@@ -96,7 +96,7 @@ function readTemplate(path: string): string {
     if (stats.size > parseLimit) throw new OperatorError(`template ${path} is larger than 1 MiB`);
     const { text } = decodeFileLossless(readFileSync(path));
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
-    throw new OperatorError(`template ${path} has more than ${maxTags} tags and outputs`);
+    throw new OperatorError(`template ${path} has more than ${maxTags} Liquid tags and output expressions`);
   } catch (error) {
     throw toFileSystemError(`cannot read template ${path}`, error);
   }
@@ -134,7 +134,7 @@ async function createEngine(
   engine.registerFilter("host_port", (server: unknown) => {
     const { addr, port } = isObject(server) ? server : {};
     if (typeof addr === "string" && typeof port === "number") return formatHostPort(addr, port);
-    throw new Error("the host_port filter expects a server, as in {{ s | host_port }}");
+    throw new Error("the host_port filter must be applied to a server, for example {{ s | host_port }}");
   });
   engine.registerFilter("quote", (value: unknown) => {
     return `"${requirePrintable("quote", value).replace(/[\\"]/g, "\\$&")}"`;
@@ -174,7 +174,7 @@ function requirePrintable(filter: string, value: unknown): string {
     if (!/[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text;
   }
   throw new Error(
-    `the ${filter} filter expects a single printable word, got ${sanitizeLine(JSON.stringify(value) ?? "nothing", 40)}`,
+    `the ${filter} filter expects a number or a non-empty string without control characters, got ${sanitizeLine(JSON.stringify(value) ?? "nothing", 40)}`,
   );
 }
 
@@ -249,7 +249,7 @@ function formatMissingTagHint({ pools }: DesiredState, problem: string): string 
     servers.filter(({ tags }) => !filterTemplateTags(tags).has(tag)).map(({ node }) => node),
   );
   if (nodes.length === 0) return "";
-  return `: tag ${tag} is missing or unsafe to print on ${formatTruncatedList(nodes, 1)}; add "required_tags": ["${tag}"] to the pool to reject such members, or use {{ ... | default: "" }}`;
+  return `: tag ${tag} is missing or contains unsafe characters on ${formatTruncatedList(nodes, 1)}; add "required_tags": ["${tag}"] to the pool to reject such members, or use {{ ... | default: "" }}`;
 }
 
 /** Returns Liquid's own error message without the position that Liquid appends. */

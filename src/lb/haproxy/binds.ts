@@ -108,7 +108,7 @@ export function rejectBindChanges(next: BindDirectives, live: BindDirectives, fi
   ];
   if (change === undefined) return;
   throw new OperatorError(
-    `${file}, ${change}; set "allow_bind_changes" to true to reload with changed bind lines`,
+    `${file}, ${change}; set "allow_bind_changes" to true to allow reloads that change bind lines`,
   );
 }
 

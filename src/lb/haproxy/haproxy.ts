@@ -332,10 +332,10 @@ export class HaproxyDriver implements ProxyDriver {
   #reloadReason(config: ParsedHaproxyConfig, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
-      return `the last reload failed (${failedReloads} in a row), and HAProxy will exit if its current worker exits`;
+      return `the last reload failed (${failedReloads} in a row), and HAProxy will shut down if its current worker exits`;
     }
     const loaded = this.#getLoaded(process);
-    if (loaded === undefined) return `cannot verify which config process ${process} is running`;
+    if (loaded === undefined) return `cannot determine which config was loaded by process ${process}`;
     if (loaded.shape === this.#shapeHash(config)) return undefined;
     return "the config file has changes that cannot be applied through the runtime API";
   }

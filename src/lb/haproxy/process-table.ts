@@ -56,7 +56,7 @@ export async function requireHaproxyMaster(
   const entry = await readProcessEntry(pid);
   if (entry !== undefined && !isHaproxyProcess(entry)) {
     throw new OperatorError(
-      `${source} process ${pid}, which is ${JSON.stringify(entry.name)}, not HAProxy; the PID file is stale, so start HAProxy with -W and pass this path to -p`,
+      `${source} process ${pid}, which is ${JSON.stringify(entry.name)}, not HAProxy; the PID file is stale (start HAProxy with -W and pass this path to -p)`,
     );
   }
   if (entry === undefined || (await listWorkers(pid)).length === 0) {

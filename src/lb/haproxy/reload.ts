@@ -220,7 +220,7 @@ function createUnverifiedError({ file }: ReloadOptions, detail: string): Operato
 
 function describeWaitMode(state: Pick<HaproxyMasterState, "master" | "worker" | "failed">): string {
   const { master, worker, failed } = state;
-  return `worker ${worker ?? "?"} is still running the old config (${pluralize(failed, "consecutive failed reload")}), and master ${master} will exit if that worker does; check HAProxy's log for the cause, usually a port in use or too few file descriptors`;
+  return `worker ${worker ?? "?"} is still running the old config (${pluralize(failed, "consecutive failed reload")}), and master ${master} will exit if that worker does; check the HAProxy log for the cause (usually a port that is already in use or a low file descriptor limit)`;
 }
 
 /**

@@ -62,7 +62,7 @@ export class RunningHaproxy {
     const path = named ?? config?.pidFile ?? pidFile;
     if (path !== undefined) return await readMasterPid(path);
     throw new OperatorError(
-      `cannot find a running HAProxy that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to its -p file`,
+      `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to the path passed to -p`,
     );
   }
 

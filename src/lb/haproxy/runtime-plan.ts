@@ -168,7 +168,7 @@ function describeDeadlock(
   const isBecomingReady = ({ live, target }: ServerSlot) =>
     target.kind === "ready" && live.state !== "ready";
   if (slots.some(isBecomingReady)) return undefined;
-  return `${pool}: a reload is needed to change the addresses of all ready servers`;
+  return `${pool}: a reload is required because all ready servers are changing address`;
 }
 
 /** Returns a reload reason if the file has slots that the running process lacks. */
@@ -181,7 +181,7 @@ function describeMissingSlots(
     return `${pool}: the running HAProxy has no free slot for ${pluralize(unassigned, "server")}`;
   }
   if (missing.length === 0) return undefined;
-  return `${pool}: the running HAProxy lacks ${missing.length} of the ${pluralize(lines.length, "slot")} in the config file`;
+  return `${pool}: the running HAProxy process is missing ${missing.length} of the ${pluralize(lines.length, "slot")} defined in the config file`;
 }
 
 /** Returns a reload reason if a server has an option that `add server` does not support. */

@@ -149,10 +149,10 @@ export class ReloadThrottle {
     const afterLast = last + gap;
     const isStorm = this.#changesSince(now - this.#window) > stormThreshold;
     const afterWindow = isStorm ? secondLast + this.#window : longAgo;
-    if (afterWindow > afterLast) return { at: afterWindow, reason: "a burst of changes to end" };
+    if (afterWindow > afterLast) return { at: afterWindow, reason: "the rate of changes to decrease" };
     const reason =
       this.#reloadFailures > 0
-        ? "the backoff after a failed reload"
+        ? "the backoff from a failed reload to expire"
         : "the minimum reload interval";
     return { at: afterLast, reason };
   }

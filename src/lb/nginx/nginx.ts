@@ -215,7 +215,7 @@ export class NginxDriver implements ProxyDriver {
     if (blocks.some(({ name }) => name === generationBlock)) return;
     const [begin, end] = formatMarkers(generationBlock);
     throw new OperatorError(
-      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to that location`,
+      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
     );
   }
 

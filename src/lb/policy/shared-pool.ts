@@ -196,7 +196,7 @@ export class SharedPoolPolicy implements PoolPolicy {
     const restored = held.filter(isAwaitingRejoin).map(getEntryEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
-      const reason = "keeping servers from before the restart until their members are rediscovered";
+      const reason = "keeping previously configured servers until their members are rediscovered after the restart";
       addPoolHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
     const left = held.filter(({ downState }) => downState.reason === "left").map(getEntryEndpoint);
@@ -218,7 +218,7 @@ export class SharedPoolPolicy implements PoolPolicy {
       'until they recover or leave, enough other members join, or you run "gossipd lb accept"';
     if (ctx.isolated) {
       const reason =
-        "this node cannot reach any other member; keeping all servers because its view of the cluster may be wrong";
+        "this node cannot reach any other member; keeping all servers because its view of the cluster may be inaccurate";
       addPoolHold(ctx, "isolated", endpoints, reason);
     } else if (present === 0 && endpoints.length === 1) {
       addPoolHold(

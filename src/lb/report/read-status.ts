@@ -41,7 +41,7 @@ export function readLbStatus(path: string): LbStatus {
     // The path may come from an agent, and reading a FIFO would block.
     const stats = statSync(path);
     if (!stats.isFile() || stats.size > maxBytes)
-      throw statusError("not a regular file, or too large");
+      throw statusError("the file is too large or is not a regular file");
     text = readFileSync(path, "utf8");
   } catch (error) {
     if (error instanceof OperatorError) throw error;

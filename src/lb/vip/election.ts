@@ -233,7 +233,7 @@ export class VirtualIpElection {
 
   #getIneligibilityReason(now: Instant, input: ElectionInput): string | undefined {
     if (this.quorum.isLost) return noQuorumReason;
-    if (now < this.#failedUntil) return "failed to add the address to the interface";
+    if (now < this.#failedUntil) return "failed to add the virtual IP to the interface";
     return getYieldReason(input);
   }
 
@@ -263,29 +263,29 @@ export class VirtualIpElection {
         return { reason: `${last.name} released the address` };
       }
       return isUnreachable
-        ? { reason: "no member holds the address" }
+        ? { reason: "the virtual IP is not assigned to any member" }
         : occupied(
             failedChecks === 0
-              ? "the address is in use, but no member claims it"
-              : "checking whether the address is in use",
+              ? "the virtual IP is in use, but no member has claimed it"
+              : "checking whether the virtual IP is in use",
           );
     }
     const { name, status, suspected } = holder;
-    if (holder.state === "yields") return { reason: `${name} is handing over the address` };
+    if (holder.state === "yields") return { reason: `${name} is handing over the virtual IP` };
     if (!isUnreachable) {
-      if (!isSuspectOrDown(holder)) return occupied(`${name} holds the address`);
+      if (!isSuspectOrDown(holder)) return occupied(`${name} holds the virtual IP`);
       return occupied(
-        `${name} is ${suspected ? "suspect" : status}, but the address still responds`,
+        `${name} is ${suspected ? "suspect" : status}, but the virtual IP is still responding`,
       );
     }
     if (isSuspectOrDown(holder)) return { reason: `${name} is down` };
     if (holderFailedChecks < failureThreshold)
-      return occupied(`${name} holds the address but is unreachable from this node`);
+      return occupied(`${name} holds the virtual IP but is unreachable from this node`);
     // Do not take over during hold-down. If only this node cannot reach the holder, the address
     // would otherwise flap between them.
     if (claimState === "held")
       return occupied(
-        `${name} is not responding, but this node recently lost the address and must wait before taking over`,
+        `${name} is not responding, but this node recently lost the virtual IP and must wait before taking over`,
       );
     return { reason: `${name} is not responding` };
   }

@@ -197,13 +197,13 @@ describe("handlers-rerun", () => {
     hub.dispatch(query("load"));
     await waitForRuns(1);
     await expect(request("handlers-rerun", {})).rejects.toThrow(
-      "cannot rerun handler run 1: it handled a query, and queries cannot be replayed",
+      "cannot rerun handler run 1: queries cannot be replayed",
     );
     hub.dispatch(joined("x"));
     await waitForRuns(2);
     setMembers();
     await expect(request("handlers-rerun", {})).rejects.toThrow(
-      "none of the event's members are still alive",
+      "none of the members in the event are still alive",
     );
     hub.setHandlers([]);
     await expect(request("handlers-rerun", { id: 2 })).rejects.toThrow(

@@ -34,7 +34,7 @@ describe("diagnoseNetworkPath", () => {
   test.for([
     ["answers", "answers", "192.0.2.7", false, /a different address \(NAT\)/],
     ["answers", "silent", "192.0.2.7", true, /a different address \(NAT\)/],
-    ["answers", "silent", "10.9.0.2", false, /another of its local addresses/],
+    ["answers", "silent", "10.9.0.2", false, /from a different local address/],
     ["answers", "answers", "172.17.0.2", false, /^inbound UDP to the advertised address/],
     ["answers", "answers", undefined, false, /^inbound UDP to the advertised address/],
     ["answers", "silent", "172.17.0.2", false, /^no UDP packets are arriving from a member/],
