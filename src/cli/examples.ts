@@ -103,7 +103,8 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   handlers: { "Show the status of each handler": "handlers" },
   "handlers log": {
-    "Show failed runs from the last hour, including their output": "handlers log -failed -since 1h -output",
+    "Show failed runs from the last hour, including their output":
+      "handlers log -failed -since 1h -output",
   },
   "handlers rerun": {
     "Repeat the most recent failed run": "handlers rerun",

@@ -99,7 +99,8 @@ export const simulateFlags = defineFlags({
   "-repeat COUNT":
     "Number of runs per cluster size, each with a different random seed. The report shows medians and ranges.",
   "-format FORMAT": outputFormatFlag,
-  "-html FILE": "Also write a self-contained HTML report with charts to FILE. An existing file is overwritten.",
+  "-html FILE":
+    "Also write a self-contained HTML report with charts to FILE. An existing file is overwritten.",
 });
 
 /** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */

@@ -90,10 +90,14 @@ export function checkAgent(
   const score = Number(stats.get("serf")?.get("health_score") ?? 0);
   if (score === 0) health.ok("probes are acknowledged on time");
   else {
-    health.warn(`local health is degraded (score ${score} of 8): probe acknowledgements are late or missing`, {
-      cause: "the host or its network is overloaded, or the process was paused",
-      remedy: "check the load on this host with top, and monitor health_score in the output of gossipd info",
-    });
+    health.warn(
+      `local health is degraded (score ${score} of 8): probe acknowledgements are late or missing`,
+      {
+        cause: "the host or its network is overloaded, or the process was paused",
+        remedy:
+          "check the load on this host with top, and monitor health_score in the output of gossipd info",
+      },
+    );
   }
   if (setup !== undefined) checkRestartNeeded(options.agentConfig, setup, findings);
   return findings.all;

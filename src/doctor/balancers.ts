@@ -229,7 +229,8 @@ function explainNotReady(
     };
   }
   return {
-    cause: "the members are not responding because their agents were killed or their hosts are down",
+    cause:
+      "the members are not responding because their agents were killed or their hosts are down",
     remedy: [
       restartRemedy,
       ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
@@ -304,7 +305,8 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
     findings.fail(
       `${formatCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
       {
-        cause: "the last sync did not complete, so the proxy is still using its last valid configuration",
+        cause:
+          "the last sync did not complete, so the proxy is still using its last valid configuration",
         remedy:
           "fix the error (the balancer retries automatically); for details, run: gossipd lb status",
       },

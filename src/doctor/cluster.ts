@@ -119,10 +119,13 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
   }
   const seenAt = await peers.findObservedAddress(name);
   if (seenAt !== undefined) {
-    return findings.warn(`marked as failed, but its packets are arriving from a different address (${seenAt})`, {
-      cause: "the host's address has changed, or it is behind NAT",
-      remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
-    });
+    return findings.warn(
+      `marked as failed, but its packets are arriving from a different address (${seenAt})`,
+      {
+        cause: "the host's address has changed, or it is behind NAT",
+        remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
+      },
+    );
   }
   const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";

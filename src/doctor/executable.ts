@@ -126,7 +126,8 @@ function resolveInterpreter(
   const alternative = findInPath(name, path);
   const summary = `the interpreter in the shebang line, ${isEnv ? argument : program}, was not found${isEnv ? " in PATH" : ""}`;
   findings.fail(summary, {
-    cause: 'if the interpreter is missing, the script fails with "not found" (exit status 126 or 127)',
+    cause:
+      'if the interpreter is missing, the script fails with "not found" (exit status 126 or 127)',
     remedy: alternative
       ? `change line 1 of ${file} to: #!${alternative}`
       : `install ${name}, or change line 1 of ${file} to an installed interpreter such as #!/bin/sh`,

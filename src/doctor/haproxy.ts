@@ -175,7 +175,8 @@ async function checkMasterSocket(
     loaded.fail(`cannot query the master process: ${state.message}`, { remedy });
   } else if (state.failed > 0) {
     const failedReloads = state.failed === 1 ? "reload" : `${state.failed} reloads`;
-    const seePorts = "check whether another process is listening on one of HAProxy's ports: ss -ltnp";
+    const seePorts =
+      "check whether another process is listening on one of HAProxy's ports: ss -ltnp";
     loaded.fail(
       `the last ${failedReloads} failed, so HAProxy is still using the previous configuration`,
       {

@@ -73,7 +73,8 @@ async function checkSeedAddress(
       return reportKeyMismatch(target, deps, findings.forSubject(subject, "keys"));
     case "refused":
       return findings.fail(`connection to ${address} refused`, {
-        cause: "no agent is running on that host, or the agent is listening on a different address or port",
+        cause:
+          "no agent is running on that host, or the agent is listening on a different address or port",
         remedy: [
           "start an agent on that host with this address in -bind or -advertise",
           createHostRemedy("that host", `ss -ltnp 'sport = :${port}'`),
@@ -100,7 +101,8 @@ async function reportKeyMismatch(
 ): Promise<readonly Finding[]> {
   if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
     return findings.fail("the seed does not use encryption, but this agent does", {
-      cause: "either all members must use the same encryption key, or encryption must be disabled on all of them",
+      cause:
+        "either all members must use the same encryption key, or encryption must be disabled on all of them",
       remedy:
         "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this agent",
     });

@@ -101,7 +101,8 @@ async function checkServer(
   const ip = normalizeIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
     return findings.fail(`cannot resolve ${host}`, {
-      cause: "the proxy resolves host names at start-up and fails to start if any of them cannot be resolved",
+      cause:
+        "the proxy resolves host names at start-up and fails to start if any of them cannot be resolved",
       remedy: `use an IP address in ${location}; to list member addresses, run: gossipd members`,
     });
   }

@@ -168,7 +168,9 @@ function splitPair(pair: string, key: string): [string, string] {
 }
 
 function formatKnownKeysHint(known: readonly string[]): string {
-  return known.length === 0 ? "This endpoint does not accept any parameters." : `Valid names: ${known.join(", ")}.`;
+  return known.length === 0
+    ? "This endpoint does not accept any parameters."
+    : `Valid names: ${known.join(", ")}.`;
 }
 
 function invalidValueError(key: string, expectedType: string): HttpError {

@@ -122,7 +122,10 @@ const integers = (...names: string[]) =>
 const program = withDescription("The executable, without its arguments.", stringSchema);
 const runOrNull = nullableSchema(schemaRef("HandlerRun"));
 const payload = {
-  payload: withDescription("The payload as a string, or null if it is not valid UTF-8.", nullableSchema(stringSchema)),
+  payload: withDescription(
+    "The payload as a string, or null if it is not valid UTF-8.",
+    nullableSchema(stringSchema),
+  ),
   payloadBase64: stringSchema,
 };
 
@@ -170,7 +173,10 @@ const schemas = {
   }),
   ResolvedPlace: objectSchema({
     ip: stringSchema,
-    port: withDescription("The service port, or null if there is no SRV record.", nullableSchema(integerSchema)),
+    port: withDescription(
+      "The service port, or null if there is no SRV record.",
+      nullableSchema(integerSchema),
+    ),
     weight: integerSchema,
     target: withDescription("The host name that resolves to this address.", stringSchema),
   }),
@@ -214,7 +220,10 @@ const schemas = {
       booleanSchema,
     ),
     encrypted: booleanSchema,
-    health: withDescription("Lifeguard local health score. A score of 0 means that the agent is healthy.", integerSchema),
+    health: withDescription(
+      "Lifeguard local health score. A score of 0 means that the agent is healthy.",
+      integerSchema,
+    ),
     isolated: withDescription(
       "True if the agent expects other members to be alive but is not receiving packets from any of them.",
       booleanSchema,
@@ -337,7 +346,10 @@ const schemas = {
       "Members that were included in the original run but were omitted because the event no longer applies to them.",
       arraySchema(stringSchema),
     ),
-    run: withDescription("The completed run, or null if it did not finish within `waitMillis`.", runOrNull),
+    run: withDescription(
+      "The completed run, or null if it did not finish within `waitMillis`.",
+      runOrNull,
+    ),
   }),
   Server: describedRecord("The desired and live state of one server in a pool.", {
     node: stringSchema,
@@ -457,7 +469,10 @@ const schemas = {
       "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name.",
       enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
     ),
-    "balancer?": withDescription("Name of the balancer to send the command to. Defaults to all balancers.", stringSchema),
+    "balancer?": withDescription(
+      "Name of the balancer to send the command to. Defaults to all balancers.",
+      stringSchema,
+    ),
     "pool?": withDescription(
       "For the `accept` command, the pool from which to remove held servers. Defaults to all pools.",
       stringSchema,

@@ -34,9 +34,13 @@ export const readRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/members", "members", {
     summary: "List members, sorted by name",
     parameters: {
-      name: queryParamParsers.text("Filter by member name. The value is a regular expression that must match the entire name."),
+      name: queryParamParsers.text(
+        "Filter by member name. The value is a regular expression that must match the entire name.",
+      ),
       status: queryParamParsers.text("Filter by member status. The value is a regular expression."),
-      tag: queryParamParsers.pairs("Filter by tag, in the form KEY=REGEX. Can be specified multiple times."),
+      tag: queryParamParsers.pairs(
+        "Filter by tag, in the form KEY=REGEX. Can be specified multiple times.",
+      ),
     },
     successResponse: createOpenApiResponse(
       "The members that match the filters.",
@@ -170,7 +174,8 @@ export const readRoutes: readonly HttpRoute[] = [
     handler: (c) => sendJson(c, { ok: true }),
   }),
   defineGetRoute("/readyz", "readyz", {
-    summary: "Check that the agent has joined the cluster, is not leaving and has a stable member list",
+    summary:
+      "Check that the agent has joined the cluster, is not leaving and has a stable member list",
     successResponse: createOpenApiResponse("The agent is ready.", schemaRef("Readiness")),
     otherResponses: {
       503: createOpenApiResponse("The agent is not ready.", schemaRef("Readiness")),

@@ -5,7 +5,8 @@ import { type DisplayStatus, displayStatuses } from "./members.js";
 
 const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   alive: "Responds to direct or indirect probes.",
-  suspected: "Did not respond to a probe. The member will be marked as failed unless it refutes the suspicion in time.",
+  suspected:
+    "Did not respond to a probe. The member will be marked as failed unless it refutes the suspicion in time.",
   failed: "Stopped responding. By default, agents attempt to reconnect for 24 hours.",
   starting: "Alive, but its application is not ready for traffic yet.",
   draining: "Alive, but receives no new requests. In-flight requests are allowed to complete.",

@@ -186,7 +186,10 @@ export class NameReclaimer {
     const { log, gossipIntervals, isActive, timers } = this.#ctx;
     const wait = pollDelays[attempt.polls];
     if (wait === undefined) {
-      log.warn({}, "some members still list this node at its previous address or are not responding");
+      log.warn(
+        {},
+        "some members still list this node at its previous address or are not responding",
+      );
       this.#finishAttempt(now, attempt);
       return;
     }

@@ -191,7 +191,8 @@ function decodeCompleteFrame(frame: Bytes, readMembers: MemberListReader): Strea
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
   const message = readStreamBody(new StreamInput(frame.subarray(1)), type, readMembers).next()
     .value;
-  if (message === undefined) throw new DecodeError("truncated", "frame contains a truncated message");
+  if (message === undefined)
+    throw new DecodeError("truncated", "frame contains a truncated message");
   return message;
 }
 

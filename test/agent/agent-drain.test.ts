@@ -143,7 +143,9 @@ test("drains and restores a member with commands run on another agent", async ({
     stdout: "web is draining\nedge on lb: out\nweb is no longer receiving requests\n",
     stderr: "",
   });
-  expect(agent.output).toMatch(/state changed at the request of another member state=draining from=lb/);
+  expect(agent.output).toMatch(
+    /state changed at the request of another member state=draining from=lb/,
+  );
   cluster.setReportedState("serving");
   expect(await cluster.balancer.cli(["ready", "web"])).toMatchObject({ code: 0 });
   expect(await cluster.getStateTag()).toBeUndefined();

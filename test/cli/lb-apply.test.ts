@@ -170,7 +170,9 @@ describe("lb render and lb diff", () => {
     expect(await diffWithAgentFile(fixture.config)).toEqual({ code: 0, stdout: "", stderr: "" });
     expect(await diffWithAgentFile(null)).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/not configured from a file. Specify a configuration file with -lb/),
+      stderr: expect.stringMatching(
+        /not configured from a file. Specify a configuration file with -lb/,
+      ),
     });
   });
 

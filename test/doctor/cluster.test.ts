@@ -199,7 +199,9 @@ test("reports a changed address instead of a firewall when a failed member's pac
   } as const;
   const back = { kind: "appeared", node: "web1", address: "10.0.0.1:1", incarnation: 3 } as const;
   const report = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
-  expect(report).toContain("marked as failed, but its packets are arriving from a different address (10.0.0.2:1)");
+  expect(report).toContain(
+    "marked as failed, but its packets are arriving from a different address (10.0.0.2:1)",
+  );
   expect(report).not.toContain("firewall");
   const later = formatProblems(
     await runCheck({ status: "failed", reach, events: [strayed, back] }),

@@ -75,7 +75,9 @@ test("skips the reload when the config is already loaded, unless the confirm com
   const desired = createDesiredState(web1);
   const reason = async (): Promise<string | undefined> =>
     proxy.plan(0, desired, "text", await proxy.observe()).reload;
-  expect(await reason()).toBe("the reload command has not been run successfully for the current config");
+  expect(await reason()).toBe(
+    "the reload command has not been run successfully for the current config",
+  );
   await proxy.reload(desired, "text");
   expect(readFileSync(join(directory, "loaded"), "utf8")).toBe("text");
   expect(await reason()).toBeUndefined();
@@ -86,7 +88,9 @@ test("skips the reload when the config is already loaded, unless the confirm com
     (await createDriver(directory, { confirm: confirmCommand }, stateStore).observe()).process,
   ).not.toBe("");
   writeFileSync(join(directory, "loaded"), "other");
-  expect(await reason()).toBe("the reload command has not been run successfully for the current config");
+  expect(await reason()).toBe(
+    "the reload command has not been run successfully for the current config",
+  );
 });
 
 test("requires another reload after a failed one, even if the file is unchanged", async () => {

@@ -309,7 +309,9 @@ describe("planRuntimeUpdates: reloads", () => {
 
   test("requires a reload when the config file has spare slots that the running HAProxy lacks", () => {
     const { reload } = plan({ ...serving, lines: [web1, "server s02 127.0.0.1:1 disabled"] });
-    expect(reload).toBe("web: the running HAProxy process is missing 1 of the 2 slots defined in the config file");
+    expect(reload).toBe(
+      "web: the running HAProxy process is missing 1 of the 2 slots defined in the config file",
+    );
   });
 
   test("requires a reload when the only ready server must change its address", () => {

@@ -119,7 +119,10 @@ describe("template errors", () => {
       "{{ pools | quote }}",
       "t.liquid, line 1: the quote filter expects a number or a non-empty string without control characters, got",
     ],
-    ["{{ version | host_port }}", "t.liquid, line 1: the host_port filter must be applied to a server"],
+    [
+      "{{ version | host_port }}",
+      "t.liquid, line 1: the host_port filter must be applied to a server",
+    ],
     // Rendering must be deterministic.
     ['{{ "now" | date: "%s" }}', "t.liquid, line 1: undefined filter: date"],
     ["{{ pools | sample }}", "t.liquid, line 1: undefined filter: sample"],
@@ -199,7 +202,10 @@ test("rejects a world-writable or missing template", async () => {
 
 test.for([
   { text: "x".repeat(1_048_577), error: /is larger than 1 MiB$/ },
-  { text: "{{ version }}".repeat(10_001), error: /has more than 10000 Liquid tags and output expressions$/ },
+  {
+    text: "{{ version }}".repeat(10_001),
+    error: /has more than 10000 Liquid tags and output expressions$/,
+  },
   {
     text: "{% if true %}".repeat(9_000),
     error: /line 1: the template is recursive or nested too deeply$/,

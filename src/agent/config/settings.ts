@@ -203,7 +203,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "Address to advertise to other members (default: the bind address and port). If the agent is bound to all addresses, it advertises the local address that it uses to reach the seed nodes. If that address cannot be determined, it advertises a private address.",
   configPaths:
     "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
-  nodeName: "Name of this member (default: the hostname). The name must be unique within the cluster.",
+  nodeName:
+    "Name of this member (default: the hostname). The name must be unique within the cluster.",
   tags: "Tag to set on this member.",
   role: "Deprecated. Use -tag role=ROLE instead.",
   tagsFile:
@@ -287,14 +288,17 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "Network interface to use for mDNS (default: the value of -iface). If neither is set, the agent responds on all interfaces and sends queries on the interface with the default route.",
   mdnsDisableIpv4: "Disable mDNS over IPv4.",
   mdnsDisableIpv6: "Disable mDNS over IPv6.",
-  enableSyslog: 'Send logs to syslog in addition to the normal log output. Messages are tagged "serf".',
+  enableSyslog:
+    'Send logs to syslog in addition to the normal log output. Messages are tagged "serf".',
   syslogFacility: "Syslog facility, such as LOCAL0 or DAEMON (default LOCAL0).",
   statsiteAddr: "Address (HOST:PORT) of a statsite server to send metrics to over TCP.",
   statsdAddr: "Address (HOST:PORT) of a statsd server to send metrics to over UDP.",
   checkTcp:
     "Port to use for a TCP readiness check. The check passes if a connection can be established. HOST defaults to 127.0.0.1.",
-  checkHttp: "Endpoint to use for an HTTP readiness check. The check passes if a GET request returns a status code between 200 and 399.",
-  checkExec: "Shell command to run as a readiness check. The check passes if the command exits with status 0.",
+  checkHttp:
+    "Endpoint to use for an HTTP readiness check. The check passes if a GET request returns a status code between 200 and 399.",
+  checkExec:
+    "Shell command to run as a readiness check. The check passes if the command exits with status 0.",
   checkInterval:
     "Interval between readiness checks (default 1s). Until the application is ready, checks run at least every 200ms.",
   checkTimeout: "Timeout for each readiness check (default 1s).",

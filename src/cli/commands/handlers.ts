@@ -29,7 +29,8 @@ const logCommand: CliCommand = {
   description:
     "Lists recent handler runs, oldest first. Each row shows the run ID, start time, result and duration, whether the run was a retry or a rerun, and the event and script. Failed runs do not affect the exit code.",
   options: defineClientFlags({
-    "-script COMMAND": "Show only runs of this script. The command must be specified exactly as it appears in the configuration.",
+    "-script COMMAND":
+      "Show only runs of this script. The command must be specified exactly as it appears in the configuration.",
     "-node NAME": { value: "member", help: "Show only runs whose event included this member." },
     "-failed": "Show only unsuccessful runs.",
     "-since DURATION": "Show only runs that started within this period, such as 10m.",

@@ -14,7 +14,8 @@ export const anchoredPatternHelp = "The pattern is anchored at both ends.";
 /** Flags that filter the member list. */
 export const memberFilterFlags = defineFlags({
   "-name REGEXP": `Show only members whose name matches the regular expression. ${anchoredPatternHelp}`,
-  "-status REGEXP": "Show only members whose status (alive, leaving, left or failed) matches the regular expression.",
+  "-status REGEXP":
+    "Show only members whose status (alive, leaving, left or failed) matches the regular expression.",
   "-tag KEY=REGEXP...": `Show only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
 });
 

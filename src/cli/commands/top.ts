@@ -37,7 +37,8 @@ export const topCommand: CliCommand = {
         value: memberSortOrders,
         help: "Sort order: trouble (problems first; the default), name or rtt (slowest first).",
       },
-      "-interval DURATION": "Interval between refreshes (default 1s, minimum 200ms). The display is also refreshed when an event arrives.",
+      "-interval DURATION":
+        "Interval between refreshes (default 1s, minimum 200ms). The display is also refreshed when an event arrives.",
       "-once": "Print one snapshot and exit, even on a terminal.",
     }),
     outputFormatFlag,

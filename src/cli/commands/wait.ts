@@ -48,7 +48,8 @@ export const waitCommand: CliCommand = {
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
     "-exactly": "Treat -members as an exact count instead of a minimum.",
     "-name REGEXP": `Count only members whose name matches the regular expression. ${anchoredPatternHelp}`,
-    "-status REGEXP": "Count only members whose status matches the regular expression (default alive).",
+    "-status REGEXP":
+      "Count only members whose status matches the regular expression (default alive).",
     "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",

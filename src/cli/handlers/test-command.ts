@@ -75,7 +75,9 @@ export const handlerTestCommand: CliCommand = {
 function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOptions {
   const [script, ...extra] = args.positionals;
   if (script === undefined || extra.length > 0) {
-    throw new UsageError("Exactly one script must be specified. If the script contains spaces, enclose it in quotes.");
+    throw new UsageError(
+      "Exactly one script must be specified. If the script contains spaces, enclose it in quotes.",
+    );
   }
   const file = args.string("members");
   const warn = (warning: string): void => terminal.err(`${warning}\n`);

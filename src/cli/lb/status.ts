@@ -51,7 +51,8 @@ export const lbStatusCommand: CliCommand = {
   options: [
     ...lbConfigFlags,
     ...defineFlags({
-      "-all": "Show a summary of all balancers in the cluster and report whether they are consistent with each other.",
+      "-all":
+        "Show a summary of all balancers in the cluster and report whether they are consistent with each other.",
     }),
     outputFormatFlag,
     ...balancerQueryFlags,

@@ -134,7 +134,10 @@ export class ScriptRunner {
     for (const run of this.#running) run.stop(killGrace);
     if (await this.#waitForRunning(killGrace + postKillWait)) return;
     const scripts = this.#running.size;
-    this.#host.log.error({ scripts }, "failed to kill handler processes; no longer waiting for them to exit");
+    this.#host.log.error(
+      { scripts },
+      "failed to kill handler processes; no longer waiting for them to exit",
+    );
   }
 
   async #waitForRunning(timeout: Millis): Promise<boolean> {

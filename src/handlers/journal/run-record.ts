@@ -112,7 +112,8 @@ export function rebuildEventForRerun(
     const members = currentMembers.filter(
       ({ name, status }) => status === "alive" && recordedNames.has(name),
     );
-    if (members.length === 0) return { refusal: "none of the members in the event are still alive" };
+    if (members.length === 0)
+      return { refusal: "none of the members in the event are still alive" };
     return { kind, members };
   }
   if (isDepartureEvent(kind)) {

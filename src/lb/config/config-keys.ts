@@ -77,15 +77,21 @@ export const poolKeys = {
   port: optionalKey(
     integerDecoder("a port", 1, 65_535),
     "members without the tag are rejected",
-  ).describe("Default service port. Used for members that do not have the tag specified by `port_tag`."),
-  portTag: keyWithDefault(tag, "port").describe("Name of the tag that contains a member's service port."),
+  ).describe(
+    "Default service port. Used for members that do not have the tag specified by `port_tag`.",
+  ),
+  portTag: keyWithDefault(tag, "port").describe(
+    "Name of the tag that contains a member's service port.",
+  ),
   addressTag: keyWithDefault(tag, "lb_addr").describe(
     "Name of the tag that contains a member's service IP address, if it differs from the gossip address.",
   ),
   weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
     "Default server weight. Used for members that do not have the tag specified by `weight_tag`.",
   ),
-  weightTag: keyWithDefault(tag, "weight").describe("Name of the tag that contains a member's weight (0 to 256)."),
+  weightTag: keyWithDefault(tag, "weight").describe(
+    "Name of the tag that contains a member's weight (0 to 256).",
+  ),
   requiredTags: keyWithDefault(listDecoder(tag, 0, 32), []).describe(
     "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List every tag that your template uses, so that a single misconfigured member cannot cause rendering to fail for the whole pool.",
   ),
@@ -271,7 +277,9 @@ const nginxKeys = {
   mainFile: optionalKey(
     filePathDecoder("the path of a file"),
     "`config`, or else the main config file of the running nginx",
-  ).describe("Path to the main nginx config file. Set this if `config` refers to a file that the main file includes."),
+  ).describe(
+    "Path to the main nginx config file. Set this if `config` refers to a file that the main file includes.",
+  ),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
     "detected from the running nginx process that uses the config file, or else taken from `pid` in the main config file",

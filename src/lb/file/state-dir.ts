@@ -193,7 +193,9 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   } finally {
     await rm(tempPath, { force: true });
   }
-  throw new OperatorError(`cannot lock ${directory}: the lock was repeatedly acquired by other processes`);
+  throw new OperatorError(
+    `cannot lock ${directory}: the lock was repeatedly acquired by other processes`,
+  );
 }
 
 /**

@@ -96,7 +96,9 @@ function readTemplate(path: string): string {
     if (stats.size > parseLimit) throw new OperatorError(`template ${path} is larger than 1 MiB`);
     const { text } = decodeFileLossless(readFileSync(path));
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
-    throw new OperatorError(`template ${path} has more than ${maxTags} Liquid tags and output expressions`);
+    throw new OperatorError(
+      `template ${path} has more than ${maxTags} Liquid tags and output expressions`,
+    );
   } catch (error) {
     throw toFileSystemError(`cannot read template ${path}`, error);
   }
@@ -134,7 +136,9 @@ async function createEngine(
   engine.registerFilter("host_port", (server: unknown) => {
     const { addr, port } = isObject(server) ? server : {};
     if (typeof addr === "string" && typeof port === "number") return formatHostPort(addr, port);
-    throw new Error("the host_port filter must be applied to a server, for example {{ s | host_port }}");
+    throw new Error(
+      "the host_port filter must be applied to a server, for example {{ s | host_port }}",
+    );
   });
   engine.registerFilter("quote", (value: unknown) => {
     return `"${requirePrintable("quote", value).replace(/[\\"]/g, "\\$&")}"`;

@@ -335,7 +335,8 @@ export class HaproxyDriver implements ProxyDriver {
       return `the last reload failed (${failedReloads} in a row), and HAProxy will shut down if its current worker exits`;
     }
     const loaded = this.#getLoaded(process);
-    if (loaded === undefined) return `cannot determine which config was loaded by process ${process}`;
+    if (loaded === undefined)
+      return `cannot determine which config was loaded by process ${process}`;
     if (loaded.shape === this.#shapeHash(config)) return undefined;
     return "the config file has changes that cannot be applied through the runtime API";
   }

@@ -272,7 +272,9 @@ export function applyTakeoverHolds(
   const holds = held.map(({ name, servers }): PoolHold => {
     const nodes = [...new Set(servers.map(({ node }) => node))];
     const situation =
-      nodes.length === 0 ? "no members match the pool's selector yet" : "no members in the pool are ready yet";
+      nodes.length === 0
+        ? "no members match the pool's selector yet"
+        : "no members in the pool are ready yet";
     const reason = `${situation}; keeping the servers already in the config file`;
     return { pool: name, kind: "takeover", nodes, reason, until: undefined };
   });

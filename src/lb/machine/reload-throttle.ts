@@ -149,7 +149,8 @@ export class ReloadThrottle {
     const afterLast = last + gap;
     const isStorm = this.#changesSince(now - this.#window) > stormThreshold;
     const afterWindow = isStorm ? secondLast + this.#window : longAgo;
-    if (afterWindow > afterLast) return { at: afterWindow, reason: "the rate of changes to decrease" };
+    if (afterWindow > afterLast)
+      return { at: afterWindow, reason: "the rate of changes to decrease" };
     const reason =
       this.#reloadFailures > 0
         ? "the backoff from a failed reload to expire"

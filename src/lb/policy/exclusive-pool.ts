@@ -127,7 +127,9 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     if (isDecided) return { winner: top[0] };
     const incumbent = claims.find(({ key }) => key === this.#current?.endpoint.key);
     const outcome =
-      incumbent === undefined ? "traffic will not be sent to any of them" : `keeping ${incumbent.node}`;
+      incumbent === undefined
+        ? "traffic will not be sent to any of them"
+        : `keeping ${incumbent.node}`;
     return {
       winner: incumbent,
       problem: `${claims.length} members claim to be the primary and ${epochTag} does not break the tie; ${outcome}`,

@@ -196,7 +196,8 @@ export class SharedPoolPolicy implements PoolPolicy {
     const restored = held.filter(isAwaitingRejoin).map(getEntryEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
-      const reason = "keeping previously configured servers until their members are rediscovered after the restart";
+      const reason =
+        "keeping previously configured servers until their members are rediscovered after the restart";
       addPoolHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
     const left = held.filter(({ downState }) => downState.reason === "left").map(getEntryEndpoint);

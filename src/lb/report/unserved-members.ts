@@ -23,7 +23,8 @@ function explainUnserved(server: Omit<DesiredServer, "tags" | "weight">) {
     case "pending":
       return {
         reason: `no response from ${address}`,
-        remedy: "check that the service is listening on that address and that the member's port is correct",
+        remedy:
+          "check that the service is listening on that address and that the member's port is correct",
       };
     case "suspected":
       return {

@@ -101,9 +101,11 @@ export class InterfaceAddress {
   async #run(argv: readonly string[], action: "added" | "removed"): Promise<void> {
     const result = await runProgram(argv, { timeout: commandTimeout });
     if (this.isAssigned() === (action === "added")) return;
-    const failure = result.failure ?? "the ip command succeeded, but the interface's addresses did not change";
+    const failure =
+      result.failure ?? "the ip command succeeded, but the interface's addresses did not change";
     let remedy = "";
-    if (/not permitted/i.test(result.output)) remedy = "; the agent requires the NET_ADMIN capability";
+    if (/not permitted/i.test(result.output))
+      remedy = "; the agent requires the NET_ADMIN capability";
     if (result.missing) remedy = "; install iproute2";
     throw new OperatorError(`${this.#ip} could not be ${action}: ${failure}${remedy}`);
   }

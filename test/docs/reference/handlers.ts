@@ -10,9 +10,11 @@ import { code, codeBlock, type Sections, table } from "./markdown.js";
 
 /** The generator fails if the agent sets a variable that is not described here, or the reverse. */
 const descriptions: Readonly<Record<string, string>> = {
-  SERF_EVENT: "Type of the event. The value is `user`, `query`, `state` or one of the five `member-*` types.",
+  SERF_EVENT:
+    "Type of the event. The value is `user`, `query`, `state` or one of the five `member-*` types.",
   SERF_SELF_NAME: "Name of the local member.",
-  SERF_SELF_ROLE: "Value of the local member's `role` tag, or an empty string if the tag is not set.",
+  SERF_SELF_ROLE:
+    "Value of the local member's `role` tag, or an empty string if the tag is not set.",
   SERF_TAG_NAME:
     "Value of a tag on the local member. One variable is set for each tag. `NAME` is the tag name in upper case, and any character other than a letter or digit is replaced with `_`.",
   SERF_RPC_ADDR:
