@@ -13,5 +13,5 @@ export interface Meter {
   gauge(name: string, value: number): void;
 }
 
-/** A meter that discards all metrics. */
+/** A recorder that discards all metrics. */
 export const noopMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };

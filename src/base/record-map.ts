@@ -15,8 +15,8 @@ export interface RecordMap<Value> {
 }
 
 /**
- * A {@link RecordMap} that shares no records with other tables, so they can be modified without
- * copying.
+ * A {@link MemberRecordTable} that shares no records with other tables, so they can be modified
+ * without copying.
  */
 export class OwnedRecordMap<Value> extends Map<string, Value> implements RecordMap<Value> {
   getMutable(name: string, record: Value): Value {

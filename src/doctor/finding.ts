@@ -58,7 +58,7 @@ export interface Finding {
 }
 
 /**
- * A remedy step to be performed on a named host. Its commands do not get the local agent's
+ * A remediation step to be performed on a named host. Its commands do not get the local agent's
  * `-rpc-addr` flag.
  */
 export interface HostRemedyStep {

@@ -200,10 +200,7 @@ export const readRoutes: readonly HttpRoute[] = [
   }),
 ];
 
-/**
- * Sends an introspection request to the agent and returns its response, typed according to the
- * topic.
- */
+/** Calls an introspection method on the agent and returns its typed response. */
 export function requestIntrospectionTopic<Name extends IntrospectionTopicName>(
   c: RouteContext,
   topic: Name,

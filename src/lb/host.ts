@@ -44,7 +44,7 @@ export type LbCommand = (BalancerCommand | PreferCommand) & {
   readonly balancer?: string | undefined;
 };
 
-/** The file and runtime changes that a reconciliation would make for a cluster view. */
+/** The file and runtime changes that a reconciliation would make for a given member list. */
 export interface ReconcilePreview {
   readonly balancer: string;
   readonly file: string;

@@ -92,7 +92,10 @@ export interface ApplicationStatus {
   readonly complaint: string | null;
 }
 
-/** A human-readable problem with a supervised application, as reported to other members. */
+/**
+ * Describes a problem with a supervised application, including its cause and the commands that fix
+ * it. Agents report these to other members.
+ */
 export interface ApplicationProblem {
   readonly about: string;
   readonly found: string;
@@ -102,8 +105,8 @@ export interface ApplicationProblem {
 }
 
 /**
- * The application problems that an agent reports to other members. The command line is not
- * included.
+ * The problems of the supervised application that an agent reports to other members. The command
+ * line is not included.
  */
 export interface ApplicationReport {
   /** Total number of problems. */

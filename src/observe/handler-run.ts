@@ -122,8 +122,8 @@ export const runDurationBucketBounds: readonly Millis[] = [
 ];
 
 /**
- * The membership as a handler would know it from the member events that it received, compared with
- * the actual membership.
+ * The difference between the actual membership and the membership implied by the events that a
+ * handler has received.
  */
 export interface HandlerMemberView {
   /** Number of members for which the handler received a join and no later departure. */

@@ -12,8 +12,8 @@ import type { Resolution } from "./resolution.js";
 import type { ViewDigestResponse } from "./view/view-query.js";
 
 /**
- * gossipd's extensions to the Serf RPC API, served by the `ask` RPC command and over HTTP. Each
- * topic declares its JSON request (`ask`) and response (`answer`).
+ * The introspection methods that gossipd adds to the Serf RPC API, served by the `ask` RPC command
+ * and over HTTP. Each method declares its JSON request (`ask`) and response (`answer`).
  */
 export interface IntrospectionTopics {
   /** Returns the status of the supervised application. */

@@ -14,9 +14,9 @@ export const timelineCategories = [
 export type TimelineCategory = (typeof timelineCategories)[number];
 
 /**
- * Colour tone of a timeline entry: `bad` for failures, `warn` for possible problems, `good` for
- * joins and recoveries, `info` for routine events, and `quiet` for intermediate steps that are
- * hidden by default.
+ * The severity of a timeline entry, which determines its colour: `bad` for failures, `warn` for
+ * possible problems, `good` for joins and recoveries, `info` for routine events, and `quiet` for
+ * intermediate steps that are hidden by default.
  */
 export type TimelineTone = "bad" | "warn" | "good" | "info" | "quiet";
 

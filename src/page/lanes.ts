@@ -40,8 +40,8 @@ export function findGroupingTags(members: readonly MemberInfo[]): readonly strin
 }
 
 /**
- * Groups members into sorted lanes by the value of `tag`, with untagged members last. Returns a
- * single lane if `tag` is undefined.
+ * Groups members by the value of `tag`. The groups are sorted, with untagged members last. Returns
+ * a single group if `tag` is undefined.
  */
 export function groupIntoLanes(
   members: readonly MemberInfo[],
@@ -122,8 +122,8 @@ export const labelledStatuses: readonly DisplayStatus[] = [
 ];
 
 /**
- * Moves the members whose status is in `labelledStatuses` to the front, so that their names do not
- * interrupt the rows of dots that represent the other members.
+ * Moves the members whose status is in `highlightedStatuses` to the front, so that their names do
+ * not interrupt the rows of dots that represent the other members.
  */
 export function sortLabelledFirst(members: readonly MemberInfo[]): readonly MemberInfo[] {
   const getRank = (member: MemberInfo) => {
@@ -133,7 +133,7 @@ export function sortLabelledFirst(members: readonly MemberInfo[]): readonly Memb
   return members.toSorted((a, b) => getRank(a) - getRank(b));
 }
 
-/** Counts a lane's members for every status other than alive, most urgent first. */
+/** Counts the members of a group for every status other than alive, most urgent first. */
 export function countLaneStatuses(
   members: readonly MemberInfo[],
 ): readonly { status: DisplayStatus; count: number }[] {

@@ -35,8 +35,8 @@ export interface RemoteQuery {
 }
 
 /**
- * Thrown by `RpcClient.ask` when the agent does not support the topic, because it is a Serf agent
- * or an older gossipd.
+ * Thrown by `RpcClient.ask` when the agent does not support the introspection method, because it is
+ * a Serf agent or an older gossipd.
  */
 export class UnknownTopicError extends OperatorError {
   constructor(topic: string) {

@@ -42,7 +42,7 @@ export function toRpcError(text: string): OperatorError {
   return new OperatorError(text, { code: getRpcErrorCode(text) });
 }
 
-/** Returns the error that an agent sends for an `ask` topic that it does not implement. */
+/** Returns the error that an agent sends for an introspection method that it does not implement. */
 export function createUnsupportedTopicError(topic: string): OperatorError {
   return toRpcError(`${unknownTopicPrefix}${topic}`);
 }

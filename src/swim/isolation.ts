@@ -40,7 +40,7 @@ import type { MemberRecord, ReadonlyMemberRecord } from "./member.js";
 export const isolationThresholdIntervals = 2;
 
 /**
- * A member that was declared dead while the local node was isolated. The verdict is not shared with
+ * A member that was declared dead while the local node was isolated. The failure is not gossiped to
  * peers until it has been confirmed.
  */
 export interface PrivateVerdict {

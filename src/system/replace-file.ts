@@ -20,8 +20,8 @@ import { withFileDescriptor } from "./read-text.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
 
 /**
- * The mode that a replaced file gets. `owner` is always 0600. `as before` keeps the mode of the
- * existing file, or uses 0600 for a new one.
+ * Determines the permissions of a replaced file. `owner` always sets mode 0600. `as before` keeps
+ * the mode of the existing file, or uses 0600 for a new one.
  */
 export type FileModePolicy = "owner" | "as before";
 

@@ -1,8 +1,8 @@
 import type { Bytes } from "../base/units.js";
 
 /**
- * A count of zero for each decode error reason. The reasons are a fixed set so that errors can be
- * counted by reason.
+ * Initial values of the decode error counters, keyed by reason. The set of reasons is fixed, which
+ * bounds the number of counters.
  */
 export const zeroDecodeErrorCounts = {
   truncated: 0,

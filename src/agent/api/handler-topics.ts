@@ -30,8 +30,8 @@ type RerunParams = Partial<IntrospectionTopics["handlers-rerun"]["ask"]>;
 const maxRerunWait: Millis = 60_000;
 
 /**
- * Registers the `handlers`, `handlers-log` and `handlers-rerun` topics. Returns a function that
- * reports the state of each handler in configuration order.
+ * Registers the `handlers`, `handlers-log` and `handlers-rerun` introspection methods. Returns a
+ * function that reports the state of each handler in configuration order.
  */
 export function registerHandlerTopics(
   topics: IntrospectionRouter,

@@ -10,7 +10,9 @@ import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceJsonValue } from "./replace-json.js";
 
-/** Both an encryption key and a keyring file are configured. The message is Serf's. */
+/**
+ * Thrown when both an encryption key and a keyring file are configured. The message matches Serf's.
+ */
 export class KeyringConflictError extends OperatorError {
   constructor() {
     super("Encryption key not allowed while using a keyring");

@@ -16,7 +16,10 @@ import { splitHostAndRequiredPort } from "../net/addresses.js";
 import { lookupForSocket, lookupPreferIpv4 } from "../net/lookup.js";
 import type { MetricSink } from "./metrics.js";
 
-/** The configured metric servers. A server is undefined if its address is unset or invalid. */
+/**
+ * The addresses of the statsd and statsite servers. An address is undefined if it is unset or
+ * invalid.
+ */
 export interface MetricServers {
   readonly statsd: MetricServer | undefined;
   readonly statsite: MetricServer | undefined;

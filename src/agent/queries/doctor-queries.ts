@@ -45,8 +45,8 @@ const reportTtl = 2_000;
 const maxRequestBytes = 1_024;
 
 /**
- * Registers the topics and the peer query behind `gossipd doctor`, which ping members and check
- * local ports. The probing code is loaded on first use.
+ * Registers the introspection methods and the peer query that `gossipd doctor` uses to ping members
+ * and check local ports. The probing code is loaded on first use.
  */
 export function registerDoctorQueries(
   { peerQueries, topics }: Introspection,

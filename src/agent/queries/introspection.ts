@@ -36,8 +36,8 @@ type TopicHandler<Name extends IntrospectionTopicName> = (
 ) => IntrospectionTopics[Name]["answer"] | Promise<IntrospectionTopics[Name]["answer"]>;
 
 /**
- * Routes introspection requests from the CLI and HTTP clients to the handler registered for their
- * topic.
+ * Routes introspection requests from the CLI and HTTP clients to the handler registered for the
+ * requested method.
  */
 export class IntrospectionRouter {
   readonly #handlers = new Map<string, (params: object) => unknown>();

@@ -17,8 +17,8 @@ import type { Introspection } from "./introspection.js";
 const responseOverheadBytes = 80;
 
 /**
- * Registers the topic and peer query that report this agent's view of the membership, so that views
- * can be compared across the cluster.
+ * Registers the introspection method and the peer query that report this agent's membership view,
+ * so that member lists can be compared across the cluster.
  */
 export function registerViewQueries(
   introspection: Introspection,

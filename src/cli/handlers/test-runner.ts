@@ -76,7 +76,10 @@ interface HostileRun {
   readonly commands: readonly (readonly string[])[];
 }
 
-/** The files that changed during the hostile run. The field names are part of the JSON output. */
+/**
+ * The files that changed during the shell injection test. The field names are part of the JSON
+ * output.
+ */
 export interface HostileRunChanges {
   /**
    * Files that the script changed only in its private copy of the working directory. They are
@@ -116,7 +119,10 @@ export function getAgentEnvVariables(options: HandlerTestOptions): Environment {
   return { ...buildHandlerEnvironment(options.event, options.self, {}), SERF_RPC_ADDR };
 }
 
-/** Runs the script once as the agent would, and optionally once more with hostile members. */
+/**
+ * Runs the script once as the agent would, and optionally once more with malicious tag values to
+ * test for shell injection.
+ */
 export async function runHandlerTest(options: HandlerTestOptions): Promise<HandlerTestReport> {
   const { cwd, watchedDirectories, script, timeout } = options;
   const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });

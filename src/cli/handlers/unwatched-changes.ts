@@ -38,7 +38,7 @@ const outputTarget = /(?:>\|?|\btee(?:\s+-\S+)*\s)\s*["']?(\/[\w.+@/-]+)/g;
 /**
  * Finds files outside the watched directories that the script refers to and that changed during the
  * test. A change is attributed to the script if it redirects output to the file, or if the file
- * contains the hostile run's marker.
+ * contains the marker of the shell injection test.
  */
 export function findUnwatchedFileChanges(search: UnwatchedFileSearchOptions): UnwatchedFileChanges {
   const { commandArguments, marker, sources, startedAt, watched } = search;

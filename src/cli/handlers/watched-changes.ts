@@ -4,7 +4,7 @@ import { basename, join } from "node:path";
 import { trySyscall } from "../../system/paths.js";
 import type { ChangedFile, DirectorySnapshot } from "./directory-snapshot.js";
 
-/** A file in a watched directory that changed during the hostile run. */
+/** A file in a watched directory that changed during the shell injection test. */
 export interface WatchedFileChange {
   readonly path: string;
   readonly reason: string;

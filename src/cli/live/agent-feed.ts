@@ -5,7 +5,7 @@ import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { resolvesWithin } from "../../system/timers.js";
 
-/** The connection state of a feed and its latest value. */
+/** The connection state of a {@link watchAgent} call and the latest value that it read. */
 export type AgentFeedState<T> =
   /** `reason` explains why the agent is unreachable, and `value` is the last one that was read. */
   | { readonly kind: "disconnected"; readonly reason: string; readonly value: T | undefined }

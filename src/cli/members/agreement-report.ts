@@ -15,8 +15,8 @@ import { compareMemberViews, type DivergentView, type ViewComparison } from "./a
 const maxShownDifferences = 20;
 
 /**
- * Implements `members -agree`. Resolves with exit code 0 if the views agree, 1 if they differ, and
- * 2 if the agent is unreachable or none of the other members responded.
+ * Implements `members -agree`. Resolves with exit code 0 if all member lists match, 1 if they
+ * differ, and 2 if the agent is unreachable or none of the other members responded.
  */
 export async function showViewComparison(
   format: "text" | "json",

@@ -25,8 +25,8 @@ import {
 } from "../rpc-requests.js";
 
 /**
- * The result of comparing every member's view of the cluster with the local agent's. The field
- * names are part of the JSON output.
+ * The result of comparing every member's member list with the local agent's. The field names are
+ * part of the JSON output.
  */
 export interface ViewComparison {
   /** Node name of the local agent. */
@@ -69,7 +69,7 @@ const maxPages = 12;
 /** Maximum number of attempts. The comparison restarts if a view changes while it runs. */
 const maxRounds = 3;
 
-/** Queries every member for its view of the cluster and compares it with the local one. */
+/** Queries every member for its member list and compares it with the local one. */
 export async function compareMemberViews(agent: RpcClient): Promise<ViewComparison> {
   const node = await fetchNodeName(agent);
   for (let round = 1; ; round += 1) {
@@ -84,7 +84,10 @@ export function createViewDigest(members: readonly Member[]): ViewDigest {
   );
 }
 
-/** Queries members for the digest of their view, keyed by node name. Serf agents do not respond. */
+/**
+ * Queries members for the digest of their member list, keyed by node name. Serf agents do not
+ * respond.
+ */
 export async function queryViewDigests(
   agent: RpcClient,
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,

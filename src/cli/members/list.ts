@@ -26,7 +26,7 @@ interface DampingHold {
   readonly until: string;
 }
 
-/** The members known to an agent, and the flap damping holds on them. */
+/** The members known to an agent, with their flap damping state. */
 export interface MemberListing {
   /** The members, sorted by name. */
   readonly members: readonly Member[];
@@ -36,7 +36,7 @@ export interface MemberListing {
 
 /**
  * Fetches the member list, sorted by name. With `includeDamping` it also fetches the flap damping
- * holds, which takes an extra request and a file read.
+ * state, which takes an extra request and a file read.
  */
 export async function fetchMemberListing(
   agent: RpcClient,

@@ -58,7 +58,7 @@ export async function readFileIfExists(
 const timestampGranularity = 100;
 
 /**
- * Returns a stamp that changes whenever the file does. Returns undefined if the file changed so
+ * Returns a token that changes whenever the file does. Returns undefined if the file changed so
  * recently that another change could get the same timestamp.
  */
 export function getFileChangeStamp(stats: Stats | undefined): string | undefined {

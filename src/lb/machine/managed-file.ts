@@ -253,8 +253,8 @@ function asString(value: unknown): string | undefined {
 
 /**
  * Removes from `desired` the pools that have had no ready member yet and whose managed block still
- * contains hand-written servers, and adds a "takeover" hold for each. This lets an operator put
- * markers around existing servers, which keep serving until the first member is ready.
+ * contains hand-written servers, and records an active safeguard for each. This lets an operator
+ * put markers around existing servers, which keep serving until the first member is ready.
  */
 export function applyTakeoverHolds(
   desired: DesiredState,

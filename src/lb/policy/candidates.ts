@@ -89,8 +89,8 @@ interface IndexedMember {
 type MembersByName = ReadonlyMap<string, IndexedMember>;
 
 /**
- * Indexes the members of a view by name. `evicted` names those whose address another member has
- * taken over.
+ * Indexes the member list by name. `evicted` names the members whose address is now used by another
+ * member.
  */
 export function indexMembersByName(
   { members, self }: ClusterView,
@@ -121,7 +121,7 @@ export function indexMembersByName(
 /** Maximum number of rejected members that are reported individually per pool. */
 const maxReportedRejections = 100;
 
-/** The members of a view that are eligible for one pool, and those that were rejected. */
+/** The members that are eligible for one pool, and those that were rejected. */
 export class PoolCandidates {
   /** The candidates by server key, sorted by name. */
   readonly byKey = new Map<string, PoolCandidate>();

@@ -2,7 +2,7 @@ import type { Instant } from "../../base/units.js";
 import type { HealthCheckConfig } from "../config/config.js";
 import type { AdminState, DesiredState } from "../model.js";
 
-/** The result of evaluating the policy for one cluster view. */
+/** The result of evaluating the policy for one membership view. */
 export interface PolicyDecision {
   readonly desired: DesiredState;
   /** The health checks that the policy needs. Their results affect the next decision. */

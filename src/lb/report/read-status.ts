@@ -90,7 +90,7 @@ export function isPidRunning(pid: number): boolean {
   }
 }
 
-/** Returns true if the balancer is in sync or converging, with no errors or holds. */
+/** Returns true if the balancer is in sync or converging, with no errors or active safeguards. */
 export function isBalancerHealthy({ ok, condition, holds }: BalancerStatus): boolean {
   return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
 }

@@ -42,8 +42,8 @@ function explainUnserved(server: Omit<DesiredServer, "tags" | "weight">) {
 }
 
 /**
- * Returns the unserved members of `pools`, based on the desired state and the proxy's own health
- * checks.
+ * Returns the members of `pools` that unexpectedly receive no traffic, based on the desired state
+ * and the health checks of the proxy itself.
  */
 export function findUnservedMembers(pools: readonly PoolStatus[]): readonly UnservedMember[] {
   return pools.flatMap(({ name: pool, servers }) =>
@@ -61,7 +61,7 @@ export function findUnservedMembers(pools: readonly PoolStatus[]): readonly Unse
   );
 }
 
-/** Formats an unserved member as a status line. */
+/** Formats a status line that explains why a member receives no traffic. */
 export function formatUnservedMember({ node, reason, remedy }: UnservedMember): string {
   return `${node}: ${reason} (${remedy})`;
 }

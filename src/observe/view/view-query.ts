@@ -141,7 +141,7 @@ function parseResponse(text: string): Readonly<Record<string, unknown>> | undefi
   return (response?.v ?? 1) === 1 ? response : undefined;
 }
 
-/** A difference between two agents' views of one member. */
+/** A difference between two agents' member list entries for the same member. */
 export interface ViewDifference {
   readonly member: string;
   readonly what: "status" | "address" | "tags";

@@ -12,8 +12,8 @@ import {
 import type { WhyReportItem } from "./select-report-items.js";
 
 /**
- * One page of a member's response to the why query. Times are sent as ages so that clocks need not
- * be synchronised; the querying agent subtracts them from the time of receipt.
+ * One page of a member's response to a `gossipd why` query. Times are sent as ages so that clocks
+ * need not be synchronised; the querying agent subtracts them from the time of receipt.
  */
 export interface WhyResponse {
   /** Age of the oldest entry in the responder's history. */
@@ -133,7 +133,7 @@ export function parseWhyRequest(value: unknown) {
 
 /**
  * Merges the items of all pages from one member into a report. `historyStart` is derived from the
- * first {@link WhyResponse}.
+ * first {@link WhyResponsePage}.
  */
 export function buildMemberReport(
   from: string,

@@ -50,16 +50,16 @@ export class EncodedList {
   }
 }
 
-/** Replaces the value at one index of an {@link EncodedList}. Empty `bytes` remove the value. */
+/** Replaces the value at one index of a {@link PreEncodedList}. Empty `bytes` remove the value. */
 export interface EncodedListChange {
   readonly index: number;
   readonly bytes: Bytes;
 }
 
 /**
- * Matches a peer's message against an {@link EncodedList}, so that runs of identical values can be
- * skipped without decoding. The values are expected in list order, but the peer may have inserted
- * or replaced some.
+ * Matches a peer's message against a {@link PreEncodedList}, so that runs of identical values can
+ * be skipped without decoding. The values are expected in list order, but the peer may have
+ * inserted or replaced some.
  */
 export class EncodedListMatcher {
   readonly #list: EncodedList;

@@ -22,8 +22,8 @@ export interface SimulationJob {
 }
 
 /**
- * The measurements for one cluster size. Times are in milliseconds and traffic is per member and
- * second.
+ * The measurements for one cluster size. Times are in milliseconds, and traffic rates are per
+ * member per second.
  */
 export interface ClusterSizeResult extends ClusterSizeSummary {
   readonly scenario: SimulationJob["common"] & ClusterSizeParams;

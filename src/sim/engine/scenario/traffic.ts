@@ -4,7 +4,7 @@ import type { ClusterSimulator } from "../cluster-simulator.js";
 /** Combined size of the IPv4 and UDP headers. */
 const packetHeaderBytes = 28;
 
-/** Average outbound traffic per member and second. */
+/** Average outbound traffic rates. All values are per member per second. */
 export interface TrafficRate {
   readonly packets: number;
   /** UDP bytes, including {@link packetHeaderBytes} per packet. */
