@@ -89,7 +89,7 @@ test("keeps the proxy config in sync with the members and reports the status fil
   expect(proxy.servers()).toEqual([`server web2 ${web2.ip}:80`]);
 });
 
-test("wait -lb-applied returns only after the balancer has applied the agent's view", async ({
+test("wait -lb-applied returns only after the balancer has applied the agent's current member list", async ({
   proxy,
   start,
 }) => {

@@ -68,7 +68,9 @@ test("delays the answer to a DNS query until the agent has joined", async ({ sta
   expect((await response).answers).toEqual([web1.ip]);
 });
 
-test("fails to start and names the address when the DNS port is in use", async ({ start }) => {
+test("fails to start with an error that includes the address when the DNS port is in use", async ({
+  start,
+}) => {
   const web1 = await start(["-dns-addr=127.0.0.1:0"]);
   await expect(start([`-dns-addr=${getDnsAddress(web1)}`], { name: "b" })).rejects.toThrow(
     `Error starting DNS listener: listen ${getDnsAddress(web1)}: address already in use`,

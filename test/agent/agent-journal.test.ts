@@ -88,7 +88,7 @@ test("backs up a handler journal written by a newer release and still starts", a
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
 
-test("drops a handler that is waiting to retry and runs its replacement after a reload", async ({
+test("cancels a handler's pending retry when a reload replaces the handler, and runs the new handler", async ({
   directory,
   start,
 }) => {

@@ -98,7 +98,7 @@ test("exits with 1 when the retry-join attempts are exhausted", async () => {
   expect(lines.join("\n")).toContain("[ERR] agent: maximum retry join attempts made, exiting");
 });
 
-test("names the address and suggests other ports when the gossip or RPC port is in use", async ({
+test("reports the address and suggests other ports when the gossip or RPC port is in use", async ({
   start,
 }) => {
   const agent = await start();

@@ -10,7 +10,7 @@ const test = agentTest.concurrent;
 const connectClient = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
-test("answers the self and members RPC requests with the local status and member details", async ({
+test('the "self" and "members" introspection methods return the agent\'s status and member details', async ({
   start,
 }) => {
   const first = await start();
@@ -78,7 +78,7 @@ test("when an agent is paused, it records a stall and its peer records a suspici
   clientB.close();
 });
 
-test("an isolated agent reports itself as not settled and does not list its peer as suspect", async ({
+test("an isolated agent reports settled=false and does not list its unreachable peer as suspect", async ({
   start,
 }) => {
   const first = await start(["-profile=local"]);

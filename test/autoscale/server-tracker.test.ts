@@ -30,7 +30,7 @@ function trackPhases(...observations: [number, Member?, Partial<Container>?][]):
   });
 }
 
-test('moves a server through the phases "starting", "ready", "away" and "ended" as its member and container change', () => {
+test("updates a server's lifecycle phase as its container and member start, become unavailable and exit", () => {
   expect(
     trackPhases(
       [0],

@@ -24,7 +24,7 @@ test.for([
   expect(collectWarnings(text)).toEqual([expect.stringContaining(`ignored from ${position} `)]);
 });
 
-test("names the known config keys in the trailing data without quoting any values or unknown keys", () => {
+test("the trailing data warning lists known config keys but no values or unknown keys", () => {
   const text = '{\n  "tags": {"role": "web"}},\n  "Encrypt_Key": "secret", "secret": 1\n}\n';
   expect(collectWarnings(text)).toEqual([
     'Warning: a.json: trailing data is ignored from line 2, column 27 to the end of the file, including "encrypt_key". ' +

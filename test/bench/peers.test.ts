@@ -64,7 +64,7 @@ describe("BenchResults", () => {
       isMet: false,
     },
     { name: "undefined without Serf samples", serf: [], gossipd: [2_000], isMet: undefined },
-  ])("the benchmark target is $name", ({ serf, gossipd, isMet }) => {
+  ])("evaluates the benchmark target as $name", ({ serf, gossipd, isMet }) => {
     const values = { serf, gossipd, floor: [] };
     expect(compare({ metric: "killLast", condition: "", values }).isTargetMet).toBe(isMet);
   });
@@ -198,7 +198,7 @@ describe("parsePeersOptions", () => {
     [["--only", "sleep"], "sleep is not one of start, kill"],
     [["--agents", "1"], '--agents: "1" is not a whole number from 2 to 250'],
     [["--rounds", "many"], '--rounds: "many" is not a whole number from 1 to 1000'],
-  ] as const)("rejects %j", ([args, message]) => {
+  ] as const)("rejects the benchmark arguments %j", ([args, message]) => {
     expect(() => parsePeersOptions([...args], names)).toThrow(message);
   });
 });

@@ -123,7 +123,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     },
   );
 
-  test("lists 5,000 members", async () => {
+  test("lists all backends of a 5,000-member cluster", async () => {
     const sandbox = new Sandbox(shell);
     sandbox.setMembers(
       Array.from({ length: 5_000 }, (_, index) => ({ name: `w${String(index).padStart(4, "0")}` })),

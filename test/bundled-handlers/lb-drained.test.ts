@@ -62,9 +62,16 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
       is: expectedLine("draining", 1),
     },
     { what: "is behind an unreachable proxy", stats: [], is: expectedLine("unknown", 0) },
-  ])("for a node that $what, responds with $is", async ({ is, proc, stats }) => {
-    expect(await queryDrained("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
-  });
+  ])(
+    "responds to the lb-drained query for a node that $what with $is",
+    async ({ is, proc, stats }) => {
+      expect(await queryDrained("web1", stats, proc)).toEqual({
+        status: 0,
+        stdout: is,
+        stderr: "",
+      });
+    },
+  );
 
   test("exits with 1 and no response for an invalid server name", async () => {
     for (const name of ['web1"', "we b", "$(id)", "a,b"]) {

@@ -35,7 +35,7 @@ describe.for(shells)("log.sh in $name", (shell) => {
       stdin: "y".repeat(9_000),
       lines: [`user ${"e".repeat(300 - 26)} ${"y".repeat(1_000)}`],
     },
-  ])("writes $what", async ({ event, stdin, lines }) => {
+  ])("log.sh writes $what", async ({ event, stdin, lines }) => {
     const sandbox = new Sandbox(shell);
     sandbox.write("events.log", "before\n");
     const environment = { ...event, GOSSIPD_EVENT_LOG: sandbox.path("events.log") };

@@ -40,7 +40,7 @@ function createReplies(
 const all = ["a", "b", "c", "d"].map((name) => member(name, { tags: { role: "web" } }));
 
 describe("members -agree", () => {
-  test("reports agreement and exits with 0 when all views match", async () => {
+  test("reports agreement and exits with 0 when all agents have the same member list", async () => {
     const { code, stdout } = await runCliCommand(
       await startFakeCluster({ a: all, b: all, c: all, d: all }),
       "members",
@@ -92,7 +92,7 @@ describe("members -agree", () => {
     expect(code).toBe(0);
   });
 
-  test("compares views when the local agent is a Serf agent", async () => {
+  test("compares member lists when the local agent is a Serf agent", async () => {
     const fakeAgent = await startFakeCluster({ a: all, b: all, c: all.slice(0, 2), d: all });
     const original = fakeAgent.api.onQuery;
     fakeAgent.api.onQuery = (query) =>

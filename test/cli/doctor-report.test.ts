@@ -26,7 +26,7 @@ function createPassingFindings(): readonly Finding[] {
   return findings.all;
 }
 
-test("prints symptoms first, then failures from cause to effect with their remedies", () => {
+test("doctor prints symptoms first, then failed checks and their fixes, root causes first", () => {
   const findings = [
     ...createFailure("pool", "backend web"),
     ...createFailure("backend", "web1"),
@@ -51,7 +51,7 @@ test("prints symptoms first, then failures from cause to effect with their remed
 `);
 });
 
-test("reports a pool failure as a problem, not a symptom, when it is the only failure", () => {
+test("doctor lists a failed pool check as a root cause when no other check fails", () => {
   const text = formatDoctorText(
     { findings: createFailure("pool", "backend web"), cutOff: [] },
     false,
@@ -71,7 +71,7 @@ No other problems found: 0 checks passed, 0 skipped.
 `);
 });
 
-test("reports the verdict through the exit code, JSON and the summary line", () => {
+test("doctor reports its overall result in the exit code, the JSON output and the summary line", () => {
   const failing = { findings: createFailure("pool", "web"), cutOff: [] };
   const timedOut = { findings: createPassingFindings(), cutOff: ["the cluster"] };
   const healthy = { findings: createPassingFindings(), cutOff: [] };

@@ -34,7 +34,7 @@ describe.for([
   { command: "drain", state: "draining", set: '[["state","draining"]] []', expectedState: "out" },
   { command: "maint", state: "maint", set: '[["state","maint"]] []', expectedState: "out" },
   { command: "ready", state: "ready", set: '[] ["state"]', expectedState: "serving" },
-])("$command", ({ command, set, state, expectedState }) => {
+])("gossipd $command", ({ command, set, state, expectedState }) => {
   const label = state === "maint" ? "in maintenance" : state;
 
   const outcome =
@@ -55,7 +55,7 @@ describe.for([
     ]);
   });
 
-  test("exits with 1 and names the balancers that did not acknowledge", async () => {
+  test("exits with 1 and lists the balancers that did not acknowledge", async () => {
     const pendingState = expectedState === "out" ? "serving" : "draining";
     const fakeAgent = await startFakeCluster(
       responseFrom("lb1", drainStatusLine("edge", pendingState, 1)),

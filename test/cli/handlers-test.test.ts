@@ -152,7 +152,7 @@ describe("handlers test warnings", () => {
   });
 });
 
-test("handlers test shows a file diff for the normal run but not for the run with hostile tags", async () => {
+test('"handlers test" shows a file diff for the normal run but not for the run with malicious tags', async () => {
   const { dir, report, warnings } = await testScript("cat >>list; rm -f none");
   expect(await formatHandlerTestReport(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
@@ -167,8 +167,8 @@ Warnings: none
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
 });
 
-describe("handlers test with hostile tags", () => {
-  test("leaves the real files unchanged when the script modifies relative paths in the private copy", async () => {
+describe('"handlers test" with malicious tags', () => {
+  test("leaves the original files unchanged when the script writes to relative paths in the scratch directory", async () => {
     const cwd = createTempDir();
     const names = ["changed", "mode", "removed"];
     for (const name of names) writeFileSync(join(cwd, name), "kept\n", { mode: 0o600 });
@@ -184,7 +184,7 @@ describe("handlers test with hostile tags", () => {
     });
   });
 
-  test("a script in the private copy can still read large files, symlinks, node_modules and parent directories", async () => {
+  test("a script in the scratch directory can still read large files, symlinks, node_modules and parent directories", async () => {
     const parent = createTempDir();
     const cwd = join(parent, "work");
     mkdirSync(join(cwd, "node_modules"), { recursive: true });
@@ -200,12 +200,12 @@ describe("handlers test with hostile tags", () => {
     expect(readdirSync(join(cwd, "node_modules"))).toEqual(["a"]);
   });
 
-  test("warns about a word-split tag value that the script writes to a file in the private copy", async () => {
+  test("warns when the script word-splits a tag value and writes it to a file in the scratch directory", async () => {
     const { ids } = await testScript(`set -f; ${readRows}; do echo $tags >>out; done`);
     expect(ids).toEqual(["value-split"]);
   });
 
-  test("reports but does not delete a file outside the private copy whose name contains test data", async () => {
+  test("reports but does not delete a file outside the scratch directory whose name contains test data", async () => {
     const { dir, report } = await testScript('while read -r name _; do : >"$DIR/$name"; done');
     const named = readdirSync(dir).filter((name) => name.includes(report.hostile?.marker ?? "?"));
     expect(named).not.toEqual([]);
@@ -214,14 +214,14 @@ describe("handlers test with hostile tags", () => {
     );
   });
 
-  test("backs up a file outside the private copy that the script removes", async () => {
+  test("backs up a file that the script deletes outside the scratch directory", async () => {
     const cwd = createTempDir();
     writeFileSync(join(cwd, "site"), "kept\n");
     const { report } = await testScript('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
     expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
   });
 
-  test("reports and backs up a file outside the private copy that the script writes test data to", async () => {
+  test("reports and backs up a file outside the scratch directory when the script writes test data to it", async () => {
     const { dir, ids, report, warnings } = await testScript('{ cat; echo other; } >>"$DIR/list"');
     expect(ids).toEqual([]);
     expect(await formatHandlerTestReport(report, warnings)).toContain(

@@ -50,7 +50,7 @@ function createHandlerState(overrides: Partial<HandlerStatus> = {}): HandlerStat
   };
 }
 
-test("handlers prints each handler's activity, its last run and the members it has been told about", () => {
+test("the handlers command prints each handler's activity, last run and the members from its delivered events", () => {
   const failed = createRun({ result: "failed", failure: "exit status 3", exitStatus: 3 });
   const states = [
     createHandlerState({ seen: { present: 2, gone: ["x"], unknown: [] } }),

@@ -230,7 +230,7 @@ describe("sidecar queries", () => {
 });
 
 describe("sidecar with an unreachable agent", () => {
-  test("keeps the last member list and marks the view as isolated when the agent is unreachable", async () => {
+  test("keeps the last member list and reports isolation to the balancer when the agent is unreachable", async () => {
     const agent = await startFakeAgent(lb, web1, web2);
     const harness = new SidecarHarness(agent);
     await harness.waitForView("a view", () => true);
@@ -322,13 +322,13 @@ describe("sidecar with an unreachable agent", () => {
 });
 
 describe("sidecar with an agent that has no peers", () => {
-  test("reports the view as not joined", async () => {
+  test("reports joined=false to the balancer when the agent has no peers", async () => {
     const harness = new SidecarHarness(await startFakeAgent(lb));
     const view = await harness.waitForView("a view", () => true);
     expect(view).toMatchObject({ joined: false, health: { isolated: false } });
   });
 
-  test("reports the view as joined when the local node can be a server", async () => {
+  test("reports joined=true without peers when the local node can itself be a pool server", async () => {
     const harness = new SidecarHarness(
       await startFakeAgent(lb),
       {},

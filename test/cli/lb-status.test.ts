@@ -89,7 +89,7 @@ describe("lb status exit code", () => {
     ["1 if servers are held", { holds: [hold] }, 1],
     ["1 while the balancer is paused", { condition: "paused" }, 1],
     ["1 during warm-up", { condition: "warming up" }, 1],
-  ])("exits with %s", async ([, overrides, code]) => {
+  ])("lb status exits with %s", async ([, overrides, code]) => {
     const directory = createStatusDirectory(
       createStatus([createBalancer("edge"), createBalancer("api", overrides)]),
     );
@@ -169,7 +169,7 @@ test.for([
     warning: "process 1, which wrote the status 20s ago, is no longer running",
   },
 ])(
-  "returns the staleness warning $warning for PID $pid (running: $runs) when the status is due for renewal by $renewedBy",
+  "describeStatusStaleness returns $warning for PID $pid (running: $runs) and renewal deadline $renewedBy",
   ({ pid, renewedBy, runs, warning }) => {
     const status = createStatus([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
     expect(describeStatusStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(
@@ -341,7 +341,7 @@ describe("lb status -all", () => {
     return fakeAgent;
   }
 
-  test("reports agreement when all balancers serve the same version", async () => {
+  test("reports agreement when all balancers have applied the same version", async () => {
     const fakeAgent = await startFakeCluster({ lb2: statusLine("edge"), lb1: statusLine("edge") });
     expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toEqual({
       code: 0,
@@ -393,7 +393,7 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
-  test("reports differing versions, failures, held servers and unresponsive members", async () => {
+  test("reports version mismatches, failures, failed servers kept in rotation and unresponsive members", async () => {
     const fakeAgent = await startFakeCluster({
       lb1:
         statusLine("edge") + statusLine("api", { applied: null, ok: false, reason: "no\nsocket" }),

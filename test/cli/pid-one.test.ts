@@ -51,18 +51,18 @@ describe.for([
     expect(restart(inits(), env, args)).toMatchObject({ env, args });
   });
 
-  test("preserves variables with names that a shell script might use", () => {
+  test("preserves environment variables whose names could collide with shell script variables", () => {
     const env = { child: "1", signal: "2", status: "3", pending: "4", told: "5" };
     expect(restart(inits(), env)).toMatchObject({ env });
   });
 });
 
-test("falls back to the next init program when an executable one fails to run", () => {
+test("tries the next init program when the first is executable but fails to start", () => {
   const working = createInit();
   expect(restart([createInit("#!/missing/loader\n"), working], {})?.init).toBe(working);
 });
 
-test("passes a variable that is not a shell identifier to an init program, but never to the shell", () => {
+test("passes an environment variable whose name is not a valid shell identifier to the init program but not to the shell", () => {
   const env = { "spring.profiles.active": "prod" };
   const passed: unknown[] = [];
   const execve = (_file: string, _args: string[], variables: unknown): void => {

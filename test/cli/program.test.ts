@@ -83,7 +83,7 @@ test.for([
   ["agent -enable-compression", "", undefined],
   ["members -bogus", "", undefined],
 ] as const)(
-  "'%s' reports an unknown flag as Go does and suggests a close match",
+  "'%s' prints Go's unknown-flag error and suggests a similar flag",
   async ([line, suggestion, helpFlag]) => {
     const [command = "", flag = ""] = line.split(/ |=/);
     const { code, stderr, stdout } = await run(line);
@@ -105,7 +105,7 @@ test.for([
   ["members -agree -format=csv", "-format -agree"],
   ["tags", "-set -delete"],
 ] as const)(
-  "'%s' prints an error followed by help for only the flags %s",
+  "'%s' prints an error and limits the help output to the relevant flags (%s)",
   async ([line, flags]) => {
     const { code, stdout } = await run(line);
     expect(code).toBe(1);
@@ -144,7 +144,7 @@ test.for([
   ["doctor", "-rpc-addr"],
   ["config show", "-format"],
 ] as const)(
-  "'%s -h' lists %s and refers to the agent command's help for the agent flags",
+  "'%s -h' lists %s and points to the agent command's help for the remaining flags",
   async ([command, flag]) => {
     const { stdout } = await run(`${command} -h`);
     const listed = stdout.match(/(?<=^ {2})-\S+/gm);
@@ -193,7 +193,7 @@ test.for([
   ["event deploy -coalesce=false", /^Warning: -coalesce is treated as the payload, as in Serf\./],
   ["event deploy --restart", /^No agent is listening/],
 ] as const)(
-  "'%s' warns that a flag is treated as the payload only if the command defines that flag",
+  "'%s' warns about a flag in the payload position only if it is one of the command's own flags",
   async ([line, warning]) => {
     expect((await run(line)).stderr).toMatch(warning);
   },
@@ -213,7 +213,7 @@ test("keygen prints 32 random bytes in base64", async () => {
 });
 
 test.for(commandRegistry.map(({ name }) => name))(
-  "the help of %s fits in 80 columns and has no doubled full stops",
+  "the help for %s fits in 80 columns and has no duplicate periods",
   async (name) => {
     const { stdout } = await run(`${name} -h`);
     const badLines = stdout

@@ -228,24 +228,29 @@ describe("query -early", () => {
     { flags: ["-tag", "role=^web-2$", "-node=a", "-node=b"], waitsFor: ["b"] },
     { flags: ["-tag", "absent=^$"], waitsFor: ["a", "b", "c"] },
     { flags: ["-tag", "role=nobody"], waitsFor: [] },
-  ])("waits for $waitsFor with $flags", async ({ flags, waitsFor }) => {
-    const fakeAgent = await TestRpcServer.start();
-    fakeAgent.api.memberList = members;
-    const { result, terminal } = startCommand(fakeAgent, "query", "-early", ...flags, "load");
-    for (const [index, name] of waitsFor.entries()) {
-      await eventually("the query to run", () => fakeAgent.api.runningQueries.length === 1);
-      fakeAgent.api.runningQueries[0]?.listener(ack(name));
-      fakeAgent.api.runningQueries[0]?.listener(response(name, String(index)));
-      await eventually("the response", () => terminal.stdout.includes(`from '${name}': ${index}`));
-    }
-    const { code, stdout } = await result;
-    expect({ code, last: stdout.split("\n").slice(-3) }).toEqual({
-      code: 0,
-      last: [`Total Acks: ${waitsFor.length}`, `Total Responses: ${waitsFor.length}`, ""],
-    });
-  });
+  ])(
+    "query -early waits for $waitsFor when given the flags $flags",
+    async ({ flags, waitsFor }) => {
+      const fakeAgent = await TestRpcServer.start();
+      fakeAgent.api.memberList = members;
+      const { result, terminal } = startCommand(fakeAgent, "query", "-early", ...flags, "load");
+      for (const [index, name] of waitsFor.entries()) {
+        await eventually("the query to run", () => fakeAgent.api.runningQueries.length === 1);
+        fakeAgent.api.runningQueries[0]?.listener(ack(name));
+        fakeAgent.api.runningQueries[0]?.listener(response(name, String(index)));
+        await eventually("the response", () =>
+          terminal.stdout.includes(`from '${name}': ${index}`),
+        );
+      }
+      const { code, stdout } = await result;
+      expect({ code, last: stdout.split("\n").slice(-3) }).toEqual({
+        code: 0,
+        last: [`Total Acks: ${waitsFor.length}`, `Total Responses: ${waitsFor.length}`, ""],
+      });
+    },
+  );
 
-  test("waits for responses rather than acks, except for _serf_ping", async () => {
+  test("query -early waits for responses, or for acks if the query is _serf_ping", async () => {
     const fakeAgent = await startFakeAgent(ack("a"));
     fakeAgent.api.memberList = members.slice(0, 1);
     expect((await runCliCommand(fakeAgent, "query", "-early", "_serf_ping")).code).toBe(0);
@@ -372,14 +377,17 @@ describe("reachability command", () => {
       line: "Received more acks than live nodes! Acks from non-live nodes:\n\tc\n",
     },
     { acks: [], line: "Received less acks than live nodes! Missing acks from:\n\ta\n\tb\n" },
-  ])("names the missing or unexpected members for the acks $acks", async ({ acks, line }) => {
-    const fakeAgent = await startFakeAgent(...acks.map(ack), done);
-    fakeAgent.api.memberList = members;
-    const { code, stdout, stderr } = await runCliCommand(fakeAgent, "reachability");
-    expect({ code, stderr }).toEqual({ code: 1, stderr: "" });
-    expect(stdout.startsWith(header + line)).toBe(true);
-    expect(stdout.match(/^\* /gm)).toHaveLength(5);
-  });
+  ])(
+    "reachability lists the missing or unexpected members when it receives the acks $acks",
+    async ({ acks, line }) => {
+      const fakeAgent = await startFakeAgent(...acks.map(ack), done);
+      fakeAgent.api.memberList = members;
+      const { code, stdout, stderr } = await runCliCommand(fakeAgent, "reachability");
+      expect({ code, stderr }).toEqual({ code: 1, stderr: "" });
+      expect(stdout.startsWith(header + line)).toBe(true);
+      expect(stdout.match(/^\* /gm)).toHaveLength(5);
+    },
+  );
 
   test("fails when two nodes ack with the same name", async () => {
     const fakeAgent = await startFakeAgent(ack("a"), ack("a"), done);

@@ -136,7 +136,7 @@ describe("simulate -html report", () => {
     expect(page).toMatch(/^<!doctype html>\n<html lang="en">\n/);
   });
 
-  test("has one plot per placeholder, with data that is consistent with its axes", () => {
+  test("embeds one plot per chart container, with data that matches the plot's axes", () => {
     const [, json = ""] = /id="plots">(.*?)<\/script>/s.exec(page) ?? [];
     const plots = JSON.parse(json) as Plot[];
     expect(plots.map(({ title }) => title)).toEqual([
@@ -297,6 +297,6 @@ test.for([
   [formatTrafficBytes(3_210_000), "3.21 MB"],
   [formatCount(1_000_000), "1,000,000"],
   [formatMemory(3 * 2 ** 30), "3.00 GiB"],
-])("the formatted value %s equals %s", ([written, text]) => {
+])("formats a simulation metric as %s (expected %s)", ([written, text]) => {
   expect(written).toBe(text);
 });

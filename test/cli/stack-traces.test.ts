@@ -44,14 +44,17 @@ function firstSourceLine(stack: string): string | undefined {
   return readFileSync(join(packageRoot, file), "utf8").split("\n")[Number(line) - 1];
 }
 
-test.for(["npm", "image"] as const)("an uncaught error names its source line (%s)", (entry) => {
-  const { status, stderr } = runCli(entryPoints[entry], injectFault, "version");
-  expect(status).toBe(1);
-  expect(stderr).toContain("Error: injected fault");
-  expect(firstSourceLine(stderr)).toContain("process.stdout.isTTY");
-  expect(stderr).not.toMatch(/^ +at .*\/dist\/bundle\//m);
-  expect(stderr.length).toBeLessThan(4_000);
-});
+test.for(["npm", "image"] as const)(
+  "the stack trace of an uncaught error shows the original source line (%s entry point)",
+  (entry) => {
+    const { status, stderr } = runCli(entryPoints[entry], injectFault, "version");
+    expect(status).toBe(1);
+    expect(stderr).toContain("Error: injected fault");
+    expect(firstSourceLine(stderr)).toContain("process.stdout.isTTY");
+    expect(stderr).not.toMatch(/^ +at .*\/dist\/bundle\//m);
+    expect(stderr.length).toBeLessThan(4_000);
+  },
+);
 
 test("stack frames in the agent's bundle chunk are mapped to source lines", () => {
   const injectedError = `os.hostname = () => { throw new Error("injected fault"); }`;
@@ -60,7 +63,7 @@ test("stack frames in the agent's bundle chunk are mapped to source lines", () =
   expect(stderr).not.toMatch(/^ +at .*\/dist\/bundle\//m);
 });
 
-test("an error in the simulator's thread names its source line", () => {
+test("the stack trace of an error in the simulator's worker thread shows the original source line", () => {
   const worker = JSON.stringify(join(installed, "dist/bundle/simulate/worker.js"));
   const { stderr } = runNode("-e", `new worker_threads.Worker(${worker}, { workerData: {} })`);
   expect(firstSourceLine(stderr)).toContain("seeds.length");

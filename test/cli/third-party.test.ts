@@ -8,7 +8,7 @@ const { bundledPackages, checkDeclared } = await import(
 
 const packages = [{ name: "leven", version: "4.1.0" }];
 
-test("finds each bundled package once, including scoped ones", () => {
+test("lists each bundled npm package once, including scoped packages", () => {
   const paths = ["msgpackr/pack.js", "msgpackr/unpack.js", "@pinojs/redact/index.js"].map((path) =>
     join(packageRoot, "node_modules", path),
   );

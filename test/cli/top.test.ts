@@ -274,7 +274,7 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   expect(screen.listener).toBeUndefined();
 });
 
-test("top shows a real agent and its filtered members", async () => {
+test("top displays a running agent's status and the members that match the filter", async () => {
   const agent = await startEmbeddedAgent({ name: "one", rpcAddr: "127.0.0.1:0" });
   await startEmbeddedAgent({ name: "two", join: [getGossipAddress(agent)], tags: { role: "web" } });
   await eventually("both are members", () => agent.members().length === 2);

@@ -178,7 +178,7 @@ describe("wait -settled", () => {
       "Condition not met: not settled: the agent cannot reach any other member\n",
     ],
   ] as const)(
-    "given the self status %j, exits with %i and prints %s",
+    "given the agent status %j, wait -settled exits with %i and prints %s",
     async ([self, code, stdout]) => {
       const fakeAgent = await startFakeAgent(web("a"));
       fakeAgent.api.topics = new Map([["self", self]]);
@@ -189,7 +189,7 @@ describe("wait -settled", () => {
     },
   );
 
-  test("treats a Serf agent as settled after two seconds without changes", async () => {
+  test("wait -settled succeeds against a Serf agent once its member list is unchanged for two seconds", async () => {
     const fakeAgent = await startFakeAgent(web("a"));
     fakeAgent.api.topics = undefined;
     const agent = await RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
@@ -297,7 +297,7 @@ describe("wait -lb-applied", () => {
     expect(result.code).toBe(code);
   });
 
-  test("does not succeed while the balancer's agent has a different member list", async () => {
+  test("wait -lb-applied keeps waiting while the balancer's member list differs from the local one", async () => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: [lb] }, { lb: {} });
     const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0");

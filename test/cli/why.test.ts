@@ -91,7 +91,7 @@ const failureEvent = (node: string, by: string): AgentEvent => ({
 const maskTimestamps = (text: string): string => text.replaceAll(/\d\d:\d\d:\d\d\.\d{3}/g, "TIME");
 
 describe("why command", () => {
-  test("prints the cause, the timeline and which members responded", async () => {
+  test("prints the cause of a member's status, the event timeline and the members that responded", async () => {
     const cluster = await FakeCluster.create("a", "b", "serf1", "mute", "web");
     cluster.record("a", 9_000, refusedProbe("web"), failureEvent("web", "a"));
     cluster.record("b", 8_800, { ...failureEvent("web", "a"), why: "told" } as AgentEvent);
@@ -191,7 +191,7 @@ No response from: mute.
     expect(stdout).not.toContain("Timeline");
   });
 
-  test("exits with 2 when no member with an event history responds or the cause is unknown", async () => {
+  test("exits with 2 when no member returns an event history or no cause can be determined", async () => {
     const cluster = await FakeCluster.create("serf1", "web");
     cluster.setAckOnly("serf1");
     cluster.setAckOnly("web");
@@ -215,7 +215,7 @@ No response from: mute.
     expect(code).toBe(1);
   });
 
-  test("explains what happened to a reaped member from the event history", async () => {
+  test("uses the event history to report on a member that has already been reaped", async () => {
     const cluster = await FakeCluster.create("a");
     cluster.record("a", 5_000, refusedProbe("web"), failureEvent("web", "a"));
     const { code, stdout } = await runCliCommand(cluster.agent, "why", "web");

@@ -25,7 +25,7 @@ test.for([
     serves: ["127.0.0.11:1001", "127.0.0.15:1005", "127.0.0.13:1003"],
   },
 ] as const)(
-  "after the change $change.kind $change.name, expects the backends $serves",
+  "computes the expected backends after $change.kind $change.name as $serves",
   ({ change, serves }) => {
     expect([...applyChange(threeServers, change).values()]).toEqual(serves);
     expect([...threeServers.values()]).toEqual(allAddresses);
@@ -77,7 +77,7 @@ describe("ConvergenceChecker after stopping web2", () => {
     expect(runChecker(observations)).toEqual({ after: 2_000, errors: [] });
   });
 
-  test("reports once when the backends become wrong after converging", () => {
+  test("reports a single error when the backend list diverges after converging", () => {
     const observations = [
       [1_200, converged],
       [1_400, allAddresses],
@@ -87,7 +87,7 @@ describe("ConvergenceChecker after stopping web2", () => {
     expect(runChecker(observations)).toEqual({ after: 200, errors });
   });
 
-  test("reports an unaffected backend that is missing during the transition", () => {
+  test("reports an error when an unrelated backend disappears before convergence", () => {
     const errors = ["web3 (127.0.0.13:1003) was removed during an unrelated change"];
     const observations = [
       [1_200, ["127.0.0.11:1001"]],

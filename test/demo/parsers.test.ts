@@ -112,7 +112,7 @@ test("skips the managed block's markers in a backend list", () => {
   expect(parseBackendList(list)).toEqual([{ name: "web1", ip: "127.0.0.11", port: 80 }]);
 });
 
-test("counts an HAProxy slot that was enabled at run time, but not a draining one", () => {
+test("counts an HAProxy server enabled through the runtime API as active and ignores a draining one", () => {
   const state =
     "1\n# be_id srv_addr srv_port srv_op_state srv_admin_state\n1 127.0.0.11 80 2 4\n1 127.0.0.12 80 2 12\n";
   expect(parseServersState(state)).toEqual(["127.0.0.11:80"]);

@@ -46,7 +46,7 @@ test("summarises a passing run as a table and a success message", () => {
   });
 });
 
-test("fails a run in which a graceful change lost a request", () => {
+test("marks the demo run as failed if a request is lost during a graceful membership change", () => {
   const stop = createPhase("stop web1", true, 0);
   stop.add(lost(100));
   expect(evaluateRun([stop])).toEqual({
@@ -55,7 +55,7 @@ test("fails a run in which a graceful change lost a request", () => {
   });
 });
 
-test("fails a run that lost a request after converging from a crash", () => {
+test("marks the demo run as failed if a request is lost after the balancer has recovered from a backend crash", () => {
   const crash = createPhase("kill -9 web1", false, 0);
   crash.add(lost(400));
   crash.add(lost(600));

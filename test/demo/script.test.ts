@@ -16,7 +16,7 @@ const variants = [
 ];
 
 test.for(variants)(
-  "every scripted step is valid for the cluster state at that point (restart killed nodes: $restartKilled)",
+  "every step of the demo script is valid for the cluster state left by the previous steps (restartKilled: $restartKilled)",
   ({ restartKilled, kinds, last }) => {
     const steps = scriptedSteps(restartKilled);
     let expected: ExpectedServers = new Map(

@@ -151,7 +151,7 @@ describe("member selection", () => {
     ]);
   });
 
-  test("uses the lb_addr tag as a member's address and returns a resolvable address-based name as the SRV target", () => {
+  test("resolves a member to its lb_addr tag and returns an SRV target that resolves to that address", () => {
     const elsewhere = member("web3", 7, { role: "web", port: "80", lb_addr: "fd00::7" });
     const options = { members: [elsewhere] };
     const target = "fd000000000000000000000000000007.addr.gossipd";
@@ -173,7 +173,7 @@ describe("member selection", () => {
   });
 });
 
-test("uses an address-based name as the SRV target when the member name is not a valid hostname", () => {
+test("derives the SRV target from the IP address when the member name is not a valid hostname", () => {
   const members = ["a:b", "Web 4", "x".repeat(64)].map((name, index) =>
     member(name, index + 7, { role: "web", port: "80" }),
   );
@@ -192,7 +192,7 @@ test("resolves a member name with dots and treats its parents as empty non-termi
   expect(runDnsQuery("A a.b.node.gossipd", { members }).rcode).toBe("NXDOMAIN");
 });
 
-test("resolves a configured service in every name form, in preference to a role with the same name", () => {
+test("prefers a configured service over a role of the same name for every supported query name format", () => {
   const services = { writes: "app=Shop,state!=gone", db: "role=web" };
   const members = [web1, member("db2", 4, { role: "db", app: "Shop", port: "1" })];
   const options = { services, members };
@@ -336,7 +336,7 @@ test('returns a single random member for a name with the "one." prefix', () => {
   expect([...seen].sort()).toEqual(bothIps);
 });
 
-test("before the agent has joined, returns a provisional SERVFAIL for names in the zone and REFUSED for others", () => {
+test("before the agent has joined, returns SERVFAIL for names in the zone and REFUSED for other names", () => {
   const provisional = respondTo(encodeQuery("A web.gossipd"), { isJoined: false });
   expect(provisional).toMatchObject({ rcode: "SERVFAIL", isProvisional: true });
   expect(respondTo(encodeQuery("A example.com"), { isJoined: false })).toMatchObject({

@@ -108,7 +108,7 @@ test("responds with 503 and a hint to run doctor while no node is ready", async 
   }
 });
 
-test("doctor on the balancer reports each node's problem and remedy", async () => {
+test("doctor on the balancer host reports each node's problem and a suggested fix", async () => {
   await timeUntil("the node with the wrong port listens", async () =>
     (await diagnose(project, "cache4")).failures.some((failure) => /9084/.test(failure.found)),
   );
@@ -134,14 +134,14 @@ test("doctor on the balancer reports each node's problem and remedy", async () =
   });
 });
 
-test.for(nodes)("doctor on %s reports that node's problem and remedy", async (service) => {
+test.for(nodes)("doctor on %s reports that node's problem and a suggested fix", async (service) => {
   const { exitCode, failures } = await diagnose(project, service);
   expect(exitCode).toBe(1);
   const report = failures.map(formatFinding).join("\n\n");
   for (const phrase of expectedFindings[service] ?? []) expect(report).toContain(phrase);
 });
 
-test("the stack recovers on its own after the suggested remedies are run", async () => {
+test("the Compose stack recovers after the fixes that doctor suggests are applied", async () => {
   const { failures } = await diagnose(project, "balancer");
   const commands = extractRemedyCommands(failures);
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));
@@ -181,7 +181,7 @@ test("routes each key to a stable node and spreads keys across all nodes", async
   }
 });
 
-test("a restarted node keeps the applied remedies and its data, and no request is lost", async () => {
+test("a node keeps its configuration fixes and data across a restart, and no request is lost", async () => {
   const service = await findServingNode();
   const container = await project.container(service);
   const body = await (await get()).text();

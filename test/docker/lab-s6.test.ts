@@ -27,7 +27,7 @@ afterEach(async () => {
   hostileContainers = [];
 });
 
-test("the nodes directory and the HAProxy config list exactly the running containers", async () => {
+test("the generated node files and HAProxy config list exactly the running containers", async () => {
   const { nodes, file } = await readGeneratedFiles();
   expect(nodes).toEqual(await lab.runningContainers());
   expect([...file.matchAll(/^ {4}server (\S+) /gm)].map(([, name]) => name)).toEqual(nodes);

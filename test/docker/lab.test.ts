@@ -8,7 +8,7 @@ const lab = new Lab({ file: "docker-compose.yml" });
 
 testLab(lab, "lab");
 
-test("web servers resolve the counters by DNS while counters are scaled and killed", async () => {
+test("web servers resolve the counter service through DNS while its containers are scaled and killed", async () => {
   /** Returns the counter that the web server reached, or its error. */
   const fetchCounter = async (): Promise<string> => {
     const response = await fetch(`http://${lab.target.host}:${lab.target.port}/?count`);

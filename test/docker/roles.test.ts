@@ -47,7 +47,7 @@ test("acknowledged uploads are immediately readable from the replica", async () 
   }
 });
 
-test("a planned switchover loses no upload", async () => {
+test("loses no uploads during a planned switchover of the primary", async () => {
   const { primary, replica } = await waitForRoles();
   const uploads = await startUploads();
   const startedAt = performance.now();
@@ -120,7 +120,7 @@ test("keeps the roles unchanged when one of three etcd nodes is killed", async (
   recordUploads("One of three etcd nodes killed", report);
 });
 
-test("docker stop of the primary loses no upload", async () => {
+test("loses no uploads when the primary is stopped with docker stop", async () => {
   const { primary, replica } = await waitForRoles();
   const uploads = await startUploads();
   const startedAt = performance.now();

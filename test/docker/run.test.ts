@@ -248,7 +248,7 @@ describe("gossipd run behind HAProxy", () => {
     });
   });
 
-  test("on docker stop, the agent kills an application that ignores SIGTERM and leaves the cluster even if no balancer responds", async () => {
+  test("on docker stop, kills an application that ignores SIGTERM and leaves the cluster even if no balancer acknowledges the drain", async () => {
     // This agent has a balancer tag but never responds to drain queries.
     const silentBalancer = await start({
       name: "mute",

@@ -36,7 +36,7 @@ async function spawnListener(host = "0.0.0.0"): Promise<{ child: ChildProcess; p
 
 const tcpCheck = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:${port}` });
 
-test("reports a missing program before the application's exit status and the time until its next restart", async () => {
+test("lists a missing executable first, followed by the application's exit status and restart delay", async () => {
   const dir = new TestDirectory();
   const findings = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
   expect(summarizeFindings(findings)).toEqual([
@@ -45,14 +45,14 @@ test("reports a missing program before the application's exit status and the tim
   ]);
 });
 
-test("reports an exited application as a failure when no missing file explains the exit", async () => {
+test("reports an exited application as a failure even if all of its files exist", async () => {
   const report = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
   expect(report).toContain("not running: ended by SIGKILL");
   expect(report).toContain("exceeding its memory limit");
   expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it will not be restarted");
 });
 
-test("suggests replacing a missing config file with one that is named after a command-line argument", async () => {
+test("suggests copying node2.yaml to the missing config path when the command has the argument node2", async () => {
   const dir = new TestDirectory();
   for (const node of ["node1", "node2", "node3"]) dir.writeFile(`config/${node}.yaml`, "");
   const config = `${dir.path}/config/cache_config.yaml`;

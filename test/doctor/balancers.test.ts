@@ -44,7 +44,7 @@ async function runCheck(
   return `${formatProblems(findings)}\n${summarizeFindings(findings).join("\n")}`;
 }
 
-test("reports a proxy that doctor cannot access as healthy when the agent says that it is in sync", async () => {
+test("reports the proxy as healthy when doctor cannot access it but the agent reports it as in sync", async () => {
   const report = await runCheck([inSyncStatus], false);
   expect(report).not.toMatch(/^(fail|warn)/m);
   expect(report).toContain("healthy, according to the agent");
@@ -63,7 +63,7 @@ test.for([
     hasAgentAccess: true,
   },
 ])(
-  "reports a missing proxy when the agent reports $reported",
+  "fails the check for a missing proxy binary (agent status: $reported)",
   async ({ answers, hasAgentAccess }) => {
     expect(await runCheck(answers, hasAgentAccess)).toMatch(/^fail.*cannot execute/m);
   },

@@ -176,7 +176,7 @@ test("ignores malformed responses to the reachability query", async () => {
   }
 });
 
-test("distinguishes a split cluster, blocked UDP and a stopped agent for a failed member", async () => {
+test("diagnoses whether a member failed because of a split cluster, blocked UDP or a stopped agent", async () => {
   const failed = { status: "failed" } as const;
   expect(formatProblems(await runCheck(failed))).toContain("the cluster is partitioned");
   const tcp = { ...reachable, udp: "silent" as const };
@@ -189,7 +189,7 @@ test("distinguishes a split cluster, blocked UDP and a stopped agent for a faile
   );
 });
 
-test("reports a changed address instead of a firewall when a failed member's packets come from another address", async () => {
+test("diagnoses an address change rather than a firewall when a failed member sends packets from a new address", async () => {
   const reach: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
   const strayed = {
     kind: "strayed",
@@ -209,7 +209,7 @@ test("reports a changed address instead of a firewall when a failed member's pac
   expect(later).toContain("firewall");
 });
 
-test("probes 64 failed members concurrently and lists the rest", async () => {
+test("probes at most 64 failed members concurrently and lists the others without probing them", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
   const reach: Reachability = { ...reachable, tcp: "refused", udp: "refused" };
   const findings = await runCheck({

@@ -202,7 +202,7 @@ describe("checkHandlerRuns", () => {
     ],
     [{ result: "timed out", tookMillis: 60_000 }, ["exceeded handler_timeout"]],
     [{ result: "interrupted" }, ["interrupted when the agent stopped"]],
-  ] as const)("explains the failed run %j", ([fields, expected]) => {
+  ] as const)("diagnoses the cause of the failed handler run %j", ([fields, expected]) => {
     const text = formatProblems(checkHandlerRuns(withFailedRun(fields), now));
     for (const part of expected) expect(text).toContain(part);
   });

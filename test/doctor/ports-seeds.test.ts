@@ -112,7 +112,7 @@ test("distinguishes mismatched keys from encryption on only one side", async () 
   expect(formatProblems(await checkSeeds([encryptedSeed], createDeps(createKeyring(1))))).toBe("");
 });
 
-test("passes an IPv6 address to nc without brackets in the remedy", async () => {
+test("omits the brackets around an IPv6 address in the suggested nc command", async () => {
   const findings = await checkSeeds(["db"], {
     encrypted: false,
     resolveSeed: async () => [{ ip: parseTestIp("2001:db8::1"), port: 7_946 }],

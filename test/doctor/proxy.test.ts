@@ -5,7 +5,7 @@ import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { checkProxy } from "../../src/doctor/proxy.js";
 import { summarizeFindings, TestDirectory } from "./helpers.js";
 
-test("reports servers beyond the check limit as not checked instead of healthy", async () => {
+test("reports servers as not checked, rather than healthy, once the maximum number of checks is reached", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());

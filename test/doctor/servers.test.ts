@@ -98,7 +98,7 @@ test("mentions that the member has failed when reporting its unreachable server"
   expect(report).toContain("the agent on web1 is not running either (status failed)");
 });
 
-test("reports a member's application problems once, instead of generic advice", async () => {
+test("reports a member's application problems once and omits the generic troubleshooting hint", async () => {
   const problem = {
     about: "program /opt/x",
     found: "file does not exist",

@@ -17,7 +17,7 @@ async function listen(port = 0): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("reports every missing path of a service with a remedy", async () => {
+test("reports every missing file that a service needs, with a suggested fix", async () => {
   const dir = new TestDirectory();
   const similar = dir.writeFile("config/node1.yaml", "");
   const { path } = dir;
@@ -128,7 +128,7 @@ test("reports a closed port and lists the open ones", async () => {
   expect(report).toContain(String(openPort));
 });
 
-test("reports the exit status and output of a trial run", async () => {
+test("runs the service command as a test and reports its exit status and output", async () => {
   const dir = new TestDirectory();
   const server = dir.writeFile("server", "#!/bin/sh\necho cannot bind: in use >&2\nexit 3\n");
   const report = formatProblems(await runCheck(server, dir, true));

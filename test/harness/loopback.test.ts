@@ -22,7 +22,7 @@ test("freshIp returns unique addresses beyond the first subnet", () => {
   expect(new Set(addresses.filter(isIPv4)).size).toBe(600);
 });
 
-test("a process whose preferred address block is taken claims another one", () => {
+test("allocates another loopback address block when the preferred one is in use", () => {
   const block = (ip: string): string | undefined => ip.split(".")[1];
   const parentIp = freshIp();
   // The preferred block follows from the process ID.

@@ -108,7 +108,7 @@ test("starts the stream at the timestamp given in the since parameter", async ()
 test.for([
   { of: "an earlier agent run", id: "0123456789ab-1", why: "restarted" },
   { of: "another server", id: "17", why: "restarted" },
-])("sends a reset to a client that resumes with an ID from $of", async ({ id, why }) => {
+])("sends a reset event when Last-Event-ID comes from $of", async ({ id, why }) => {
   const fixture = await startHttpFixture();
   emitUserEvent(fixture, "before");
   const reader = await SseClient.open(fixture, "", `Last-Event-ID: ${id}\r\n`);
@@ -117,7 +117,7 @@ test.for([
   expect(reader.text).toContain(`event: reset\ndata: {"why":"${why}"}`);
 });
 
-test("sends a reset to a client whose resume point has been evicted", async () => {
+test("sends a reset event when Last-Event-ID has been evicted from the replay buffer", async () => {
   const fixture = await startHttpFixture({ eventBytes: 2_000 });
   const reader = await SseClient.open(fixture);
   for (let count = 0; count < 20; count += 1) emitUserEvent(fixture, "missed", 100);
@@ -167,7 +167,7 @@ test("disconnects a stalled client without affecting the others", async () => {
   await closed;
 });
 
-test("sends a reset when a burst of events overflows the buffer", async () => {
+test("sends a reset event when a burst of events overflows the replay buffer", async () => {
   const fixture = await startHttpFixture({ eventBytes: 2_000 });
   const reader = await SseClient.open(fixture);
   for (let count = 0; count < 20; count += 1) emitUserEvent(fixture, "missed", 100);
@@ -178,7 +178,7 @@ test("sends a reset when a burst of events overflows the buffer", async () => {
   await reader.expectUserEvents("one");
 });
 
-test("sends a reset to a slow client whose position has been evicted", async () => {
+test("sends a reset event to a slow client whose unread events were evicted from the replay buffer", async () => {
   const fixture = await startHttpFixture({ eventBytes: 100_000 });
   const slow = await SseClient.open(fixture);
   slow.socket.pause();
@@ -247,7 +247,7 @@ test("EventReplayBuffer evicts old events at its size limit but always keeps the
   expect(log.readFrom(1_000, 1)).toBeUndefined();
 });
 
-test("EventReplayBuffer returns a reset for a time before its oldest retained event", () => {
+test("EventReplayBuffer returns a reset event when asked to replay from before its oldest event", () => {
   const log = new EventReplayBuffer(1_000);
   const append = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   append("2026-01-01T00:00:01.000Z");

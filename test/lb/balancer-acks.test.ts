@@ -93,7 +93,7 @@ describe("waitForBalancerAcks: draining", () => {
     expect(result.took).toBeGreaterThan(1_000);
   });
 
-  test("waits for all of a member's responding balancers when its balancer tag names none of them", async () => {
+  test("waits for every balancer that responds from a member if none matches the member's balancer tag", async () => {
     const response = (state: State) => `${line("haproxy", state)}\n${line("nginx", "out")}`;
     const { answers } = await runScenario({
       members: () => ({ lb1: "yes" }),
@@ -154,7 +154,7 @@ describe("waitForBalancerAcks: returning to rotation", () => {
     expect(answers).toEqual(["edge@lb1:serving!"]);
   });
 
-  test('stops waiting for a balancer that still reports "out" after two seconds if another balancer serves the node', async () => {
+  test("stops waiting after two seconds for a balancer that keeps the node out of rotation if another balancer routes to it", async () => {
     const { answers, took } = await runScenario({
       members: () => ({ lb1: "edge", lb2: "other" }),
       respond: (member) => (member === "lb1" ? line("edge", "serving") : line("other", "out")),
@@ -165,7 +165,7 @@ describe("waitForBalancerAcks: returning to rotation", () => {
     expect(took).toBeLessThan(4_000);
   });
 
-  test("leaves the balancer unacknowledged when no balancer serves the node", async () => {
+  test('returns the "out" state when no balancer puts the node back in rotation', async () => {
     const { answers } = await runScenario({
       members: singleBalancer,
       respond: () => line("edge", "out"),

@@ -195,7 +195,7 @@ describe("Balancer: drain status", () => {
     { way: "a runtime API command", runtime: true },
     { way: "a reload", runtime: false },
   ])(
-    'reports "draining" instead of "out" for a server that $way has added but that has not been observed yet',
+    'reports a server just added by $way as "draining", not "out", until the proxy\'s state is read again',
     async ({ runtime }) => {
       const harness = await createSyncedBalancer(["web1"], {}, runtime);
       await harness.host.advance(20_000);
@@ -329,7 +329,7 @@ describe("Balancer: steady state", () => {
     expect(harness.proxy.ready).toHaveLength(1_000);
   });
 
-  test("reads the live state of a large pool at every drift check while a server is out of rotation", async () => {
+  test("polls a large pool's server states on every drift check while a server is out of rotation", async () => {
     const harness = await largePool();
     harness.setMember("web7", { tag: ["state", "maint"] });
     await harness.host.advance(1_000);
@@ -338,7 +338,7 @@ describe("Balancer: steady state", () => {
     expect(harness.proxy.listings - before).toBeGreaterThanOrEqual(3);
   });
 
-  test("repairs drift in a large pool at the next check when the driver includes the servers in every observation", async () => {
+  test("repairs drift in a large pool at the next check if the proxy driver always returns the full server list", async () => {
     const harness = await largePool();
     harness.proxy.observe = async () => harness.proxy.observeNow();
     harness.proxy.server("web7").state = "maint";
@@ -393,7 +393,7 @@ describe("Balancer: operator commands", () => {
 });
 
 describe("Balancer: one-shot mode", () => {
-  test("skips the warm-up and resolves when the proxy is in sync", async () => {
+  test("one-shot mode skips the warm-up and resolves once the proxy is in sync", async () => {
     const harness = new VirtualBalancer();
     harness.setMember("web1");
     const view = {

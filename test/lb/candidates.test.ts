@@ -135,7 +135,7 @@ describe("address conflicts", () => {
     expect(nodes(candidates([starting, member("web2", same)]))).toEqual(["web2"]);
   });
 
-  test("prefers the member that owns an address over one that names it in a tag", () => {
+  test("prefers the member whose own IP matches an address over a member that claims it through a tag", () => {
     const thief = member("aaa", { ip: "10.6.6.6", tags: { lb_addr: "10.0.0.1" } });
     const found = candidates([thief, member("web1")]);
     expect(nodes(found)).toEqual(["web1"]);

@@ -46,7 +46,7 @@ function createDriver(
 
 const web1 = createServer("web1", "10.0.0.1");
 
-test("renders the line format for each ready server between the markers", async () => {
+test("renders one line per ready server between the config markers, using the configured format", async () => {
   const proxy = createDriver(tempDir(), { emptyLine: "nobody" });
   const observed = await proxy.observe();
   const servers = [
@@ -131,7 +131,7 @@ test("passes the staged file name to the check command without shell expansion",
   await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test exited with status 1");
 });
 
-test("reports a file without markers as a render error instead of holding its servers for takeover", async () => {
+test("reports a file without markers as a render error instead of preserving its hand-written servers", async () => {
   const proxy = createDriver(tempDir(), {});
   const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [], awaited: true }] };
   expect(applyTakeoverHolds(desired, "# by hand\n", proxy, createMemoryStore())).toBe(desired);

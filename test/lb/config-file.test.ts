@@ -575,7 +575,7 @@ describe("decodeLbConfig fuzzing", () => {
     );
   });
 
-  test("includes the path of the pool's key in every error for arbitrary pool values", () => {
+  test("includes the offending key's path in every validation error for a fuzzed pool config", () => {
     const keys = ["members", "port", "probe", "exclusive", "on_suspect", "drain_limit", "name"];
     fc.assert(
       fc.property(fc.constantFrom(...keys), fc.jsonValue(), (key, value) => {

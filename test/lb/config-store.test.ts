@@ -106,7 +106,7 @@ test("removes a staged file when it is discarded or when the store is next opene
 });
 
 describe("ConfigStore.restore", () => {
-  test("restores the last contents that were confirmed as good, even after a restart", async () => {
+  test("restores the last known-good config, even after a restart", async () => {
     const { open, text } = createFixture();
     const store = await open();
     await replace(store, "good\n");
@@ -119,7 +119,7 @@ describe("ConfigStore.restore", () => {
     expect(text()).toBe("good\n");
   });
 
-  test("restores the original contents if no later write was confirmed as good", async () => {
+  test("restores the original config if no later version was marked as known-good", async () => {
     const { open, text } = createFixture();
     const store = await open();
     expect(store.lastGood()).toBeUndefined();

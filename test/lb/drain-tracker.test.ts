@@ -9,7 +9,7 @@ const serving = new FakeProxy(
   "server web web1 10.0.0.1 80 1 ready",
 ).observeNow();
 
-test("ignores a slow observation that completes after a newer one has been recorded", () => {
+test("ignores a stale proxy state snapshot that arrives after a newer one", () => {
   const tracker = new DrainTracker();
   const slow = tracker.startObservation();
   tracker.recordObservation(tracker.startObservation(), serving);
@@ -24,7 +24,7 @@ test('reports the drain status as "unknown" when the proxy\'s loaded configurati
   expect(tracker.drainStatus("web1").state).toBe("unknown");
 });
 
-test("reports a removed server as draining as soon as old workers are observed after a reload", async () => {
+test("reports a removed server as draining while pre-reload proxy workers are still running", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
   await harness.host.advance(20_000);
   harness.proxy.oldWorkers = 1;
@@ -56,7 +56,7 @@ test("derives the drain status from the loaded config file when the proxy cannot
   expect(state()).toBe("out");
 });
 
-test('when the proxy cannot list its servers, reports "draining" after a failed reload and "out" once a later drain completes', async () => {
+test('reports "draining" after a failed reload and "out" after a later successful drain if the proxy cannot list its servers', async () => {
   const harness = await createSyncedBalancer(["web1"], {}, false);
   const { host, proxy } = harness;
   proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
@@ -73,7 +73,7 @@ test('when the proxy cannot list its servers, reports "draining" after a failed 
   expect(harness.balancer.drainStatus("web2").state).toBe("out");
 });
 
-test("reports neither old nor new servers as out during a slow reload", async () => {
+test('reports an existing server as "serving" and a new one as "draining" while a slow reload is in progress', async () => {
   const harness = await createSyncedBalancer(["web1"], {}, false);
   const { host, proxy } = harness;
   await host.advance(20_000);

@@ -67,7 +67,7 @@ describe("ExclusivePoolPolicy", () => {
     expect(formatHolds(decision)).toEqual(held ? ["no single primary: db1 db2"] : []);
   });
 
-  test("marks the old primary out when a new primary becomes ready", () => {
+  test("takes the old primary out of rotation when a new primary becomes ready", () => {
     const harness = new PolicyHarness(withPrimary(), [primary("db1", "1"), replica("db2")]);
     harness.decide();
     const decision = harness.setMembers([replica("db1"), primary("db2", "2")]);
@@ -75,7 +75,7 @@ describe("ExclusivePoolPolicy", () => {
     expect(primaryStates(harness.advance(10_000))).toEqual(["db2 ready alive"]);
   });
 
-  test("marks a draining primary out when a new primary becomes ready", () => {
+  test("takes a draining primary out of rotation when a new primary becomes ready", () => {
     const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
     const draining = primary("db1", "1", { tags: { state: "draining" } });
     expect(primaryStates(harness.setMembers([draining]))).toEqual(["db1 drain draining"]);
@@ -112,7 +112,7 @@ describe("ExclusivePoolPolicy", () => {
     ]);
   });
 
-  test("keeps the primary despite suspicion and flapping", () => {
+  test("keeps the primary in rotation when its member is suspect or flapping", () => {
     const harness = new PolicyHarness(withPrimary(), [primary("db1")]);
     expect(
       primaryStates(harness.setMembers([primary("db1", undefined, { suspected: true })])),
@@ -155,7 +155,7 @@ describe("ExclusivePoolPolicy", () => {
     },
   );
 
-  test("releases a held primary when a new primary appears or the operator runs lb accept", () => {
+  test("removes a demoted primary from rotation when a new primary appears or the operator runs lb accept", () => {
     const harness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
     harness.setMembers([replica("db1")]);
     expect(primaryStates(harness.setMembers([replica("db1"), primary("db2", "2")]))).toEqual([
@@ -204,7 +204,7 @@ describe("ExclusivePoolPolicy", () => {
     },
   );
 
-  test("gives an operator override precedence over epochs", () => {
+  test("an operator override takes precedence over role_epoch when choosing the primary", () => {
     const claims = [primary("db1", "1"), primary("db2", "2"), primary("db3", "3")];
     const harness = new PolicyHarness(withPrimary(), claims);
     harness.execute({ kind: "override", node: "db1", admission: "ready" });
@@ -255,7 +255,7 @@ describe("ExclusivePoolPolicy", () => {
     ]);
   });
 
-  test("marks a primary that left as out when a new primary becomes ready", () => {
+  test("takes a primary that left the cluster out of rotation when a new primary becomes ready", () => {
     const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
     harness.decide();
     harness.setMembers([primary("db1", "1", { status: "left" })]);
@@ -282,7 +282,7 @@ describe("ExclusivePoolPolicy", () => {
   });
 
   test.for(["hold", "refuse"] as const)(
-    "never has two ready servers and marks the previous primary out on failover (%s)",
+    "never has two primaries in rotation and disables the previous one on failover (%s)",
     (noPrimary) => {
       const config = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary } });
       fc.assert(

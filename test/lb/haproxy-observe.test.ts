@@ -64,7 +64,7 @@ test.for([
 });
 
 describe("parseHaproxyObservation: servers", () => {
-  test("attributes a live server to the member named in the config file only if their addresses match", () => {
+  test("maps a running HAProxy server to the member in the config file only if their addresses match", () => {
     const { servers } = observe([
       stateRow("s03", "10.0.0.3", 2, 4),
       stateRow("s02", "2001:db8:0::2", 2, 0),

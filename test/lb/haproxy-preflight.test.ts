@@ -63,7 +63,7 @@ describe("bind directives", () => {
     );
   });
 
-  test("treats new bind directives as effective if HAProxy already listens on them", () => {
+  test("computeEffectiveBinds returns the new bind directives only if HAProxy already listens on their ports", () => {
     const effective = (next: ParsedHaproxyConfig, ...ports: number[]): string[] =>
       computeEffectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(
         formatBindKey,
@@ -107,7 +107,7 @@ describe("file descriptor estimate", () => {
       {},
     );
 
-  test("estimates file descriptors from the running process's Ulimit-n plus the config's additional needs", () => {
+  test("estimates the required file descriptors as the running process's Ulimit-n plus those that the new config adds", () => {
     const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
     const live = createConfig("maxconn 200", 3);
     expect(estimateFileDescriptors(running, live, live)).toBe(441);

@@ -193,14 +193,14 @@ describe("planRuntimeUpdates: draining", () => {
     expect(recheckAfter).toBe(20);
   });
 
-  test("polls less often the longer a drain lasts, but schedules a check for the drain limit", () => {
+  test("backs off polling during a long drain but still checks at the drain timeout", () => {
     const drains = plan(draining).drains;
     expect(plan({ ...draining, drains, now: 1_000 }).recheckAfter).toBe(50);
     expect(plan({ ...draining, drains, now: 9_000 }).recheckAfter).toBe(250);
     expect(plan({ ...draining, drains, now: 9_990 }).recheckAfter).toBe(10);
   });
 
-  test("shuts down a server's remaining sessions when the drain limit is reached", () => {
+  test("shuts down a server's remaining sessions when the drain timeout expires", () => {
     const { drains } = plan({ ...draining, served: ["s01 10.0.0.1 ready 3"] });
     expect(commands({ ...draining, drains, now: 10_000 })).toEqual([
       "set server be/s01 state maint",
@@ -286,7 +286,7 @@ describe("planRuntimeUpdates: step order", () => {
     ]);
   });
 
-  test("marks enabling the replacement as urgent when the pool's last server has failed", () => {
+  test("prioritises enabling a new server when the pool's last server has failed", () => {
     const members = ["web1 10.0.0.1 out failed", "web2 10.0.0.2"];
     expect(
       plan({ ...swap, members }).steps.map(({ description, urgent }) => `${urgent} ${description}`),
@@ -297,7 +297,7 @@ describe("planRuntimeUpdates: step order", () => {
 describe("planRuntimeUpdates: reloads", () => {
   const serving = { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] };
 
-  test("requires a reload for a server without a live slot, but still plans the other runtime steps", () => {
+  test("requires a reload for a server that has no slot in the running HAProxy, but still plans the other runtime updates", () => {
     const { reload, steps } = plan({
       members: ["web1 10.0.0.1", "web2 10.0.0.2"],
       lines: [web1, web2],
@@ -321,7 +321,7 @@ describe("planRuntimeUpdates: reloads", () => {
     expect(waits).toEqual(["web/s01: will drain once another server is ready"]);
   });
 
-  test("does not drain the last server while its replacement has no live slot", () => {
+  test("does not drain the last server until the running HAProxy has a slot for its replacement", () => {
     const { steps, reload } = plan({
       members: ["web2 10.0.0.2"],
       lines: [disabledWeb1, web2],

@@ -190,7 +190,7 @@ describe("assignSlots", () => {
     expect(assigned.map(({ node }) => node)).toEqual(["web3", "web2"]);
   });
 
-  test("repairs manually edited lines", () => {
+  test("repairs server lines that were edited by hand in the managed block", () => {
     const lines = [
       "server s01 10.0.0.1:80 weight 7 # web1",
       "server s01 10.0.0.3:80 # web3",

@@ -101,7 +101,7 @@ describe("HealthChecker", () => {
     expect(checker.result(target)).toBe("no");
   });
 
-  test("reuses a fresh result that arrived while the target was unwatched", async () => {
+  test("reuses a recent health check result that arrived after monitoring of the target stopped", async () => {
     const host = new VirtualHost();
     let isHealthy = true;
     const checker = createChecker(host, () => host.sleep(10).then(() => isHealthy));
@@ -133,7 +133,7 @@ describe("HealthChecker", () => {
   });
 });
 
-test("queued checks of unwatched targets do not delay other checks", async () => {
+test("queued health checks for targets that are no longer monitored do not delay other checks", async () => {
   const host = new VirtualHost();
   const probeSlowly = () => host.sleep(10).then(() => true);
   const checker = createChecker(host, probeSlowly);
@@ -192,7 +192,7 @@ describe("runHealthCheck", () => {
     },
   );
 
-  test("returns the HTTP status as the fingerprint, and an empty one for TCP checks", async () => {
+  test("returns the HTTP status as the service fingerprint, and an empty fingerprint for TCP checks", async () => {
     expect(await runHealthCheck(realTarget(await startService(404), "/"))).toBe("404");
     expect(await runHealthCheck(realTarget(await startService(404)))).toBe("");
   });

@@ -274,7 +274,7 @@ describe("rendering with malicious member names and tags", () => {
   );
 });
 
-test("fails with the member's name when it lacks a tag that the template uses, unless required_tags excludes that member", async () => {
+test("reports which member lacks a tag that the template uses, unless required_tags excludes that member", async () => {
   const directory = tempDir();
   const template = join(directory, "live.liquid");
   writeFileSync(template, "{% for s in pools[0].servers %}# {{ s.tags.zone }}\n{% endfor %}");

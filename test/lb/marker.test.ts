@@ -51,7 +51,7 @@ test("uses the line ending of the begin marker for new lines", () => {
 describe("unnamed markers", () => {
   const unnamedMarkers =
     "# gossipd begin\n# gossipd end\n# gossipd begin generation\n# gossipd end generation\n";
-  test("assigns unnamed markers to the only pool, never to an optional block", () => {
+  test("assigns markers without a pool name to the only pool and not to an optional block", () => {
     expect(findManagedBlocks(unnamedMarkers, ["web"]).map(({ name }) => name)).toEqual(["web"]);
     const blocks = new Map([
       ["web", ["a"]],

@@ -25,7 +25,7 @@ async function startGenerationServer(
 
 const text = `return 200 "${newer}\\n";`;
 
-test("confirms a generation after five consecutive matching responses", async () => {
+test("confirms that nginx loaded the new config after five consecutive responses with its generation ID", async () => {
   const { url, requestCount } = await startGenerationServer([
     older,
     newer,
@@ -43,10 +43,13 @@ test.for([
   [older, `did not return the new config generation (last result: "${older}")`],
   ["", 'did not return the new config generation (last result: "")'],
   ["x".repeat(100_000), 'did not return the new config generation (last result: "xxxx'],
-])("rejects a response that is not the file's generation: %s", async ([body, message]) => {
-  const { url } = await startGenerationServer([body as string]);
-  await expect(waitForConfigGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
-});
+])(
+  "rejects an nginx response that does not match the config file's generation ID: %s",
+  async ([body, message]) => {
+    const { url } = await startGenerationServer([body as string]);
+    await expect(waitForConfigGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
+  },
+);
 
 test("reports the connection error when nothing listens", async () => {
   const refused = waitForConfigGeneration("http://127.0.0.1:1/", text, 50);

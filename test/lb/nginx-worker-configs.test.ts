@@ -28,7 +28,7 @@ function loadedConfig(generation: string, workers: readonly NginxWorker[], ...no
   return { generation, workers: workers.map(({ id }) => id), servers: nodes.map(liveServer) };
 }
 
-test("identifies the loaded config after a gossipd restart if at least one of its recorded workers is still active", () => {
+test("identifies the config that nginx has loaded after a gossipd restart if a previously recorded worker is still active", () => {
   const stateStore = createJsonStore();
   new WorkerConfigTracker(stateStore).record(loadedConfig("one", [worker(1), worker(2)], "web1"));
   const restarted = new WorkerConfigTracker(stateStore);

@@ -108,7 +108,7 @@ describe("Policy: address changes", () => {
     expect(decision.desired.holds).toEqual([]);
   });
 
-  test("keeps the old server out when a failed member returns at a new address", () => {
+  test("keeps the old address out of rotation when a failed member rejoins at a new address", () => {
     const members = webMembers(3);
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(withChanges(members, { web2: { status: "failed" } }));
@@ -123,7 +123,7 @@ describe("Policy: address changes", () => {
     );
   });
 
-  test("releases a held server when its member returns at a new address", () => {
+  test("replaces a failed server retained by the panic threshold when its member rejoins at a new address", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(1));
     expect(serverStates(harness.setMembers(webMembers(1, { status: "failed" })))).toEqual([
       "web1 ready held",
@@ -155,7 +155,7 @@ describe("Policy: two members at one gossip address", () => {
     member(name, { ip: "10.0.0.1", gossipPort: 7946, ...traits });
   const web2 = member("web2");
 
-  test("evicts the earlier of two members at one gossip address and does not restore it when the later one leaves", () => {
+  test("evicts a member when a newer one uses its gossip address and does not restore it when the newer one leaves", () => {
     const harness = new PolicyHarness(edgeConfig, [atSharedAddress("web1"), web2]);
     expect(
       readyNodes(harness.setMembers([atSharedAddress("web1"), web2, atSharedAddress("web9")])),
@@ -188,7 +188,7 @@ describe("Policy: two members at one gossip address", () => {
     expect(readyNodes(harness.advance(1))).toEqual(["web1", "web2"]);
   });
 
-  test("marks a member out when another takes over its gossip address, even if its checks pass and the newcomer is in another pool", () => {
+  test("takes a member out of rotation when a member of another pool reuses its gossip address, even if its health checks pass", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), [
       atSharedAddress("web1"),
       web2,
@@ -241,7 +241,7 @@ describe("Policy: suspect members", () => {
     );
   });
 
-  test("keeps already suspended servers out of rotation and suspends no new suspects once max_suspects is reached", () => {
+  test("stops taking suspect members out of rotation at max_suspects and does not restore those already removed", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const late = withChanges(members, { web7: { suspected: true }, web8: { suspected: true } });
     harness.setMembers(late);
@@ -278,7 +278,7 @@ describe("Policy: suspect members", () => {
     expect(readyNodes(harness.setMembers(suspected(2)))).toHaveLength(6);
   });
 
-  test("keeps a server suspended when the local agent becomes degraded afterwards", () => {
+  test("keeps a suspect member out of rotation if the local agent later becomes degraded", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     expect(serverStates(harness.setMembers(suspected(1)))).toContain("web1 drain suspected");
     const degraded = { health: { isolated: false, awareness: 8 } };
@@ -289,7 +289,7 @@ describe("Policy: suspect members", () => {
     expect(readyNodes(harness.setMembers(members, degraded))).toHaveLength(8);
   });
 
-  test("suspends a suspect with a failing health check only if the local awareness score is at most 3", () => {
+  test("takes a suspect member with a failing health check out of rotation only if the local awareness score is at most 3", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     for (const { ip } of members) harness.checkResults.set(`${ip}:80`, "yes");
     harness.decide();
@@ -301,7 +301,7 @@ describe("Policy: suspect members", () => {
     );
   });
 
-  test("suspends a suspect only while its health check fails", () => {
+  test("keeps a suspect member out of rotation only while its health check fails", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     for (const { ip } of members) harness.checkResults.set(`${ip}:80`, "yes");
     harness.decide();
@@ -361,7 +361,7 @@ describe("Policy: panic threshold", () => {
     );
   });
 
-  test("keeps servers held by the panic threshold in rotation indefinitely while membership is unchanged", () => {
+  test("keeps failed servers in rotation indefinitely while the pool stays below the panic threshold", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     expect(readyNodes(harness.advance(86_400_000))).toHaveLength(8);
@@ -373,7 +373,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(harness.setMembers([...failed(8), member("web9")]))).toContain("web9");
   });
 
-  test("removes held servers once enough healthy servers have been in rotation for settle_limit", () => {
+  test("removes failed servers retained by the panic threshold once enough healthy servers have been in rotation for settle_limit", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     const joined = [...failed(5), ...webMembers(14).slice(8)];
@@ -393,7 +393,7 @@ describe("Policy: panic threshold", () => {
     ["their members are reaped", (harness) => harness.setMembers(members.slice(5)), 3],
     ["the operator accepts the failures", (harness) => harness.execute({ kind: "accept" }), 3],
     ["their members recover", (harness) => harness.setMembers(members), 8],
-  ])("removes servers held by the panic threshold when %s", ([_, endHold, count]) => {
+  ])("removes failed servers retained by the panic threshold when %s", ([_, endHold, count]) => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     endHold(harness);
@@ -413,7 +413,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(decision)).toEqual(["web2", "web3", "web4"]);
   });
 
-  test("bases the panic threshold on the peak pool size within the guard window", () => {
+  test("computes the panic threshold from the peak pool size in the configured time window", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(2));
     harness.advance(599_000);
@@ -441,7 +441,7 @@ describe("Policy: panic threshold", () => {
     expect(readyNodes(harness.advance(settleConfig.settleLimit))).toHaveLength(7);
   });
 
-  test("keeps servers in rotation for the guard window when most members disappear from the member list", () => {
+  test("keeps servers in rotation for the panic threshold's time window when most members disappear from the member list", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     const decision = harness.setMembers(members.slice(5));
     expect(readyNodes(decision)).toHaveLength(8);
@@ -501,7 +501,7 @@ describe("Policy: panic threshold", () => {
     ).toEqual(["web2"]);
   });
 
-  test("keeps servers held by the panic threshold in rotation after an agent restart", () => {
+  test("keeps failed servers retained by the panic threshold in rotation across an agent restart", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     harness.setMembers(failed(5));
     harness.restart();
@@ -560,7 +560,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.setMembers(members))).toContain("web1");
   });
 
-  test("marks a failed member out if a health check failed while it was suspect, even if later checks pass", () => {
+  test("keeps a failed member out of rotation if a health check failed while it was suspect, even if later checks pass", () => {
     const harness = createHealthyPool();
     setResults(harness, "no", 1, 1);
     harness.setMembers(withChanges(members, { web1: { suspected: true } }));
@@ -569,7 +569,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.setMembers(failed))).toContain("web1 out failed");
   });
 
-  test("keeps the last failed server in rotation while its checks fail, and removes it if its address responds while the member is still failed", () => {
+  test("keeps a pool's only server in rotation after it fails, but removes it if health checks recover while its member is still failed", () => {
     const harness = new PolicyHarness(config, webMembers(1));
     setResults(harness, "no", 1, 1);
     const failed = webMembers(1, { status: "failed" });
@@ -587,7 +587,7 @@ describe("Policy: health checks", () => {
     expect(readyNodes(harness.decide())).toHaveLength(8);
   });
 
-  test("drains a failed member's server when its health check fingerprint changes", () => {
+  test("drains a failed member's server when the health check detects a different service at its address", () => {
     const harness = new PolicyHarness(config, members.slice(0, 7));
     setResults(harness, "yes");
     harness.fingerprints.set("10.0.0.1:80", "200 nginx");
@@ -604,7 +604,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.advance(60_000)).join()).not.toContain("web8");
   });
 
-  test("removes a held server whose service port responds but whose gossip port does not", () => {
+  test("removes a failed server retained by the panic threshold if its service port responds but its gossip port does not", () => {
     const withGossipPort = webMembers(3, { gossipPort: 7946 });
     const harness = new PolicyHarness(config, withGossipPort);
     setResults(harness, "no", 1, 3);
@@ -625,7 +625,7 @@ describe("Policy: health checks", () => {
     );
   });
 
-  test("drains a failed member's server until a health check fails, then marks it out", () => {
+  test("drains a failed member's server while its health checks pass and disables it on the first failed check", () => {
     const harness = createHealthyPool();
     harness.checkResults.delete("10.0.0.1:80");
     const decision = harness.setMembers(withChanges(members, { web1: { status: "failed" } }));
@@ -637,7 +637,7 @@ describe("Policy: health checks", () => {
     expect(serverStates(harness.decide())).toContain("web1 out failed");
   });
 
-  test("marks a failed server out when no check result arrives in time", () => {
+  test("takes a failed server out of rotation when no health check result arrives in time", () => {
     const harness = createHealthyPool();
     harness.checkResults.delete("10.0.0.1:80");
     harness.setMembers(withChanges(members, { web1: { status: "failed" } }));
@@ -769,7 +769,7 @@ describe("Policy: pools waiting for their first ready member", () => {
     desired.pools[0]?.awaited === true;
   const config = withPool({ probe: tcpCheck });
 
-  test("marks a pool as awaited until its first member passes a health check, and never again afterwards", () => {
+  test("reports a pool as waiting for its first member only until a member first passes a health check", () => {
     const harness = new PolicyHarness(config);
     expect(isAwaited(harness.decide())).toBe(true);
     expect(isAwaited(harness.setMembers(webMembers(1, { tags: { state: "starting" } })))).toBe(
@@ -823,7 +823,7 @@ describe("Policy: flap damping", () => {
     expect(harness.decide().damped[0]?.penalty).toBeLessThanOrEqual(1.001);
   });
 
-  test("keeps a member suppressed by flap damping drained when it fails again while its health checks pass", () => {
+  test("keeps a flap-damped member drained when it fails again, even if its health checks pass", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     const setAllResults = (result: "yes" | "no"): void => {
       for (const { ip } of members) harness.checkResults.set(`${ip}:80`, result);
@@ -859,7 +859,7 @@ describe("Policy: flap damping", () => {
     }
   });
 
-  test("adds no flap penalty for leaves, drains or failures held by the panic threshold", () => {
+  test("adds no flap penalty for a leave, a drain or a failure while the pool is below the panic threshold", () => {
     const harness = new PolicyHarness(edgeConfig, members);
     for (let time = 0; time < 9; time += 1) {
       harness.setMembers(
@@ -925,7 +925,7 @@ describe("Policy: overrides", () => {
       expected: "web1 ready overridden",
     },
   ] as const)(
-    "reports $expected until the override expires",
+    "an admin override sets the server status to $expected until it expires",
     ({ admission, members, expected }) => {
       const harness = new PolicyHarness(edgeConfig, webMembers(2));
       harness.execute({ kind: "override", node: "web1", admission, until: harness.now + 60_000 });
@@ -948,7 +948,7 @@ describe("Policy: overrides", () => {
     expect(readyNodes(harness.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("does not count a server that an operator has taken out as available for the panic threshold", () => {
+  test("excludes a server disabled by an operator from the panic threshold's count of available servers", () => {
     const harness = new PolicyHarness(edgeConfig, webMembers(2));
     harness.execute({ kind: "override", node: "web1", admission: "out" });
     harness.decide();

@@ -91,7 +91,7 @@ test("does not respond to an unknown query, or to any query when no balancer is 
   expect(new FakeLoadBalancer(createStatus("edge")).query("uptime", "")).toBeUndefined();
 });
 
-test("round-trips lb-status and truncates long reasons", () => {
+test("encodes and decodes an lb-status response, truncating long failure reasons", () => {
   const failed = createStatus("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
   const response = new FakeLoadBalancer(createStatus("api"), failed).query("lb-status", "") ?? "";
   expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);
@@ -122,7 +122,7 @@ describe("lb-order", () => {
       '{"kind":"override","node":"web1","admission":"none","for":"1m"}',
       { kind: "override", node: "web1", admission: "none", until: 61_000 },
     ],
-  ])("parses %s", ([text, command]) => {
+  ])("parses the balancer command %s", ([text, command]) => {
     expect(parseLbCommand(text, 1_000)).toEqual(command);
   });
 
@@ -143,7 +143,7 @@ describe("lb-order", () => {
       text: '{"kind":"override","node":"a","admission":"out","for":"soon"}',
       error: 'time: invalid duration "soon"',
     },
-  ])("rejects $text with: $error", ({ text, error }) => {
+  ])("rejects the balancer command $text with the error $error", ({ text, error }) => {
     expect(() => parseLbCommand(text, 0)).toThrow(new OperatorError(error));
   });
 

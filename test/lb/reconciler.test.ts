@@ -138,7 +138,7 @@ describe("Reconciler", () => {
     expect(harness.counters).toMatchObject({ passes: 2, changes: 0, reloads: 0, drift: 0 });
   });
 
-  test("does not validate the config again when a change affects only its servers", async () => {
+  test("skips config validation when only the server list has changed", async () => {
     const harness = await createSyncedHarness();
     await harness.reconcile(twoServers);
     await harness.reconcile(sampleDesiredState({ web1: "ready", web3: "ready" }));
@@ -209,13 +209,13 @@ describe("Reconciler", () => {
   });
 });
 
-describe("Reconciler: takeover", () => {
+describe("Reconciler: replacing hand-written servers", () => {
   const awaited = (servers: Parameters<typeof sampleDesiredState>[0]): DesiredState => {
     const state = sampleDesiredState(servers);
     return { ...state, pools: state.pools.map((pool) => ({ ...pool, awaited: true })) };
   };
 
-  test("keeps the existing static servers and reports them as held until a member is ready", async () => {
+  test("preserves hand-written servers until a member is ready, and reports that it is doing so", async () => {
     const harness = new ReconcilerHarness();
     for (const state of [awaited({}), awaited({ web2: "drain" })]) {
       expect(await harness.reconcile(state)).toMatchObject({ kind: "confirmed" });
@@ -230,7 +230,7 @@ describe("Reconciler: takeover", () => {
     expect(harness.reconciler.holds).toEqual([]);
   });
 
-  test("writes the pool immediately if its block has no servers", async () => {
+  test("writes the pool immediately if its managed block has no hand-written servers", async () => {
     const harness = new ReconcilerHarness();
     harness.file.text = "global one\n";
     await harness.reconcile(awaited({ web2: "ready" }));
@@ -388,7 +388,7 @@ describe("Reconciler: failed reloads", () => {
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("preserves edits outside the markers during a rollback and retries the reload once they are corrected", async () => {
+  test("preserves edits outside the managed block during a rollback and retries the reload once they are corrected", async () => {
     const harness = await createSyncedHarness({}, false);
     const edited = `${initialConfig}trap\n`;
     harness.file.text = edited;
@@ -522,7 +522,7 @@ describe("Reconciler: drift", () => {
     expect(harness.counters.drift).toBe(0);
   });
 
-  test("does not record the config as known-good if it changed after the proxy started", async () => {
+  test("does not save the config as last known-good if the file changed after the proxy started", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.restart(initialConfig);
     harness.proxy.isOutdated = true;
@@ -546,7 +546,7 @@ describe("Reconciler: drift", () => {
     expect(await harness.reconciler.detectDrift()).toBe("the config file is missing");
   });
 
-  test("preserves and loads edits outside the markers without counting them as drift", async () => {
+  test("preserves and loads edits outside the managed block without counting them as drift", async () => {
     const harness = await createSyncedHarness();
     const edited = `# a note\n${initialConfig}`;
     harness.file.text = edited;
@@ -556,7 +556,7 @@ describe("Reconciler: drift", () => {
     expect(harness.counters).toMatchObject({ drift: 0, reloads: 1 });
   });
 
-  test("does not record the config as known-good if it was edited outside the markers after gossipd's reload", async () => {
+  test("does not save the config as last known-good if it was edited outside the managed block after the reload", async () => {
     const harness = await createSyncedHarness({}, false);
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
     const loaded = harness.file.text;
@@ -565,7 +565,7 @@ describe("Reconciler: drift", () => {
     expect(harness.file.lastGood()).toBe(loaded);
   });
 
-  test("leaves invalid edits outside the markers on disk and never loads them", async () => {
+  test("neither reverts nor loads invalid edits outside the managed block", async () => {
     const harness = await createSyncedHarness();
     const edited = `bad line\n${initialConfig}`;
     harness.file.text = edited;

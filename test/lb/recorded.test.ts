@@ -54,13 +54,16 @@ test.for([
   { seed: 1, runtime: true },
   { seed: 2, runtime: true },
   { seed: 3, runtime: false },
-])("a random history matches its recorded snapshot (SEED=$seed)", async ({ seed, runtime }) => {
-  const harness = await createSyncedBalancer(stableMembers, {}, runtime);
-  const lines = record(harness);
-  const history = new ChaosScenario(harness, seed, seconds(60));
-  for (let step = 0; step < 80; step += 1) {
-    await history.step();
-    lines.push(`# ${history.steps.splice(0).join(", ")}`);
-  }
-  await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot(`recorded/${seed}.txt`);
-});
+])(
+  "the balancer's actions in a seeded chaos scenario match the snapshot file (SEED=$seed)",
+  async ({ seed, runtime }) => {
+    const harness = await createSyncedBalancer(stableMembers, {}, runtime);
+    const lines = record(harness);
+    const history = new ChaosScenario(harness, seed, seconds(60));
+    for (let step = 0; step < 80; step += 1) {
+      await history.step();
+      lines.push(`# ${history.steps.splice(0).join(", ")}`);
+    }
+    await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot(`recorded/${seed}.txt`);
+  },
+);

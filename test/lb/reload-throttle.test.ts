@@ -107,7 +107,7 @@ describe("ReloadThrottle: reloads", () => {
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
   });
 
-  test("delays a reload while too many old workers are running, for at most reloadPatience", () => {
+  test("delays a reload while too many old workers are running, up to a maximum wait", () => {
     const throttle = createThrottle();
     expect(throttle.reloadDelay(0, 2)).toBeUndefined();
     const delay = throttle.reloadDelay(100, 3);

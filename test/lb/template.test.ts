@@ -75,7 +75,7 @@ web1=10.0.0.1 web2=[2001:db8::2] 0123456789ab
 `);
 });
 
-test("the servers tag outputs a managed block with the tag's indentation", async () => {
+test("the servers template tag renders a managed block at the tag's indentation", async () => {
   const text =
     'backend web\n  {% servers "web" %}\n{% for p in pools %}{% servers p.name %}\n{% endfor %}';
   expect(await render(text)).toContain(`backend web

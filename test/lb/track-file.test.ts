@@ -39,14 +39,14 @@ test.for([
     preferred: 20,
   },
 ])(
-  "computes the keepalived track value $value ($preferred on the preferred node) for $title",
+  "the keepalived priority adjustment for $title is $value, or $preferred on the preferred node",
   ({ balancers, value, preferred }) => {
     expect(computeKeepalivedTrackValue(balancers, false)).toBe(value);
     expect(computeKeepalivedTrackValue(balancers, true)).toBe(preferred);
   },
 );
 
-test("gives a draining node a track value below that of a healthy node and above that of a failed balancer", () => {
+test("gives a draining node a keepalived priority between those of a failed balancer and a healthy node", () => {
   expect(computeKeepalivedTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
   expect(computeKeepalivedTrackValue([balancer("failed", null)], false, true)).toBe(-254);
 });

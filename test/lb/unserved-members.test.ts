@@ -10,7 +10,7 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
   ["draining", undefined],
   ["overridden", undefined],
 ])(
-  "for a member that is out of rotation with cause %s, the reported reason is %s",
+  "a member that is out of rotation as %s is reported as receiving no traffic with the reason %s",
   ([cause, reason]) => {
     const server = serverStatus("web2", { desired: { admission: "drain", cause } });
     const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
@@ -18,7 +18,7 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
   },
 );
 
-test("lists a ready member as unserved when it fails the proxy's own health checks", () => {
+test("reports that a ready member receives no traffic when it fails the proxy's own health checks", () => {
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
   expect(findUnservedMembers([{ name: "web", servers, free: 0 }])).toMatchObject([

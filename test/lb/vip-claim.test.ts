@@ -23,7 +23,7 @@ test.for([
   expect(parseVipClaim(text)).toBeUndefined();
 });
 
-test("computes a valid next election term from arbitrary tag values", () => {
+test("computes a valid next virtual IP election term even if a peer's claim tag is malformed", () => {
   fc.assert(
     fc.property(fc.string(), (text) => {
       const term = parseVipClaim(text)?.term ?? 0;

@@ -87,7 +87,7 @@ test("two handovers of the virtual IP in quick succession cause no downtime", as
 });
 
 test.for(["draining", "maint", "starting"])(
-  "a holder in state %s hands over without downtime, or keeps the address if no peer is eligible",
+  "a balancer in state %s hands over its virtual IP without downtime, or keeps it if no peer is eligible",
   async (state) => {
     const cluster = await createStableCluster();
     cluster.setTag("lb1", "state", state);
@@ -103,7 +103,7 @@ test.for(["draining", "maint", "starting"])(
   },
 );
 
-test("does not fail over when the holder's agent exits but the address is still served", async () => {
+test("does not move the virtual IP when its owner's agent exits but the address still accepts connections", async () => {
   const cluster = await createStableCluster();
   cluster.killAgent("lb1");
   expect(await cluster.downtime(30_000)).toBe(0);
@@ -210,7 +210,7 @@ test.for([2, 3])(
   },
 );
 
-test("publishes no claim after stopping in the middle of a takeover", async () => {
+test("does not advertise a virtual IP claim if stopped while acquiring the address", async () => {
   const cluster = await createStableCluster();
   const { virtualIp } = cluster.machine("lb2");
   expect(virtualIp?.prefer("lb2")).toBe("taking over 192.0.2.100");

@@ -75,7 +75,7 @@ describe.for(["Agent", "RpcClient"])("%s", (kind) => {
     ["a reserved query name", "INVALID_ARGUMENT", (api) => api.query("_serf_x").next()],
     ["a malformed join address", "JOIN_FAILED", (api) => api.join(["/x"])],
     ["a malformed key", "KEY_OPERATION_FAILED", (api) => api.installKey("x")],
-  ])("rejects %s with %s", async ([, code, operation]) => {
+  ])("rejects %s with the error code %s", async ([, code, operation]) => {
     const agent = await start();
     const api = kind === "Agent" ? agent : await connect(agent);
     expect(await codeOf(() => operation(api))).toBe(`GOSSIPD_ERR_${code}`);

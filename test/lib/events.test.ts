@@ -46,7 +46,7 @@ test.for<{ name: EventName; expected: readonly string[] }>([
   { name: "user:a", expected: ["user:a"] },
   { name: "user:a,b", expected: ["user:a,b"] },
   { name: "query:a", expected: ["query:a"] },
-])("delivers $expected to a listener for $name", ({ name, expected }) => {
+])("a listener subscribed to $name receives the events $expected", ({ name, expected }) => {
   const listeners = createFlushedRegistry();
   const received: string[] = [];
   listeners.add(name, (event: ClusterEvent) => {
@@ -76,7 +76,7 @@ test("does not deliver an event to listeners that are added or removed during it
   expect(received).toEqual(["one", "three"]);
 });
 
-test("drops the oldest event when more than 1,024 are buffered before flush", () => {
+test("drops the oldest event when more than 1,024 events are buffered before delivery starts", () => {
   const listeners = new ListenerRegistry();
   const received: string[] = [];
   listeners.add("user", ({ name }) => received.push(name));

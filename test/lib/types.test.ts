@@ -75,7 +75,7 @@ test("Agent and RpcClient have the same API, except that Agent reads are synchro
   expectTypeOf<ReturnType<RpcClient["rtt"]>>().toEqualTypeOf<Promise<ReturnType<Agent["rtt"]>>>();
 });
 
-test("the declared types make KeyError an OperatorError and give ack replies no payload", () => {
+test("types KeyError as a subclass of OperatorError and query acks as having no payload", () => {
   expectTypeOf(KeyError.prototype).toExtend<OperatorError>();
   expectTypeOf(OperatorError.prototype).toExtend<Error>();
   expectTypeOf<Extract<QueryReply, { type: "ack" }>>().not.toHaveProperty("payload");

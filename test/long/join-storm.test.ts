@@ -29,7 +29,7 @@ describe("join storm", () => {
     },
   );
 
-  test("converges within two seconds for random seeds on which memberlist's gossip takes more than five", () => {
+  test("a join storm converges within 2 s with RNG seeds for which memberlist's gossip takes over 5 s", () => {
     for (const seed of unluckySeeds) {
       const thoroughness = { ...noGossipExtensions, joinStormSync: true };
       const [memberlist, withStormSync, gossipd] = [

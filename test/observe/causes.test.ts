@@ -213,7 +213,7 @@ test.for(cases)("diagnoses the cause for %s", ([, reports, expected]) => {
   expect(diagnose(...reports)).toMatchObject(expected);
 });
 
-test("reports no incident when there are no events or only two late acks", () => {
+test("reports no incident for an empty event history or for just two late acks", () => {
   expect(diagnose(emptyReport)).toBeUndefined();
   const late = [probe({ outcome: "late" }), probe({ outcome: "late" })];
   expect(diagnose(report("a", late), emptyReport)).toBeUndefined();

@@ -27,7 +27,7 @@ function entry(name: string, overrides: Partial<MemberViewEntry> = {}): MemberVi
 
 const threeMembers = [entry("a"), entry("b"), entry("c", { status: "failed" })];
 
-test("digest is independent of member and tag order", () => {
+test("the member list digest does not depend on the order of members or tags", () => {
   const tags = (...pairs: [string, string][]) => [entry("a", { tags: new Map(pairs) })];
   const view = new ViewDigest(tags(["x", "1"], ["y", "2"]));
   expect(view.digest).toBe(new ViewDigest(tags(["y", "2"], ["x", "1"])).digest);
@@ -47,24 +47,24 @@ test.for([
     [entry("a", { tags: new Map([["rolew", "eb"]]) }), ...threeMembers.slice(1)],
   ],
   ["a missing member", threeMembers.slice(1)],
-] as const)("digest changes with a difference in %s", ([_, changed]) => {
+] as const)("the member list digest changes with a difference in %s", ([_, changed]) => {
   expect(new ViewDigest(changed).digest).not.toBe(new ViewDigest(threeMembers).digest);
   expect(new ViewDigest(changed).present).not.toBe(new ViewDigest(threeMembers).present);
 });
 
-test("a failed member changes the digest of all members but not the digest of present members", () => {
+test("includes a failed member in the full member list digest but not in the digest of active members", () => {
   const without = new ViewDigest(threeMembers.slice(0, 2));
   expect(without.digest).not.toBe(new ViewDigest(threeMembers).digest);
   expect(without.present).toBe(new ViewDigest(threeMembers).present);
 });
 
-test("the digest does not depend on how invalid UTF-8 bytes were replaced", () => {
+test("a member with invalid UTF-8 in its name and tags has the same digest whether read from gossip or RPC", () => {
   const fromGossip = new ViewDigest([entry("x\udcff\udcfe", { tags: new Map([["k", "\udc80"]]) })]);
   const fromRpc = new ViewDigest([entry("x\ufffd", { tags: new Map([["k", "\ufffd\ufffd"]]) })]);
   expect(fromGossip.digest).toBe(fromRpc.digest);
 });
 
-test("digest of a fixed view is stable across releases", () => {
+test("the digest of a fixed member list is stable across releases", () => {
   const tags = new Map([
     ["role", "web"],
     ["port", "80"],
@@ -117,7 +117,7 @@ function fetchAllPages(view: ViewDigest, buckets: readonly number[], maxBytes: n
   throw new Error("it never ends");
 }
 
-describe("view query", () => {
+describe("member list query", () => {
   const allBuckets = Array.from({ length: viewBucketCount }, (_, index) => index);
 
   test("pagination returns every member exactly once", () => {
@@ -146,7 +146,7 @@ describe("view query", () => {
     );
   });
 
-  test("one changed tag among 1,000 members changes exactly one bucket", () => {
+  test("changing one tag among 1,000 members changes the hash of exactly one digest bucket", () => {
     const many = Array.from({ length: 1_000 }, (_, index) => entry(`web-${index}`));
     const view = new ViewDigest(many);
     const changedView = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
@@ -163,7 +163,7 @@ describe("view query", () => {
     ).toEqual([{ member: "web-0", what: "tags", here: "role=web", there: "", remembered: false }]);
   });
 
-  test("handles malformed view requests and responses without throwing", () => {
+  test("handles malformed member list requests and responses without throwing", () => {
     const view = new ViewDigest(threeMembers);
     const junk = fc.oneof(
       fc.string(),
@@ -221,11 +221,14 @@ describe("diffViews", () => {
       }),
       { what: "tags", here: "role=web", there: "role=db" },
     ],
-  ])("reports a status, address or tag difference (case %#)", ([local, remote, difference]) => {
-    expect(diffViews([local], listed(remote))).toEqual([
-      { member: "a", remembered: false, ...difference },
-    ]);
-  });
+  ])(
+    "reports a member whose status, address or tags differ between two member lists (case %#)",
+    ([local, remote, difference]) => {
+      expect(diffViews([local], listed(remote))).toEqual([
+        { member: "a", remembered: false, ...difference },
+      ]);
+    },
+  );
 
   test("reports a member known to one side only, and marks it as a tombstone if it has left", () => {
     expect(diffViews([], listed(entry("a")))).toEqual([

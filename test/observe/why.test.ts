@@ -83,7 +83,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(diagnosis?.summary).toContain("at 10.0.0.5:7946 and 10.0.0.99:7946");
   });
 
-  test("reports 'paused' as likely based on peer reports alone, and as certain once the member reports the stall itself", () => {
+  test("diagnoses a process pause as likely from peer reports, and as certain once the member itself confirms it", () => {
     const sim = createCluster();
     const web = sim.node("web");
     sim.cluster.pause(web);
@@ -106,7 +106,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     expect(sim.diagnose("web")).toMatchObject({ cause: "overloaded", confidence: "certain" });
   });
 
-  test("reports 'host-gone' for an unreachable member, and 'cut-off' once it is reachable again", () => {
+  test("diagnoses an unreachable member as a host failure, and as network isolation once it is reachable again", () => {
     const sim = createCluster();
     const web = sim.node("web");
     sim.cluster.isolate(web);

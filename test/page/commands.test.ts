@@ -18,9 +18,12 @@ test.for<[Partial<typeof agent>, string, string | undefined]>([
   [{ rpc: "" }, "web-1", undefined],
   [{}, "-all", undefined],
   [{}, "a\nb", undefined],
-])("with agent %o, the why command for %j is %s", ([overrides, member, command]) => {
-  expect(suggestWhyCommand({ ...agent, ...overrides }, member)?.command).toBe(command);
-});
+])(
+  "given the agent settings %o, suggests diagnosing member %j with the command %s",
+  ([overrides, member, command]) => {
+    expect(suggestWhyCommand({ ...agent, ...overrides }, member)?.command).toBe(command);
+  },
+);
 
 test.for<[Partial<typeof agent>, string]>([
   [{}, "gossipd agent -join=10.0.0.1:7946"],
@@ -29,7 +32,7 @@ test.for<[Partial<typeof agent>, string]>([
     { address: "127.0.0.1:7946" },
     "gossipd agent -node=second -bind=127.0.0.1:7947 -rpc-addr=127.0.0.1:7374 -join=127.0.0.1:7946",
   ],
-])("with agent %o, the join command is %s", ([overrides, command]) => {
+])("given the agent settings %o, suggests the join command %s", ([overrides, command]) => {
   expect(suggestJoinCommand({ ...agent, ...overrides }).command).toBe(command);
 });
 

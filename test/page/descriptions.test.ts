@@ -133,10 +133,13 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   ],
 ];
 
-test.for(cases)("describes the event in case %#: %o", ([event, expected]) => {
-  const { summary, cause } = describeAgentEvent(event, "edge");
-  expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(expected);
-});
+test.for(cases)(
+  "formats an agent event as a summary and a cause (case %#: %o)",
+  ([event, expected]) => {
+    const { summary, cause } = describeAgentEvent(event, "edge");
+    expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(expected);
+  },
+);
 
 test("describes an unknown event by its kind", () => {
   expect(toPlainText(describeAgentEvent({ kind: "teleported" } as never, "edge").summary)).toBe(

@@ -91,9 +91,12 @@ test.for<[Partial<BalancerStatus>, string]>([
   [pool({ served: null }), "warn: Balancer edge is not sending traffic to b yet"],
   [pool({ weight: 9 }), "warn: Balancer edge has an outdated weight for b"],
   [pool({}), "good: All 2 members are alive"],
-])("reports the balancer state (case %#, %s)", ([overrides, expected]) => {
-  expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
-});
+])(
+  "summarises the balancer's status in the page headline (case %#, %s)",
+  ([overrides, expected]) => {
+    expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
+  },
+);
 
 function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus> {
   return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };

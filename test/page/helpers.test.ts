@@ -139,7 +139,7 @@ test("formats ages and name lists, truncates long names and replaces control cha
   expect(sanitizeText("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
 });
 
-test("the activity chart picks a range that covers the history and buckets every entry", () => {
+test("the activity chart chooses a time range that covers the event history and counts every event in a bucket", () => {
   const entryAt = (age: number, seq: number): EventHistoryEntry => ({
     seq,
     at: 10_000_000 - age,

@@ -37,7 +37,7 @@ test("does not treat the inherited constructor property as a tag", () => {
   expect(groupIntoLanes(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
 });
 
-test("offers a tag for grouping only if it has a few distinct values", () => {
+test("offers a tag as a group-by option only if it has a small number of distinct values", () => {
   const members = Array.from({ length: 20 }, (_, index) =>
     memberInfo(`n${index}`, { tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" } }),
   );
@@ -52,9 +52,12 @@ test.for<[number, number, DetailLevel]>([
   [200, 1_200, "small"],
   [1_000, 640, "dot"],
   [1_000, 1_200, "dot"],
-])("lays out %i members in %i pixels at detail level %s", ([count, width, detail]) => {
-  expect(chooseCellLayout(groupIntoLanes(manyMembers(count), "role"), width).detail).toBe(detail);
-});
+])(
+  "the grid for %i members at a width of %i pixels uses detail level %s",
+  ([count, width, detail]) => {
+    expect(chooseCellLayout(groupIntoLanes(manyMembers(count), "role"), width).detail).toBe(detail);
+  },
+);
 
 test("cells fit the available width and are wide enough for the names", () => {
   fc.assert(

@@ -48,10 +48,13 @@ describe("member search", () => {
     ["", ["failed", "suspected"], ["db-1", "db-2"]],
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
-  ])("text %j with statuses %j matches %j", ([text, statuses, names]) => {
-    const matches = members.filter(createSearchFilter({ text, statuses }));
-    expect(matches.map(({ name }) => name)).toEqual(names);
-  });
+  ])(
+    "searching for %j with the status filter %j returns the members %j",
+    ([text, statuses, names]) => {
+      const matches = members.filter(createSearchFilter({ text, statuses }));
+      expect(matches.map(({ name }) => name)).toEqual(names);
+    },
+  );
 
   test("treats a blank search as inactive", () => {
     expect(isSearchActive({ text: "  ", statuses: [] })).toBe(false);

@@ -88,7 +88,7 @@ test("applies suspicion, refutation and failure events to the member immediately
   expect(advance(leaving, streamEvent(3, gone)).members.get("web")?.info.status).toBe("left");
 });
 
-test("deduplicates entries that arrive from both the history and the stream, and clears the history after an agent restart", () => {
+test("deduplicates events received from both the history and the live stream, and clears them when the agent restarts", () => {
   const loadHistory: Update = (state) =>
     applyHistoryEntries(state, 0, [toEntry(7, suspected("a"))]);
   const state = reduceAll(
@@ -125,7 +125,7 @@ test("limits the number of stored history entries and RTT samples", () => {
   expect(state.members.get("a")?.rttSamples.length).toBe(60);
 });
 
-test("describes the last change of tags and address", () => {
+test("describes a member's most recent tag or address change", () => {
   const state = reduceAll(
     setMembers(memberInfo("a", { tags: { role: "web", old: "1" } })),
     setMembers(memberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),

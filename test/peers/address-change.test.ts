@@ -205,7 +205,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     },
   );
 
-  test("records the outcome of the same restarts for Serf agents, for comparison", async () => {
+  test("measures how Serf agents handle a restart at a new address, as a baseline for gossipd", async () => {
     const moments: RestartTiming[] = [
       "before it is missed",
       "after it failed",

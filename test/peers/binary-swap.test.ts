@@ -154,31 +154,34 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       expect({ code, stdout }).toMatchObject({ code: 0 });
     }
 
-    test.for(swaps)("$to resumes from the files of a killed $from", async ({ from, to }) => {
-      const label = `kill-${from}`;
-      const files = new AgentFiles(false);
-      const host = ++lastHost;
-      const before = await start(from, host, files.flags);
-      await joinAndPersistState(before, files, label);
-      await runKeyCommand("-install", secondKey);
-      await runKeyCommand("-use", secondKey);
-      await eventually("the keyring is written", () => files.read("keyring").includes(secondKey));
-      before.signal("SIGKILL");
-      await before.exited;
+    test.for(swaps)(
+      "$to restores its state from the files left by a killed $from agent",
+      async ({ from, to }) => {
+        const label = `kill-${from}`;
+        const files = new AgentFiles(false);
+        const host = ++lastHost;
+        const before = await start(from, host, files.flags);
+        await joinAndPersistState(before, files, label);
+        await runKeyCommand("-install", secondKey);
+        await runKeyCommand("-use", secondKey);
+        await eventually("the keyring is written", () => files.read("keyring").includes(secondKey));
+        before.signal("SIGKILL");
+        await before.exited;
 
-      const after = await start(to, host, files.flags);
-      await waitForConvergence(after, { colour: label });
-      await sendEvent(`${label}-new`);
-      await waitForEvent(after, `${label}-new`);
-      expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
-      expect(after.output).toContain("Attempting re-join to previously known node: p");
-      // Rotate back to the first key, using the keyring that the other implementation wrote.
-      await runKeyCommand("-use", firstKey);
-      await runKeyCommand("-remove", secondKey);
-      await after.cli(["leave"]);
-      await after.exited;
-      expect(JSON.parse(files.read("keyring"))).toEqual([firstKey]);
-    });
+        const after = await start(to, host, files.flags);
+        await waitForConvergence(after, { colour: label });
+        await sendEvent(`${label}-new`);
+        await waitForEvent(after, `${label}-new`);
+        expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
+        expect(after.output).toContain("Attempting re-join to previously known node: p");
+        // Rotate back to the first key, using the keyring that the other implementation wrote.
+        await runKeyCommand("-use", firstKey);
+        await runKeyCommand("-remove", secondKey);
+        await after.cli(["leave"]);
+        await after.exited;
+        expect(JSON.parse(files.read("keyring"))).toEqual([firstKey]);
+      },
+    );
 
     test.for(swaps)(
       "$to rejoins after $from left when rejoin_after_leave is set",

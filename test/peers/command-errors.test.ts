@@ -78,7 +78,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
   }
 
   test.concurrent.each([[], ["-nonsense"]])(
-    "%j without a command uses the same stream and exit code as Serf",
+    "running with the arguments %j and no subcommand matches Serf's output stream and exit code",
     async (...args) => {
       const [gossipd, serf] = await runBoth(args);
       expect(gossipd).toEqual(serf);

@@ -221,20 +221,23 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     expect(code).toBe(0);
   });
 
-  test.each(kinds)("gossipd's -early returns before the timeout with a %s agent", async (kind) => {
-    const agent = agents.get(kind) as Agent;
-    const query = await agent.cli(["query", "-early", "-timeout=1h", "load"], "gossipd");
-    expect(query.code).toBe(0);
-    expect(query.stdout).toContain("Total Responses: 2\n");
-    const tags = ["-tag=role=^d", "-tag=b=y,"];
-    const filtered = await agent.cli(
-      ["query", "-early", "-timeout=1h", ...tags, "load"],
-      "gossipd",
-    );
-    expect(filtered.stdout).toContain("Response from 'ours': hi from ours\nTotal Acks:");
-    const reached = await agent.cli(["reachability", "-early"], "gossipd");
-    expect(reached.stdout).toContain("Successfully contacted all live nodes\n");
-  });
+  test.each(kinds)(
+    "query -early returns before the query timeout when connected to a %s agent",
+    async (kind) => {
+      const agent = agents.get(kind) as Agent;
+      const query = await agent.cli(["query", "-early", "-timeout=1h", "load"], "gossipd");
+      expect(query.code).toBe(0);
+      expect(query.stdout).toContain("Total Responses: 2\n");
+      const tags = ["-tag=role=^d", "-tag=b=y,"];
+      const filtered = await agent.cli(
+        ["query", "-early", "-timeout=1h", ...tags, "load"],
+        "gossipd",
+      );
+      expect(filtered.stdout).toContain("Response from 'ours': hi from ours\nTotal Acks:");
+      const reached = await agent.cli(["reachability", "-early"], "gossipd");
+      expect(reached.stdout).toContain("Successfully contacted all live nodes\n");
+    },
+  );
 
   test.each(kinds)(
     "the %s client's query command exits with status 1 and prints no totals on SIGINT",
@@ -330,36 +333,39 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     },
   );
 
-  test.each(kinds)("both monitors print the events of a %s agent identically", async (kind) => {
-    const agent = agents.get(kind) as Agent;
-    const monitors = kinds.map((client) =>
-      spawnClient(client, ["monitor", `-rpc-addr=${agent.rpc}`]),
-    );
-    for (const { text } of monitors) await waitForSubscription(text);
-    const specialChars = 'ü"\\ \u0001\u200b\u{1f600}';
-    await agent.cli(["event", "-coalesce=false", specialChars, "a\nbé"]);
-    await agent.cli(["event", "-coalesce=false", "empty"]);
-    await agent.cli(["query", "-timeout=200ms", specialChars, "payload"]);
-    // The value identifies this test's update. That of an earlier test may reach only one monitor.
-    const marker = `${kind}-${"v".repeat(200)}`;
-    await agent.cli(["tags", "-set", `seen=${specialChars}`, "-set", `long=${marker}`]);
-    const isUpdate = (info: string): boolean => info.includes('"member-update"');
-    const isOwnUpdate = (info: string): boolean => isUpdate(info) && info.includes(marker);
-    const printedEvents: string[][] = [];
-    for (const { text, child, exited } of monitors) {
-      await eventually("the update is shown", () => parseEventInfos(text()).some(isOwnUpdate), {
-        last: text,
-      });
-      child.kill("SIGINT");
-      expect(await exited).toBe(0);
-      printedEvents.push(
-        parseEventInfos(text()).filter((info) => !isUpdate(info) || isOwnUpdate(info)),
+  test.each(kinds)(
+    "the Serf and gossipd monitor commands print identical events for a %s agent",
+    async (kind) => {
+      const agent = agents.get(kind) as Agent;
+      const monitors = kinds.map((client) =>
+        spawnClient(client, ["monitor", `-rpc-addr=${agent.rpc}`]),
       );
-    }
-    expect(printedEvents[0]).toHaveLength(4);
-    expect(printedEvents[1]).toEqual(printedEvents[0]);
-    await agent.cli(["tags", "-delete=seen", "-delete=long"]);
-  });
+      for (const { text } of monitors) await waitForSubscription(text);
+      const specialChars = 'ü"\\ \u0001\u200b\u{1f600}';
+      await agent.cli(["event", "-coalesce=false", specialChars, "a\nbé"]);
+      await agent.cli(["event", "-coalesce=false", "empty"]);
+      await agent.cli(["query", "-timeout=200ms", specialChars, "payload"]);
+      // The value identifies this test's update. That of an earlier test may reach only one monitor.
+      const marker = `${kind}-${"v".repeat(200)}`;
+      await agent.cli(["tags", "-set", `seen=${specialChars}`, "-set", `long=${marker}`]);
+      const isUpdate = (info: string): boolean => info.includes('"member-update"');
+      const isOwnUpdate = (info: string): boolean => isUpdate(info) && info.includes(marker);
+      const printedEvents: string[][] = [];
+      for (const { text, child, exited } of monitors) {
+        await eventually("the update is shown", () => parseEventInfos(text()).some(isOwnUpdate), {
+          last: text,
+        });
+        child.kill("SIGINT");
+        expect(await exited).toBe(0);
+        printedEvents.push(
+          parseEventInfos(text()).filter((info) => !isUpdate(info) || isOwnUpdate(info)),
+        );
+      }
+      expect(printedEvents[0]).toHaveLength(4);
+      expect(printedEvents[1]).toEqual(printedEvents[0]);
+      await agent.cli(["tags", "-delete=seen", "-delete=long"]);
+    },
+  );
 
   test("the keys command prints the same output for every client and agent in an encrypted cluster", async () => {
     const key = (letter: string): string => Buffer.from(letter.repeat(32)).toString("base64");
@@ -413,7 +419,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     }
   });
 
-  test("each client's leave command stops the other implementation's agent", async () => {
+  test("the Serf CLI can make a gossipd agent leave, and vice versa", async () => {
     for (const [client, kind] of [
       ["serf", "gossipd"],
       ["gossipd", "serf"],

@@ -58,9 +58,12 @@ describe.runIf(missingPrograms("zsh").length === 0)("pasting into zsh", () => {
     ["a history expansion", 'echo "hello!world"\n', false],
     ["an unterminated quote", "echo 'hello\n", false],
     ["a comment in a here-document", "cat <<'EOF'\n# gossipd begin web\nEOF\n", true],
-  ] as const)("classifies a block with %s", async ([, block, expected]) => {
-    expect(await pastesIntoZsh(block)).toBe(expected);
-  });
+  ] as const)(
+    "detects whether a code block with %s can be pasted into zsh",
+    async ([, block, expected]) => {
+      expect(await pastesIntoZsh(block)).toBe(expected);
+    },
+  );
 });
 
 /** Runs a page's steps in private namespaces, so that no process, file or packet leaks out. */

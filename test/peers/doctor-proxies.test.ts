@@ -183,7 +183,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     expect(listFailures(await diagnoseBeforeStart(balancer()))).toEqual([]);
   });
 
-  test("suggests gossipd ready when the last member is drained", async () => {
+  test("suggests running 'gossipd ready' when the last member of a pool is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
     await eventually("it is drained", async () =>
       formatFindings(await diagnoseRunning()).includes("web1 (draining)"),

@@ -204,7 +204,7 @@ backend cache
         remedy: "mkdir -p",
       },
     ])(
-      "for services $name, reports the cause before the resulting 503",
+      "for services $name, doctor lists the root cause before HAProxy's 503 error",
       async ({ first, remedy, breakService }) => {
         const flags = await startServices(breakService);
         const result = await runDoctor([...rpcFlags(), ...flags]);

@@ -112,7 +112,7 @@ describe.skipIf(isToolchainMissing())("Serf's Go client package", () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  test("every call has the same outcome with gossipd as with Serf", () => {
+  test("Serf's Go RPC client gets the same results from gossipd as from Serf", () => {
     const expected = (outcomes.get("serf") as Outcome[]).map(
       (outcome) => intentionalDifferences[outcome.call] ?? outcome,
     );

@@ -30,15 +30,18 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for([
       ["g1", "2 of 3 responded; views agree\nsame view:  g1, g2\nno reply:   s1 ("],
       ["s1", "3 of 3 responded; views agree\nsame view:  g1, g2, s1\n"],
-    ] as const)("members -agree compares member lists through %s", async ([name, expected]) => {
-      const waited = await getAgent(name).cli(["wait", "-agree", "-members=3"], "gossipd");
-      expect(waited.code).toBe(0);
-      const { code, stdout } = await getAgent(name).cli(["members", "-agree"], "gossipd");
-      expect(stdout).toContain(expected);
-      expect(code).toBe(0);
-    });
+    ] as const)(
+      "members -agree reports that the member lists match when run against agent %s",
+      async ([name, expected]) => {
+        const waited = await getAgent(name).cli(["wait", "-agree", "-members=3"], "gossipd");
+        expect(waited.code).toBe(0);
+        const { code, stdout } = await getAgent(name).cli(["members", "-agree"], "gossipd");
+        expect(stdout).toContain(expected);
+        expect(code).toBe(0);
+      },
+    );
 
-    test("wait -settled uses the member list of a Serf agent", async () => {
+    test("wait -settled succeeds when connected to a Serf agent", async () => {
       const flags = ["-settled", "-tag=kind=gossipd", "-members=2", "-exactly"];
       expect(await getAgent("s1").cli(["wait", ...flags], "gossipd")).toEqual({
         code: 0,

@@ -131,7 +131,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("wire format compatibility",
   describe.each([
     ["Serf", () => serf],
     ["gossipd", () => gossipd],
-  ] as const)("%s", (_, frames) => {
+  ] as const)("framing of messages sent by %s", (_, frames) => {
     const packets = (): CapturedFrame[] => frames().filter(({ transport }) => transport === "udp");
 
     test("sends pings, acks, nacks and query responses without a checksum", () => {
@@ -170,7 +170,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("wire format compatibility",
       expect(streams.filter(({ layers }) => !layers.includes("compress"))).toEqual([]);
     });
 
-    test("piggybacks only the suspect message on a probe of a suspect", () => {
+    test("piggybacks only the suspect message on a ping to a suspected member", () => {
       const probes = packets().filter(
         ({ kinds }) => kinds[0] === "ping" && kinds.includes("suspect"),
       );

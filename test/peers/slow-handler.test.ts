@@ -74,7 +74,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
     return new Map(lines.map((line) => [line.split("\t")[0] as string, line]));
   }
 
-  test("does not delay membership, joins or RPC, and its last run sees the final state", async () => {
+  test("a blocked event handler does not delay gossip, joins or RPC, and eventually receives the final member state", async () => {
     await eventually("the handler runs", () => {
       try {
         return lastRun("member-join").size > 0;

@@ -208,7 +208,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     await cluster.waitForCause("web", { cause: "moved" });
   });
 
-  test("reports 'host-gone' while a member's link is down, and 'cut-off' once the link is restored", async ({
+  test("diagnoses a host failure while a member's link is down, and network isolation once the link is restored", async ({
     open,
   }) => {
     const cluster = await open(["a", "b", "c", "web"]);
@@ -290,7 +290,7 @@ describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
     await cluster.waitForCause("e", { cause: "partition", confidence: "certain" });
   });
 
-  test("explains a killed Serf member when queried through another Serf agent", async ({
+  test("diagnoses a killed Serf member when the CLI is connected to another Serf agent", async ({
     open,
   }) => {
     const cluster = await open(["s1", "a", "b", "s2"]);

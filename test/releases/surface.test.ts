@@ -43,17 +43,17 @@ describe.for(readdirSync(releases))("release %s", (release) => {
   });
 });
 
-describe("derived JSON surface", () => {
-  test("covers every command with -format, every HTTP route and every event kind", () => {
+describe("JSON output schema extraction", () => {
+  test("extracts a schema for every command with -format, every HTTP route and every event kind", () => {
     expect(findCoverageGaps(json, observed)).toEqual([]);
   });
 
-  test("derives JSON surface entries for every listed output", () => {
+  test("extracts at least one schema entry for each registered JSON output", () => {
     const isFound = (name: string) => json.lines.some((line) => line.startsWith(`${name} | `));
     expect(jsonOutputs.filter(({ name }) => !isFound(name))).toEqual([]);
   });
 
-  test("includes every field that a running agent and its commands return", () => {
+  test("the extracted schema includes every field that a running agent and its commands return", () => {
     const underived = [...samples].flatMap(([name, sample]) =>
       findUnderivedFields(json, name, sample),
     );
@@ -64,7 +64,7 @@ describe("derived JSON surface", () => {
     ["command", "flag bogus -format VALUE", "gossipd bogus"],
     ["route", "http GET /v1/bogus gives 200", "GET /v1/bogus"],
     ["event kind", 'http Deed.kind may be "bogus"', '"bogus"'],
-  ] as const)("reports a coverage gap when the agent has an unknown %s", ([, line, name]) => {
+  ] as const)("reports a %s that is missing from the extracted JSON schema", ([, line, name]) => {
     expect(findCoverageGaps(json, [...observed, line])).toContainEqual(
       expect.stringContaining(name),
     );

@@ -157,7 +157,7 @@ describe("RpcClient.query", () => {
     expect(await client.members()).toEqual([]);
   });
 
-  test("delivers query replies that arrive in the same packet as the agent's response to the query command", async () => {
+  test("delivers query replies that arrive immediately after the query is accepted", async () => {
     const fixture = await TestRpcServer.start();
     fixture.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
     const client = await connect(fixture.port);
@@ -210,17 +210,20 @@ describe("RpcClient.query", () => {
     { record: { Type: "ack", From: "", Payload: null }, answers: 0 },
     { record: { Type: "response", From: "", Payload: null }, answers: 0 },
     { record: { Type: "response", From: "a" }, answers: 1 },
-  ])("delivers $answers replies for the record $record", async ({ record, answers }) => {
-    const header = { Error: "", Seq: 2 };
-    const last = { Type: "done", From: "", Payload: null };
-    const port = await fakeAgent((socket) => {
-      socket.write(packMsgpackValues(header, header, record, header, last));
-    });
-    const replies: RpcQueryReply[] = [];
-    const client = await connect(port);
-    await (await client.query(queryParams, (reply) => replies.push(reply))).done;
-    expect(replies).toHaveLength(answers);
-  });
+  ])(
+    "invokes the reply callback $answers times for the query record $record",
+    async ({ record, answers }) => {
+      const header = { Error: "", Seq: 2 };
+      const last = { Type: "done", From: "", Payload: null };
+      const port = await fakeAgent((socket) => {
+        socket.write(packMsgpackValues(header, header, record, header, last));
+      });
+      const replies: RpcQueryReply[] = [];
+      const client = await connect(port);
+      await (await client.query(queryParams, (reply) => replies.push(reply))).done;
+      expect(replies).toHaveLength(answers);
+    },
+  );
 
   test("rejects a query's done promise when a record has an unknown type", async () => {
     const header = { Error: "", Seq: 2 };
@@ -233,7 +236,7 @@ describe("RpcClient.query", () => {
   });
 });
 
-test("returns the key report even if the operation failed", async () => {
+test("returns the per-node results of a key operation even if the operation failed", async () => {
   const fixture = await TestRpcServer.start();
   const client = await connect(fixture.port);
   fixture.api.report = {
@@ -258,7 +261,7 @@ test("returns the key report even if the operation failed", async () => {
   ]);
 });
 
-test("rejects a key operation whose response has no report", async () => {
+test("rejects a key operation whose response contains no results", async () => {
   const fixture = await TestRpcServer.start({ authKey: "secret" });
   const client = await connect(fixture.port);
   await expect(client.keys("list")).rejects.toThrow(/^Authentication required$/);
@@ -352,7 +355,7 @@ test.for<{ command: string; call: (client: RpcClient) => Promise<unknown>; timeo
   await expect(call(client)).rejects.toThrow(`no response from the agent within ${timeout}`);
 });
 
-test("rejects an ask request without sending it when connected to a Serf agent", async () => {
+test("rejects an introspection request without sending it when connected to a Serf agent", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.topics = undefined;
   const client = await connect(fixture.port);
@@ -361,7 +364,7 @@ test("rejects an ask request without sending it when connected to a Serf agent",
   expect(await client.members()).toEqual([]);
 });
 
-test("throws UnknownTopicError if the agent answers an ask request with 'Unsupported command'", async () => {
+test("rejects an introspection request if the agent responds with 'Unsupported command'", async () => {
   const port = await fakeAgent((socket) => {
     socket.write(packMsgpackValues({ Error: "", Seq: 2 }, { runtime: { version: "v20.19.0" } }));
     socket.once("data", () =>

@@ -140,7 +140,7 @@ test("drops replies for a slow client but always delivers the done record", asyn
   expect(types.length).toBeLessThan(201);
 });
 
-test("includes the key report in an error response", async () => {
+test("includes the per-node results in the error response to a failed key operation", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.report = {
     messages: new Map([["a", "no"]]),

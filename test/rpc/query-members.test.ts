@@ -48,7 +48,7 @@ test("resolves and stops the query once all awaited members have responded", asy
   expect(agent.asked).toMatchObject([{ name: "load", requestAck: false, filterNodes: [] }]);
 });
 
-test("stops waiting after the afterAck timeout for a member that acks but never responds", async () => {
+test("times out a member that acks a query but never responds", async () => {
   const agent = createFakeAgent(response("ours"), ack("serf"));
   const responses = await collectQueryResponses(agent, {
     name: "load",
@@ -66,7 +66,7 @@ test("treats acks as final replies for Serf's internal queries", async () => {
   expect(senders).toEqual(["a", "b"]);
 });
 
-test("waits until the query ends if the caller names no members to wait for", async () => {
+test("waits for the full query timeout if no expected responders are given", async () => {
   const responses = await collectQueryResponses(
     createFakeAgent(response("a"), response("b"), { kind: "done" }),
     {

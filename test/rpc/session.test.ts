@@ -132,7 +132,7 @@ test.for([
   { command: "tags", body: {}, rest: [] },
   { command: "leave", body: undefined, rest: [] },
 ])(
-  "responds to a failed $command with the error and its usual body",
+  "responds to a failed $command request with both an error and a response body",
   async ({ command, body, rest }) => {
     const fixture = await TestRpcServer.start();
     fixture.api.failure = "no such luck";

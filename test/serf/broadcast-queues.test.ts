@@ -42,7 +42,7 @@ test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
 ])(
-  "in a cluster of $population nodes, transmits a broadcast $copies times",
+  "transmits a broadcast $copies times in a cluster of $population nodes",
   ({ population: clusterSize, copies }) => {
     const { broadcasts, take } = bindFixture(new Fixture(clusterSize));
     let finished = 0;
@@ -89,13 +89,16 @@ test.for([
     ],
     kept: 4_096,
   },
-])("checkDepth on a queue of $depth keeps $kept messages", ({ depth, warned, kept }) => {
-  const { broadcasts, log } = new Fixture();
-  for (let index = 0; index < depth; index += 1) broadcasts.add("intent", message(1));
-  broadcasts.checkDepth();
-  expect(log.messagesAt("warn")).toEqual(warned);
-  expect(broadcasts.depth("intent")).toBe(kept);
-});
+])(
+  "the periodic depth check keeps $kept of $depth queued broadcasts",
+  ({ depth, warned, kept }) => {
+    const { broadcasts, log } = new Fixture();
+    for (let index = 0; index < depth; index += 1) broadcasts.add("intent", message(1));
+    broadcasts.checkDepth();
+    expect(log.messagesAt("warn")).toEqual(warned);
+    expect(broadcasts.depth("intent")).toBe(kept);
+  },
+);
 
 test("caps a broadcast queue at twice maxQueueDepth between periodic depth checks", () => {
   const { broadcasts } = new Fixture();

@@ -38,7 +38,7 @@ function startObservedCluster(names: readonly string[]) {
   };
 }
 
-test("notifies of a suspicion and of the failure before the member-failed event is emitted", () => {
+test("notifies change listeners when a member is suspected and when it fails, before emitting member-failed", () => {
   const { a, cluster, takeChangeCount, node, runUntil } = startObservedCluster(["b", "c", "d"]);
   takeChangeCount();
   cluster.crash(node("c"));
@@ -78,7 +78,7 @@ test("notifies of tag updates, leave intents and leaves without waiting for coal
   expect(takeChangeCount()).toBe(1);
 });
 
-test("reports isolation and exposes no suspicions when no packets arrive", () => {
+test("reports the local node as isolated instead of listing peers as suspect when no packets arrive", () => {
   const { a, cluster, takeChangeCount, runUntil } = startObservedCluster(["b", "c", "d"]);
   expect(a.serf.health(cluster.now)).toEqual({ isolated: false, awareness: 0 });
   takeChangeCount();

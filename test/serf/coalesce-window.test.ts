@@ -30,7 +30,7 @@ test.for([
   { times: [0, 1_001], flushed: [1_000, 2_001] },
   { times: [0, 900, 1_800, 2_700, 3_500], flushed: [3_000, 4_500] },
   { times: [0, 1_000, 2_000, 3_000], flushed: [3_000] },
-])("flushes changes made at times $times at times $flushed", ({ times, flushed }) => {
+])("coalesces changes at $times ms into flushes at $flushed ms", ({ times, flushed }) => {
   // A change exactly at the deadline still belongs to the window.
   expect(flushTimes(times)).toEqual(flushed);
 });

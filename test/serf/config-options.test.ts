@@ -41,6 +41,6 @@ test.for([
   { name: "a_b", valid: false },
   { name: "a b", valid: false },
   { name: "bär", valid: false },
-])("treats the node name $name as valid=$valid", ({ name, valid }) => {
+])("node name validation returns $valid for $name", ({ name, valid }) => {
   expect(validateNodeName(name) === undefined).toBe(valid);
 });

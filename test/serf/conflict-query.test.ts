@@ -62,7 +62,7 @@ test.for<{ there: readonly Address[]; answer: string | undefined; where: string 
   { where: "at both addresses", there: [oldAddress, newAddress], answer: undefined },
   { where: "at neither address", there: [], answer: undefined },
 ])(
-  "when the member responds $where, answers its conflict query with the address $answer",
+  "answers a name conflict query with $answer when the member is reachable $where",
   ({ there, answer }) => {
     expect(runVerification(conflictQuery(), there)).toEqual({
       asked: 2,

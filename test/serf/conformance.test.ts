@@ -72,7 +72,7 @@ describe("Serf conformance", () => {
     expect(local.pushPull(remoteState()).events).toHaveLength(512);
   });
 
-  test("stamps the first user event with LTime 1, and does not advance a Lamport clock again for a repeated time", () => {
+  test("gives the first user event Lamport time 1, and does not advance the clock when it witnesses the same time twice", () => {
     const local = new SerfHarness();
     local.receiveAlive("peer", 2);
     local.serf.userEvent(local.cluster.now, "deploy", text(""), false);

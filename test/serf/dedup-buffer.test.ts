@@ -25,7 +25,7 @@ test.for([
   { ltime: 12, novelty: "new" },
   { ltime: 11, novelty: "old" },
 ] as const)(
-  "with 8 slots and the clock at 20, classifies Lamport time $ltime as $novelty",
+  "classifies a message at Lamport time $ltime as $novelty when the buffer has 8 slots and the clock is 20",
   ({ ltime, novelty }) => {
     const { add } = setupBuffer();
     add(19, "latest");
@@ -46,7 +46,7 @@ test("replaces a slot's entries when a later Lamport time maps to the same slot"
   expect(recent.latest(8)[3]).toMatchObject({ ltime: 11 });
 });
 
-test("returns the slots of the latest Lamport times as a ring buffer of the requested length", () => {
+test("returns the entries for the N most recent Lamport times, indexed by time modulo N", () => {
   const { add, recent } = setupBuffer();
   for (const ltime of [1, 2, 3, 5, 6]) add(ltime, "x");
   expect(recent.latest(4).map((slot) => slot?.ltime)).toEqual([undefined, 5, 6, 3]);

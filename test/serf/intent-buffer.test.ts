@@ -13,7 +13,7 @@ test("accepts only intents that are newer than the buffered one", () => {
   expect(intents.take(0, "a")).toMatchObject({ kind: "leave", ltime: 6 });
 });
 
-test("removes an intent from the buffer once take has returned it", () => {
+test("returns a buffered intent only once", () => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "join", ltime: 5 });
   intents.take(0, "a");
@@ -23,11 +23,14 @@ test("removes an intent from the buffer once take has returned it", () => {
 test.for([
   { age: timeout, kept: true },
   { age: timeout + 1, kept: false },
-])("looking up a buffered intent after $age ms yields found=$kept", ({ age, kept }) => {
-  const intents = new IntentBuffer(timeout);
-  intents.add(0, "a", { kind: "leave", ltime: 1 });
-  expect(intents.take(age, "a") !== undefined).toBe(kept);
-});
+])(
+  "an intent buffered for $age ms expires only if it is older than the timeout (kept: $kept)",
+  ({ age, kept }) => {
+    const intents = new IntentBuffer(timeout);
+    intents.add(0, "a", { kind: "leave", ltime: 1 });
+    expect(intents.take(age, "a") !== undefined).toBe(kept);
+  },
+);
 
 test("removes intents older than the timeout when expire is called", () => {
   const intents = new IntentBuffer(timeout);

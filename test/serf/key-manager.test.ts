@@ -86,7 +86,7 @@ describe("key rotation", () => {
 });
 
 describe("key reports", () => {
-  test("delivers the key report as soon as all members have responded", () => {
+  test("completes a key operation as soon as all members have responded", () => {
     const encrypted = startThreeNodes();
     const result = encrypted.startKeyOperation("list");
     expect(result.report).toBeUndefined();
@@ -94,7 +94,7 @@ describe("key reports", () => {
     expect(result.report).toMatchObject(allSucceeded);
   });
 
-  test("delivers the key report at the deadline, with the response count, if a member is unreachable", () => {
+  test("completes a key operation at the timeout with a partial response count if a member is unreachable", () => {
     const encrypted = startThreeNodes();
     const [, silent] = encrypted.holders;
     if (silent !== undefined) encrypted.cluster.isolate(silent.node);
@@ -285,7 +285,7 @@ describe("key responses", () => {
     expect(reportForResponse(encodeSerfMessage({ ...response, keys })).keys.size).toBe(1_024);
   });
 
-  test("produces a report for arbitrary response bytes", () => {
+  test("does not throw when a key response contains arbitrary bytes", () => {
     const payload = fc.oneof(
       fc.uint8Array({ maxLength: 60 }),
       fc.uint8Array({ maxLength: 60 }).map((rest) => Uint8Array.of(8, ...rest)),

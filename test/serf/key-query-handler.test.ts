@@ -169,7 +169,7 @@ describe("handleListKeys", () => {
     },
   );
 
-  test("limits the first truncation attempt to the number of minimum-size keys that fit in a response", () => {
+  test("truncates an oversized list of 60 keys to 40 before trying shorter lists", () => {
     const ring = Array.from({ length: 60 }, (_, index) => createKey(index));
     let first = 0;
     handleListKeys(setupKeyring(ring).parts, (response) => {

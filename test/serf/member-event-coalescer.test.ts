@@ -132,12 +132,15 @@ test.for<{ told: MemberEventKind[]; window: MemberEventKind[]; now: string[] }>(
     window: ["member-join"],
     now: ["member-join"],
   },
-])("after emitting $told, coalesces $window into $now", ({ told, window, now }) => {
-  const fixture = new Fixture();
-  for (const kind of told) fixture.window([[kind, a]]);
-  const lines = fixture.window(window.map((kind) => [kind, a] as const));
-  expect(lines.map((line) => line.split(" ")[0])).toEqual(now);
-});
+])(
+  "coalesces the member events $window into $now when $told was emitted earlier",
+  ({ told, window, now }) => {
+    const fixture = new Fixture();
+    for (const kind of told) fixture.window([[kind, a]]);
+    const lines = fixture.window(window.map((kind) => [kind, a] as const));
+    expect(lines.map((line) => line.split(" ")[0])).toEqual(now);
+  },
+);
 
 test("emits a join and a failure for a member that returns at a new address and fails again", () => {
   const fixture = new Fixture();

@@ -263,14 +263,17 @@ test.for([
   { status: "left", after: hours(24) + 1, kept: false },
   { status: "alive", after: hours(24) + 1, kept: true },
   { status: "leaving", after: hours(24) + 1, kept: true },
-] as const)("reaping a member that has been $status for $after ms yields kept=$kept", (row) => {
-  const fixture = new Fixture();
-  fixture.setupMember(row.status);
-  fixture.membership.reap(row.after);
-  expect(fixture.status("x") !== undefined).toBe(row.kept);
-  expect(fixture.events).toEqual(row.kept ? [] : ["member-reap x"]);
-  expect(fixture.log.messagesAt("info")).toEqual(row.kept ? [] : ["EventMemberReap: x"]);
-});
+] as const)(
+  "reaps only failed or left members after 24 hours ($status for $after ms, kept: $kept)",
+  (row) => {
+    const fixture = new Fixture();
+    fixture.setupMember(row.status);
+    fixture.membership.reap(row.after);
+    expect(fixture.status("x") !== undefined).toBe(row.kept);
+    expect(fixture.events).toEqual(row.kept ? [] : ["member-reap x"]);
+    expect(fixture.log.messagesAt("info")).toEqual(row.kept ? [] : ["EventMemberReap: x"]);
+  },
+);
 
 test("does not restart the reap timeout on a forced leave", () => {
   const fixture = new Fixture();

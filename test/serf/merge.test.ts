@@ -19,7 +19,7 @@ test("sends the local clocks, status times and left members in a push/pull", () 
   expect(Object.fromEntries(statusLtimes)).toEqual({ self: 0, here: 4, gone: 6 });
 });
 
-test("witnesses each remote Lamport clock minus one in a push/pull", () => {
+test("advances each local Lamport clock to the peer's value in a push/pull", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 10, eventLtime: 20, queryLtime: 30 }));
   expect(local.serf.stats()).toMatchObject({ memberTime: 10, eventTime: 20, queryTime: 30 });
@@ -74,7 +74,7 @@ test("ignores a peer's report that an alive member left, unless that member is a
   expect(local.node.view).toEqual({ self: "alive", a: "alive", b: "left" });
 });
 
-test("changes a member from leaving to alive when a later push/pull has the same status time but no longer lists it as left", () => {
+test("reverts a leaving member to alive when a push/pull with the same status LTime no longer lists it as left", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   local.receiveAlive("a", 2);
@@ -120,7 +120,7 @@ test("refutes a peer's report that the local node left", () => {
   expect(local.serf.stats()).toMatchObject({ intentQueue: 1, memberTime: 10 });
 });
 
-test("refutes a leave intent whose Lamport time equals the status time that a peer reported for the local node", () => {
+test("refutes a leave intent about the local node even if a push/pull already reported the same Lamport time", () => {
   const local = new SerfHarness();
   local.pushPull(remoteState({ ltime: 6, statusLtimes: new Map([["self", 5]]) }));
   local.receiveSerf({ kind: "leave", ltime: 4, node: "self", prune: false });
@@ -135,7 +135,7 @@ test.for([
   { what: "covered by the snapshot", snapshot: 5, contradicted: 0 },
   { what: "later than the snapshot", snapshot: 4, contradicted: 1 },
 ])(
-  "refutes a peer's status time for the local node only if it is newer than any known intent (time is $what)",
+  "broadcasts a join intent only if a peer reports an unknown, newer status LTime for the local node (time is $what)",
   ({ snapshot, contradicted }) => {
     const clock = { clock: snapshot ?? 0 };
     const local = new SerfHarness(
@@ -187,7 +187,7 @@ test.for([
   expect(local.serf.stats().memberTime).toBe(1);
 });
 
-test("delivers past events from a peer's push/pull even during a local join without replay", () => {
+test("delivers past user events from an inbound push/pull while an outbound join is ignoring old events", () => {
   const local = new SerfHarness();
   const events = [{ ltime: 3, events: [{ name: "old", payload: undefined }] }];
   local.serf.join(0, [peerAddress(7)], false, () => {});

@@ -150,7 +150,7 @@ describe("reclaiming a name from Serf agents", () => {
   });
 
   test.for(seeds(10))(
-    "updates gossipd members sooner and only once in a mixed cluster (SEED=%i)",
+    "in a mixed cluster, gossipd members learn the new address within 600 ms and report it only once (SEED=%i)",
     (seed) => {
       const mixed = startCluster({ serfs: 3, ours: 3, seed });
       mixed.cluster.crash(mixed.n);
@@ -180,7 +180,7 @@ describe("reclaiming a name from Serf agents", () => {
   );
 
   test.for(seeds(5))(
-    "Serf members end with a join event for the new address even if a push/pull follows the leave for the old one (SEED=%i)",
+    "the last event that Serf members emit is a join at the new address, even if a push/pull follows the leave (SEED=%i)",
     (seed) => {
       const mixed = startCluster({ serfs: 4, seed });
       mixed.cluster.crash(mixed.n);
@@ -213,7 +213,7 @@ describe("reclaiming a name from Serf agents", () => {
     expect(node.stopped).toBeUndefined();
   });
 
-  test("does not take over the name of a live node that only the newcomer cannot reach", () => {
+  test("a joining node does not take the name of a live node that other members can still reach", () => {
     const mixed = startCluster({ serfs: 4 });
     mixed.cluster.link = (from, to) => {
       const hosts = [from, to].map(({ address }) => address.ip[3]);
@@ -244,7 +244,7 @@ describe("a node that rejoins", () => {
     expect(mixed.gossipdNodes[0]?.serf.counters.queries).toBe(queryCount);
   });
 
-  test("adopts the cluster's IPv4 encoding without raising a conflict", () => {
+  test("does not report a name conflict when the cluster encodes the node's IPv4 address differently", () => {
     const cluster = new SerfCluster();
     const [a, , n] = cluster.addJoined(["a", "b", "n"]) as [ClusterNode, ClusterNode, ClusterNode];
     cluster.crash(n);
@@ -300,7 +300,7 @@ describe("a node that rejoins", () => {
     expect(aliveMessages.length).toBeLessThan(10);
   });
 
-  test("takes over the name if its previous owner crashes during the vote", () => {
+  test("takes over a name if its previous owner crashes during the name conflict vote", () => {
     const mixed = startCluster({ serfs: 1, ours: 4 });
     const restarted = restartAtNewAddress(mixed);
     mixed.cluster.run(250);

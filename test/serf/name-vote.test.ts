@@ -26,7 +26,7 @@ describe("name conflict vote", () => {
     { younger: false, ours: 2, theirs: 2, other: 1, verdict: "tie" },
     { younger: false, ours: 2, theirs: 3, other: 0, verdict: "stop" },
   ])(
-    "decides $verdict with $ours votes for the local node, $theirs against and $other unknown (newcomer: $younger)",
+    "resolves a name conflict as $verdict with $ours votes for the local node, $theirs against and $other unknown (local node is newer: $younger)",
     (row) => {
       const responses = row.ours + row.theirs + row.other;
       expect(
@@ -46,7 +46,7 @@ describe("name conflict vote", () => {
     });
   });
 
-  test("breaks a tie so that exactly one node wins", () => {
+  test("breaks a tied name conflict vote so that exactly one node keeps the name", () => {
     for (const text of ["10.0.0.2:7946", "9.0.0.1:7946", "10.0.0.1:7947", "10.0.0.1:80"]) {
       const other = address(text);
       expect(winsNameConflictTie({ ours, theirs: other })).not.toBe(

@@ -52,7 +52,7 @@ test.for([
   { what: "an empty filter", hex: "" },
   { what: "a filter of an unknown type", hex: "0590" },
   { what: "a truncated filter", hex: "0092a573656c66" },
-])("reports no match for $what", ({ hex }) => {
+])("treats $what as a non-matching query filter", ({ hex }) => {
   expect(match([Buffer.from(hex, "hex")]).matched).toBe(false);
 });
 

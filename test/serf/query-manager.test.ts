@@ -259,7 +259,7 @@ describe("query responses", () => {
     { what: "with a different Lamport time", change: ({ ltime }) => ({ ltime: ltime + 1 }) },
     { what: "with a different ID", change: ({ id }) => ({ id: id ^ 1 }) },
     { what: "to an unknown query", change: () => ({ ltime: 77, id: 88 }) },
-  ])("drops a response $what", ({ change }) => {
+  ])("drops a query response $what", ({ change }) => {
     const { lone: local, asked: results, reply } = startQuery();
     local.receiveSerf({ ...reply, ...change(reply) });
     local.receiveSerf({ ...reply, ...change(reply), flags: 1 });

@@ -52,7 +52,7 @@ test.for([
   { here: 10, failed: 2, chance: 0.21, tried: 0 },
   { here: 1, failed: 3, chance: 0.99, tried: 1 },
 ])(
-  "with $here active members, $failed failed members and random value $chance, makes $tried reconnect attempts",
+  "makes $tried reconnect attempts with $here active members, $failed failed members and a random draw of $chance",
   (row) => {
     const { log, reconnects, runUntil } = setupReaper(row);
     runUntil(seconds(30));

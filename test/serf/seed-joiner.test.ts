@@ -143,7 +143,7 @@ test("logs an error from a seed source and retries that source", () => {
   expect(bench.resolvedAt.length).toBeGreaterThan(3);
 });
 
-test("counts a self-join as success but keeps trying the other seeds", () => {
+test("keeps trying the other seeds after a successful join to the local node's own address", () => {
   const bench = new SeedFixture();
   const [me, peer] = [bench.world.add("me"), bench.world.add("other")];
   bench.start(me, { required: [bench.createSource(me, peer)] });

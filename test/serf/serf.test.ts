@@ -319,7 +319,7 @@ describe("force-leave", () => {
     return results;
   };
 
-  test("notifies the only peer of its force-leave so that it can refute", () => {
+  test("sends the force-leave intent to its target in a two-node cluster, so that the target refutes it and stays alive", () => {
     const cluster = new SerfCluster();
     const [a, b] = cluster.addJoined(["a", "b"]) as [ClusterNode, ClusterNode];
     forceLeave(cluster, a, "b");
@@ -458,19 +458,22 @@ describe("user events in a cluster", () => {
   test.for([
     { replay: false, told: ["after"] },
     { replay: true, told: ["before", "after"] },
-  ])("with replay=$replay, delivers $told to a joining member", ({ replay, told }) => {
-    const [cluster, a] = startThreeNodes();
-    a.serf.userEvent(cluster.now, "before", text("x"), false);
-    cluster.flush(a);
-    cluster.run(seconds(5));
-    const late = cluster.add("late");
-    cluster.join(late, a, replay);
-    cluster.run(seconds(2));
-    a.serf.userEvent(cluster.now, "after", text("x"), false);
-    cluster.flush(a);
-    cluster.run(seconds(60));
-    expect(userEventNames(late)).toEqual(told);
-  });
+  ])(
+    "delivers the past user events $told to a member that joins with replay=$replay",
+    ({ replay, told }) => {
+      const [cluster, a] = startThreeNodes();
+      a.serf.userEvent(cluster.now, "before", text("x"), false);
+      cluster.flush(a);
+      cluster.run(seconds(5));
+      const late = cluster.add("late");
+      cluster.join(late, a, replay);
+      cluster.run(seconds(2));
+      a.serf.userEvent(cluster.now, "after", text("x"), false);
+      cluster.flush(a);
+      cluster.run(seconds(60));
+      expect(userEventNames(late)).toEqual(told);
+    },
+  );
 });
 
 test("replays past events on a join that follows a failed join without replay", () => {

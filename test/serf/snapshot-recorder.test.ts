@@ -55,7 +55,7 @@ test("does not record reaps or tag updates", () => {
   expect(takeLines(local)).toEqual(["not-alive: a", "clock: 1", "alive: b 10.0.1.2:7946"]);
 });
 
-test("records a member that is pruned while leaving as not-alive", () => {
+test("writes a not-alive snapshot record for a member that is pruned while leaving", () => {
   // Disable probes so that the member stays alive until it is pruned.
   const timing = { ...timingProfiles.lan, probeInterval: 1_000_000 };
   const local = new SerfHarness({ snapshot: emptySnapshot, timing });

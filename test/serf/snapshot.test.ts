@@ -43,7 +43,7 @@ test("replays a real Serf agent's snapshot to the recorded state", () => {
   expect(replay(recorded.lines).alive).toEqual({ s1: "127.0.0.1:20031" });
 });
 
-test("keeps the state before a leave if rejoinAfterLeave is set", () => {
+test("ignores a leave record when replaying a snapshot with rejoinAfterLeave set", () => {
   expect(replay(recorded.lines, true)).toMatchObject({
     alive: { s1: "127.0.0.1:20031" },
     clock: 2,
@@ -69,7 +69,7 @@ test.for([
 });
 
 test.for(["# a comment", "coordinate: {}", "# alive: a 10.0.0.1:7946"])(
-  "ignores the line %s",
+  "ignores the snapshot line %s",
   (line) => {
     expect(replay([line])).toEqual({
       alive: {},

@@ -13,7 +13,7 @@ test("accepts tags of 512 encoded bytes and rejects 513", () => {
   );
 });
 
-test("encodes only the bare role under protocol 2", () => {
+test("encodes only the value of the role tag under Serf protocol 2", () => {
   const tags = new Map([
     ["role", "web"],
     ["dc", "east"],

@@ -37,7 +37,7 @@ test("emits, for each name, all events with the highest Lamport time", () => {
   expect(fixture.emitted).toEqual(["deploy 5 one", "deploy 5 two", "restart 1 x"]);
 });
 
-test("starts each window with no pending events", () => {
+test("does not carry coalesced user events over into the next coalescing period", () => {
   const fixture = new Fixture();
   fixture.receive("deploy", 5);
   fixture.coalescer.flush(0);

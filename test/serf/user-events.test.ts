@@ -64,7 +64,7 @@ test.for([
   },
 );
 
-test("enforces the encoded size limit exactly", () => {
+test("accepts a user event at exactly the encoded size limit and rejects a larger one", () => {
   const overhead = encodeSerfMessage(eventMessage(1, "n", "x".repeat(300))).length - 300;
   const { serf } = new SerfHarness();
   serf.userEvent(0, "n", new Uint8Array(512 - overhead), false);
@@ -139,7 +139,7 @@ test("logs a warning and drops an event that is older than the event buffer", ()
   ]);
 });
 
-test("delays only events that allow coalescing", () => {
+test("delays user events that have the coalesce flag and delivers the others immediately", () => {
   const local = new SerfHarness();
   local.receiveSerf(eventMessage(1, "deploy", "first", true));
   local.receiveSerf(eventMessage(2, "deploy", "second", true));
@@ -149,7 +149,7 @@ test("delays only events that allow coalescing", () => {
   expect(delivered(local)).toEqual(["3 alarm now", "2 deploy second"]);
 });
 
-test("sends the last 512 Lamport times in a push/pull, including empty slots", () => {
+test("includes the whole 512-entry user event buffer in a push/pull, including empty entries", () => {
   const local = new SerfHarness();
   local.receiveSerf(eventMessage(3, "deploy", "v1"));
   local.receiveSerf(eventMessage(3, "alarm"));

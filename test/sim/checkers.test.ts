@@ -103,7 +103,7 @@ test.for([
   },
   { label: "of a member that moved", before: { address: address2 }, now: 1, mayDecrease: true },
 ] as const)(
-  "incarnationCheck rejects a decrease unless the protocol permits it: incarnation $label",
+  "incarnationCheck allows the incarnation $label to decrease only if the protocol permits it",
   ({ before, now, mayDecrease }) => {
     const process = new FakeProcess();
     const check = incarnationCheck(process, 30_000);
@@ -163,11 +163,14 @@ test.for([
   { bytes: 0, fine: false },
   { bytes: 1_405, fine: true },
   { bytes: 1_406, fine: false },
-])("checkPacket on a packet of $bytes bytes yields valid=$fine", ({ bytes, fine }) => {
-  const send = (): void => checkPacket("a", new Uint8Array(bytes));
-  if (fine) expect(send).not.toThrow();
-  else expect(send).toThrow(Violation);
-});
+])(
+  "checkPacket validates the size of a $bytes-byte packet (accepted: $fine)",
+  ({ bytes, fine }) => {
+    const send = (): void => checkPacket("a", new Uint8Array(bytes));
+    if (fine) expect(send).not.toThrow();
+    else expect(send).toThrow(Violation);
+  },
+);
 
 const user = (name: string, ltime: number, text = ""): UserEvent => ({
   kind: "user",
@@ -228,10 +231,14 @@ test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved
   { kinds: ["member-join", "member-leave"], last: "member-join", fine: true },
   { kinds: ["member-join", "member-leave"], last: "member-reap", fine: true },
   { kinds: ["member-join", "member-failed", "member-reap"], last: "member-failed", fine: false },
-])("sequenceCheck on $last after $kinds yields valid=$fine", ({ kinds, last, fine, moved }) => {
-  const check = sequenceCheck("a");
-  for (const kind of kinds) check({ kind, members: [member()] });
-  const deliver = (): void => check({ kind: last, members: [member(moved ? address2 : address1)] });
-  if (fine) expect(deliver).not.toThrow();
-  else expect(deliver).toThrow(`a was told ${last} of b`);
-});
+])(
+  "sequenceCheck validates a $last event that follows $kinds (accepted: $fine)",
+  ({ kinds, last, fine, moved }) => {
+    const check = sequenceCheck("a");
+    for (const kind of kinds) check({ kind, members: [member()] });
+    const deliver = (): void =>
+      check({ kind: last, members: [member(moved ? address2 : address1)] });
+    if (fine) expect(deliver).not.toThrow();
+    else expect(deliver).toThrow(`a was told ${last} of b`);
+  },
+);

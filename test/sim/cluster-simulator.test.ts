@@ -78,7 +78,7 @@ test("a crashed node is declared failed and can rejoin at the same address", () 
   for (const peer of nodes) expect(getStatuses(peer)).toEqual(allAlive(4));
 });
 
-test("a node that restarts at another address is updated in every view", () => {
+test("every member list shows the new address of a node that restarts at another address", () => {
   const { world, nodes } = createCluster(4);
   const node = world.node(3);
   const before = node.address;
@@ -182,7 +182,7 @@ describe("ClusterSimulator.block", () => {
     expect(sent).toBeGreaterThan(3);
   });
 
-  test("a process that is both blocked and paused handles nothing until both end", () => {
+  test("a process that is both blocked and paused handles no input until it is unblocked and resumed", () => {
     const { world } = createCluster(4);
     const node = world.node(3);
     world.block(node);
@@ -229,7 +229,7 @@ describe("simulated TCP", () => {
     expect(getStatuses(first)).toHaveProperty("n4", "alive");
   });
 
-  test("a refusal fault rejects connections while gossip continues over UDP", () => {
+  test("gossip continues over UDP while a node refuses TCP connections", () => {
     const { world, events } = createCluster(3);
     world.network.injectFault(world.now, { kind: "refusal", nodes: [0, 1, 2] });
     const reasons = join(world.start(world.add("n4")), world.node(0));
@@ -298,7 +298,7 @@ test("clock offsets and 1 % drift cause no failures", () => {
 describe("ClusterSimulator.populate", () => {
   const names = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i + 1}`);
 
-  test("a populated cluster starts converged, without events or gossip", () => {
+  test("a pre-populated cluster starts converged and emits no events or gossip", () => {
     const world = new ClusterSimulator({ seed: 1 });
     const events = new EventRecorder();
     world.observer = events;
@@ -317,7 +317,7 @@ describe("ClusterSimulator.populate", () => {
     expect(events.lines).toEqual([]);
   });
 
-  test("each node of a populated cluster probes every peer once per round", () => {
+  test("each node of a pre-populated cluster probes every peer once per round", () => {
     const world = new ClusterSimulator({ seed: 1 });
     const probed = new Map<string, number>();
     world.observer = {
@@ -334,7 +334,7 @@ describe("ClusterSimulator.populate", () => {
     }
   });
 
-  test("each of 100 populated nodes emits exactly one event for a crash", () => {
+  test("each node of a pre-populated 100-node cluster emits exactly one event for a crash", () => {
     const world = new ClusterSimulator({ seed: 1, config: { compression: false } });
     const events = new EventRecorder();
     world.observer = events;
@@ -347,7 +347,7 @@ describe("ClusterSimulator.populate", () => {
     expect(events.lines.every((line) => line.endsWith(" member-failed n8"))).toBe(true);
   });
 
-  test("a populated cluster accepts new and restarted members", () => {
+  test("a pre-populated cluster accepts new and restarted members", () => {
     const world = new ClusterSimulator({ seed: 1 });
     world.populate(names(5));
     join(world.start(world.add("n6")), world.node(0));
@@ -359,7 +359,7 @@ describe("ClusterSimulator.populate", () => {
     for (const node of world.nodes) expect(getStatuses(node)).toEqual(allAlive(6));
   });
 
-  test("a populated cluster reaps a left member after the tombstone timeout", () => {
+  test("a pre-populated cluster reaps a left member after the tombstone timeout", () => {
     const world = new ClusterSimulator({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
     const [, second] = world.populate(names(4));
     if (second !== undefined) second.dispatch((now) => second.serf.leave(now, () => {}));

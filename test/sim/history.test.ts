@@ -37,7 +37,7 @@ test.for(seeds(5))("the same seed produces the same trace digest (SEED=%i)", (se
 });
 
 // The digest must be the same on every Node.js version, because it depends only on arithmetic.
-test("the plans of 1,000 seeds have a fixed digest", () => {
+test("the fault plans generated from 1,000 random seeds match the recorded digest", () => {
   const history = new Trace();
   for (let seed = 0; seed < 1_000; seed += 1) history.line(0, JSON.stringify(generatePlan(seed)));
   expect(history.digest).toBe("b7e60485701217d2");
@@ -45,7 +45,7 @@ test("the plans of 1,000 seeds have a fixed digest", () => {
 
 // Any change to the protocol's fault-free traffic changes this digest. Update it if the change is
 // intended.
-test("a fault-free minute of a five-node cluster has a fixed digest", () => {
+test("the trace of a five-node cluster running for one minute without faults matches the recorded digest", () => {
   const history = new Trace();
   const world = new ClusterSimulator({ seed: 7, history });
   for (let index = 0; index < 5; index += 1) {

@@ -70,7 +70,7 @@ test("detects a member declared failed during a fault-free period", () => {
   expect(reportFailure).toThrow("n2 takes n1 for failed");
 });
 
-test("detects a node that gives up its name without a conflicting node", () => {
+test("reports a violation when a node loses a name conflict although no other node has its name", () => {
   const { world, monitor, processes } = createFixture(2);
   const [first] = processes;
   assert(first !== undefined);
@@ -86,7 +86,7 @@ test("detects a node that gives up its name without a conflicting node", () => {
   expect(stop).toThrow("n1: the name");
 });
 
-test("detects a member list with more names than exist", () => {
+test("reports a violation when a member list has more entries than the simulation has nodes", () => {
   const { world } = createFixture(2);
   const third = world.start(world.add("n3"));
   const targets = [world.node(0).address];
@@ -97,7 +97,7 @@ test("detects a member list with more names than exist", () => {
   expect(run).toThrow("has 3 of at most 2 members");
 });
 
-test("reports no disagreement for a converged cluster", () => {
+test("the convergence check passes when all member lists agree", () => {
   const { world, processes } = createFixture(3);
   expect(findDisagreement({ live: processes, nodes: world.nodes, tags: noTags })).toBeUndefined();
 });
@@ -124,7 +124,7 @@ test.for<{ label: string; spoil: (createFixture: Fixture) => void; text: string 
     spoil: ({ world }) => world.crash(world.node(2)),
     text: "n1 holds n3 for alive, and it is gone",
   },
-])("reports a disagreement for $label", ({ spoil, text }) => {
+])("the convergence check fails for $label", ({ spoil, text }) => {
   const fixture = createFixture(3);
   fixture.world.observer = undefined;
   spoil(fixture);
@@ -133,7 +133,7 @@ test.for<{ label: string; spoil: (createFixture: Fixture) => void; text: string 
   expect(findDisagreement({ live: here, nodes, tags: noTags })).toBe(text);
 });
 
-test("reports a disagreement for wrong tags or a wrong address", () => {
+test("the convergence check fails when a member is listed with the wrong tags or address", () => {
   const { world, processes } = createFixture(2);
   const { nodes } = world;
   const [viewer] = processes;
@@ -165,7 +165,7 @@ test("groups processes into connected components by which members they know", ()
   ]);
 });
 
-test("reports a disagreement for two live processes with the same name", () => {
+test("the convergence check fails when two running processes have the same name", () => {
   const { world, processes } = createFixture(2);
   world.observer = undefined;
   world.start(world.add("n2"));

@@ -4,7 +4,7 @@ import { minimise } from "./trial/report.js";
 const steps = Array.from({ length: 20 }, (_, index) => index);
 
 test.for([{ culprits: [7] }, { culprits: [0, 19] }, { culprits: [3, 4, 11] }, { culprits: [] }])(
-  "minimises 20 steps to the failing steps $culprits",
+  "shrinks a failing 20-step fault plan to the steps that cause the failure: $culprits",
   ({ culprits }) => {
     const fails = (kept: readonly number[]): boolean =>
       culprits.every((step) => kept.includes(step));

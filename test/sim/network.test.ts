@@ -91,7 +91,7 @@ test.for<{ label: string; fault: NetworkFault; there: number; back: number; tcp:
   expect(countArrivals(net, 0, 1)).toBe(1_000);
 });
 
-test("baseline loss and a loss fault add up", () => {
+test("injected packet loss applies on top of the network's baseline loss", () => {
   const net = createNetwork({ loss: 0.1 });
   net.injectFault(0, { kind: "loss", rate: 0.4, ...oneWay });
   expect(countArrivals(net, 0, 1) / 1_000).toBeCloseTo(0.5, 1);
@@ -125,7 +125,7 @@ test("a bandwidth limit queues packets and drops them when the queue is full", (
   expect(net.transmitDatagram(2_000, 0, 1, 58)).toEqual([2_010]);
 });
 
-test("a refusal fault affects only its nodes, and heal clears all faults", () => {
+test("refuses connections only for the nodes in an injected fault, and heal() clears all faults", () => {
   const net = createNetwork({ loss: 1 });
   net.injectFault(0, { kind: "refusal", nodes: [1] });
   expect([net.refusesConnections(0), net.refusesConnections(1)]).toEqual([false, true]);

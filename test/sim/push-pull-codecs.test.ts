@@ -38,7 +38,7 @@ test.for([1, 2, 3])(
   },
 );
 
-describe("nodes behave identically with the shared roster's codecs and with the default codecs", () => {
+describe("the simulator's optimised push/pull codecs match the production codecs", () => {
   const size = 12;
 
   /** Crashes one node, lets another leave, and stalls a third until it has been declared dead. */

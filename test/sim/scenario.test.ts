@@ -75,7 +75,7 @@ test("a lossless network has no false positives and delivers every update", () =
   expect(userEvent.all).toBeLessThan(seconds(2));
 });
 
-test("a settled cluster skips the join phase and still detects and delivers everything", () => {
+test("a scenario that starts converged skips the join phase and misses no failure, leave or user event", () => {
   const report = run({ nodes: 30, start: "settled", killed: 2, hostsLost: 1, leaving: 1 });
   expect(report.join).toBeUndefined();
   expect(report.phases[0]).toEqual({ name: "settle", at: 0 });
@@ -86,7 +86,7 @@ test("a settled cluster skips the join phase and still detects and delivers ever
   expect(report.steady.packets).toBeCloseTo(2, 1);
 });
 
-test("counts stalled members separately from false positives", () => {
+test("does not count a stalled member that is declared failed as a false positive", () => {
   const { excusedAlarms, falseAlarms } = run({ stalled: 3 });
   expect(excusedAlarms).toMatchObject({ stalledMembers: 3 });
   expect(excusedAlarms.stalledViews).toBeGreaterThanOrEqual(3);
@@ -115,7 +115,7 @@ test("records a healthy member declared failed as a false positive until it is r
   expect(falseAlarms.believedFor.some((time) => time !== undefined)).toBe(true);
 });
 
-test("ends the fault phase after exactly the configured watch time", () => {
+test("ends the fault phase exactly when the scenario's watch duration has elapsed", () => {
   const { phases, virtualTime } = run({ killed: 3, killSpread: seconds(30), watch: seconds(50) });
   const faults = phases.find(({ name }) => name === "faults");
   expect(virtualTime - (faults?.at ?? 0)).toBeCloseTo(seconds(50));
@@ -155,7 +155,7 @@ describe("quantiles", () => {
     expect(computeQuantile([10, 20, 30, 40, 50, 60, 70, 80, 90, 100], share)).toBe(value);
   });
 
-  test("treats missing values as infinitely large", () => {
+  test("sorts missing samples last when computing a quantile", () => {
     expect(computeQuantile([1, 2], 0.5, 4)).toBe(2);
     expect(computeQuantile([1, 2], 0.75, 4)).toBeUndefined();
     expect(computeMedianRange([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });

@@ -96,7 +96,7 @@ test.for([
   "forced-to-leave-as-it-joined",
   // A leave intent arrived after the member had rejoined without broadcasting a join intent.
   "leave-remembered-after-it-was-back",
-])("regression plan %s passes", (name) => {
+])("the saved fault plan %s violates no invariant", (name) => {
   const plan = loadPlanFixture(name);
   const { failure } = runTrial(plan);
   if (failure !== undefined) {

@@ -27,7 +27,7 @@ describe("exec checks", () => {
     { command: 'test "$GIVEN" = given', fault: undefined },
     { command: "exit 3", fault: "exit 3: exit status 3" },
     { command: "kill -9 $$", fault: "kill -9 $$: terminated by SIGKILL" },
-  ])("returns the check failure $fault for the command $command", async ({ command, fault }) => {
+  ])("an exec check that runs $command reports $fault", async ({ command, fault }) => {
     expect(await runCheck(exec(command))).toBe(fault);
   });
 
@@ -88,11 +88,14 @@ describe("TCP and HTTP checks", () => {
     { given: 302, isWell: true },
     { given: 404, isWell: false },
     { given: 503, isWell: false },
-  ])("an HTTP check with status $given yields passing=$isWell", async ({ given, isWell }) => {
-    status = given;
-    const failure = isWell ? undefined : `GET ${url()}: status ${given}`;
-    expect(await runCheck({ kind: "http", target: url() })).toBe(failure);
-  });
+  ])(
+    "an HTTP check evaluates response status $given (passes: $isWell)",
+    async ({ given, isWell }) => {
+      status = given;
+      const failure = isWell ? undefined : `GET ${url()}: status ${given}`;
+      expect(await runCheck({ kind: "http", target: url() })).toBe(failure);
+    },
+  );
 
   test("fails an HTTP check that times out", async () => {
     expect(await runCheck({ kind: "http", target: url("/silent") }, 200)).toBe(

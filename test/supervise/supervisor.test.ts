@@ -126,7 +126,7 @@ function flushPromises(): Promise<void> {
 
 const failed: ApplicationExit = { kind: "exited", status: 1 };
 
-test("reports the phase, last exit and next restart time in its state", async () => {
+test("the supervisor's status includes the application's phase, last exit and next restart time", async () => {
   const harness = new Harness("always", { hasChecks: true });
   harness.checkFailure = "TCP 127.0.0.1:80: connection refused";
   await harness.start();
@@ -193,7 +193,7 @@ test("logs each distinct check failure once", async () => {
   expect(failures.map(({ fields }) => fields.reason)).toEqual(["refused", "status 503"]);
 });
 
-test("clears readiness after three consecutive failed checks but not after two", async () => {
+test("marks the application as not ready after three consecutive failed checks but not after two", async () => {
   const harness = await new Harness("no", { hasChecks: true }).start();
   harness.checkFailure = "status 500";
   await harness.advance(2_000);
@@ -243,7 +243,7 @@ test("ignores the result of a check that was in flight when the application exit
 });
 
 test.for([true, false])(
-  "clears readiness when the main process exits and leaves workers behind (checks: %s)",
+  "marks the application as not ready when its main process exits while workers are still running (checks: %s)",
   async (isChecked) => {
     const harness = await new Harness("always", { hasChecks: isChecked, interval: 1_000 }).start();
     harness.app.orphanWorkers();
@@ -313,7 +313,7 @@ test.for<{ rise: number; fall: number; history: string; states: string }>([
   { rise: 1, fall: 3, history: "+--+--+---", states: "RRRRRRRRRs" },
   { rise: 2, fall: 2, history: "++--+-++", states: "sRRssssR" },
 ])(
-  "yields readiness $states for check results $history with rise $rise and fall $fall",
+  "with rise $rise and fall $fall, the check results $history produce the readiness sequence $states",
   async ({ fall, history, rise, states }) => {
     const harness = new Harness("no", { hasChecks: true, interval: 100, rise, fall });
     let observed = "";

@@ -135,7 +135,7 @@ describe("an alive message with a new address", () => {
     { held: false, claimed: true, incarnation: 1, outcome: "moves" },
     { held: false, claimed: true, incarnation: 6, outcome: "moves" },
   ])(
-    "given a new address at incarnation $incarnation (stored: 5, old address acks: $held, new address acks: $claimed), the member $outcome",
+    "resolves an address change at incarnation $incarnation for a member at incarnation 5 (old address acks: $held, new address acks: $claimed, expected: $outcome)",
     (row) => {
       for (const state of ["alive", "suspect", "dead"] as const) {
         const bench = setup(state);
@@ -176,7 +176,7 @@ describe("an alive message with a new address", () => {
     expect(bench.swim.members.get("m2")?.meta).toEqual(text("new"));
   });
 
-  test("clears a suspicion when the move is accepted", () => {
+  test("clears the suspicion of a member once its new address is accepted", () => {
     const bench = setup("suspect");
     bench.receive(from, movedAlive(6));
     bench.run(60_000);
@@ -283,7 +283,7 @@ describe("during a verification", () => {
     expect(bench.swim.counters.inquiries).toBe(1);
   });
 
-  test("discards the pending move if a newer alive message confirms the old address", () => {
+  test("discards a pending address change if a newer alive message confirms the old address", () => {
     const bench = setup();
     bench.receive(from, movedAlive(6));
     bench.receive(from, makeAliveMessage("m2", { incarnation: 7 }));

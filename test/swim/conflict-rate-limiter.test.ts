@@ -10,11 +10,14 @@ test.for([
   { later: 0, news: false },
   { later: minutes(1) - 1, news: false },
   { later: minutes(1), news: true },
-])("tryAcquire returns $news for the same conflict $later ms later", ({ later, news }) => {
-  const limiter = new ConflictRateLimiter();
-  expect(limiter.tryAcquire(5, swimMember("x"), claimed)).toBe(true);
-  expect(limiter.tryAcquire(5 + later, swimMember("x"), claimed)).toBe(news);
-});
+])(
+  "tryAcquire returns $news when the same name conflict recurs after $later ms",
+  ({ later, news }) => {
+    const limiter = new ConflictRateLimiter();
+    expect(limiter.tryAcquire(5, swimMember("x"), claimed)).toBe(true);
+    expect(limiter.tryAcquire(5 + later, swimMember("x"), claimed)).toBe(news);
+  },
+);
 
 test("treats a different address or name as a separate conflict", () => {
   const limiter = new ConflictRateLimiter();

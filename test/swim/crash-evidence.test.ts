@@ -25,11 +25,14 @@ test.for([
   { members: 4, accusers: 2, rounds: 2 },
   { members: 3, accusers: 1, rounds: 4 },
   { members: 2, accusers: 0, rounds: 6 },
-])("requires $accusers other accusers and $rounds rounds in a cluster of $members", (row) => {
-  const { accusers, members, rounds } = row;
-  const quorum = { expected: 2, available: members - 2 };
-  expect(isCrashConfirmed({ accusers, rounds }, quorum)).toBe(true);
-  expect(isCrashConfirmed({ accusers, rounds: rounds - 1 }, quorum)).toBe(false);
-  if (accusers > 0)
-    expect(isCrashConfirmed({ accusers: accusers - 1, rounds }, quorum)).toBe(false);
-});
+])(
+  "confirming a crash takes $accusers other accusers and $rounds rounds of refused connections in a cluster of $members nodes",
+  (row) => {
+    const { accusers, members, rounds } = row;
+    const quorum = { expected: 2, available: members - 2 };
+    expect(isCrashConfirmed({ accusers, rounds }, quorum)).toBe(true);
+    expect(isCrashConfirmed({ accusers, rounds: rounds - 1 }, quorum)).toBe(false);
+    if (accusers > 0)
+      expect(isCrashConfirmed({ accusers: accusers - 1, rounds }, quorum)).toBe(false);
+  },
+);

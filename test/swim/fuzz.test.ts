@@ -196,7 +196,7 @@ test("ignores arbitrary unencrypted input when encryption is enabled", () => {
   );
 });
 
-test("queues one broadcast per member during a flood of 20,000 names", () => {
+test("queues only one broadcast per member when flooded with alive messages for 20,000 members", () => {
   const bench = SwimHarness.started();
   const floodIp = Uint8Array.of(10, 0, 0, 9);
   for (let index = 0; index < 20_000; index += 20) {

@@ -34,7 +34,7 @@ function takeGossipedSuspects(bench: SwimHarness): string[] {
 }
 
 describe("an isolated node", () => {
-  test("does not gossip its suspicions and withdraws them on the first contact", () => {
+  test("an isolated node does not gossip its suspicions and withdraws them when it next receives a packet", () => {
     const node = setup(9);
     node.run(6_000);
     expect(suspectNames(node)).not.toEqual([]);

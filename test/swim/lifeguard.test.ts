@@ -31,7 +31,7 @@ describe("LHA-Suspicion", () => {
     { parts: {}, time: 24_000 },
     { parts: { suspicion: false }, time: 4_000 },
   ])(
-    "expires an unconfirmed suspicion after $time ms with options $parts",
+    "expires an unconfirmed suspicion after $time ms with Lifeguard options $parts",
     ({ parts: overrides, time }) => {
       expect(measureSuspicionTimeout(overrides)).toBe(time);
     },
@@ -43,7 +43,7 @@ describe("LHA-Probe", () => {
     { parts: {}, degraded: 3 },
     { parts: { probe: false }, degraded: 0 },
   ])(
-    "extends the interval of $degraded probes when no peer responds, given options $parts",
+    "counts $degraded degraded probes when no peer responds, with Lifeguard options $parts",
     ({ parts: overrides, degraded }) => {
       const prober = setup(20, overrides);
       prober.run(20_000);
@@ -55,24 +55,30 @@ describe("LHA-Probe", () => {
   test.for([
     { parts: {}, nack: true },
     { parts: { probe: false }, nack: false },
-  ])("sets nack=$nack in a ping-req, given options $parts", ({ parts: overrides, nack }) => {
-    const [request] = setup(6, overrides).runUntilSent("indirect-ping").messages;
-    expect(request).toMatchObject({ nack });
-  });
+  ])(
+    "sends ping-reqs with nack=$nack with Lifeguard options $parts",
+    ({ parts: overrides, nack }) => {
+      const [request] = setup(6, overrides).runUntilSent("indirect-ping").messages;
+      expect(request).toMatchObject({ nack });
+    },
+  );
 });
 
 describe("Buddy System", () => {
   test.for([
     { parts: {}, kinds: ["ping", "suspect"] },
     { parts: { buddy: false }, kinds: ["ping"] },
-  ])("sends $kinds to a suspect with options $parts", ({ parts: overrides, kinds }) => {
-    const prober = setup(1, overrides);
-    const suspected = prober.runUntilSent("ping");
-    expect(suspected.messages[0]).toMatchObject({ node: "m2" });
-    // Let the broadcast queue drain before the next ping.
-    prober.run(2_500);
-    prober.takePackets();
-    const ping = prober.runUntilSent("ping");
-    expect(ping.messages.map(({ kind }) => kind)).toEqual(kinds);
-  });
+  ])(
+    "sends $kinds when probing a suspect with Lifeguard options $parts",
+    ({ parts: overrides, kinds }) => {
+      const prober = setup(1, overrides);
+      const suspected = prober.runUntilSent("ping");
+      expect(suspected.messages[0]).toMatchObject({ node: "m2" });
+      // Let the broadcast queue drain before the next ping.
+      prober.run(2_500);
+      prober.takePackets();
+      const ping = prober.runUntilSent("ping");
+      expect(ping.messages.map(({ kind }) => kind)).toEqual(kinds);
+    },
+  );
 });

@@ -50,7 +50,7 @@ function takePiggybacked(bench: SwimHarness): PacketMessage[] {
 }
 
 describe("alive messages", () => {
-  test("does not treat an IPv4-mapped address as a move, and rebroadcasts it unchanged", () => {
+  test("does not treat the IPv4-mapped form of an address as an address change, and rebroadcasts it unchanged", () => {
     const bench = startWithPeers(1);
     const ip = toMappedIp(makeAliveMessage("m2").ip);
     bench.receive(from, makeAliveMessage("m2", { incarnation: 2, ip }));
@@ -113,7 +113,7 @@ describe("alive messages", () => {
     { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
     { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
   ])(
-    "the member states are $view when an alive message with an old incarnation arrives $gone ms after departure",
+    "accepts a lower incarnation for a dead or left member only after 30 s (elapsed: $gone ms, expected: $view)",
     ({ gone, view }) => {
       const bench = SwimHarness.started();
       for (const name of ["m2", "m3"]) {
@@ -270,17 +270,20 @@ describe("suspicion timeout", () => {
     { how: "left", since: 60_000, other: 30 },
     { how: "failed", since: 60_000, other: 30 },
     { how: "failed", since: 1_000, other: 30 },
-  ])("expects no confirmations from members that $how $since ms ago", ({ how, other, since }) => {
-    const bench = new ProbelessNode(2 + other);
-    for (let number = 4; number < 4 + other; number += 1) {
-      const name = `m${number}`;
-      handleDeadMessage(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
-    }
-    bench.now = since;
-    bench.suspect("m3");
-    expect(bench.stateAfter(3_999)).toBe("suspect");
-    expect(bench.stateAfter(1)).toBe("dead");
-  });
+  ])(
+    "excludes members that $how $since ms ago from the expected number of suspicion confirmations",
+    ({ how, other, since }) => {
+      const bench = new ProbelessNode(2 + other);
+      for (let number = 4; number < 4 + other; number += 1) {
+        const name = `m${number}`;
+        handleDeadMessage(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
+      }
+      bench.now = since;
+      bench.suspect("m3");
+      expect(bench.stateAfter(3_999)).toBe("suspect");
+      expect(bench.stateAfter(1)).toBe("dead");
+    },
+  );
 
   test("declares a suspect dead immediately when a confirmation moves the deadline into the past", () => {
     const bench = new ProbelessNode(9);

@@ -88,7 +88,7 @@ describe("probe observations", () => {
     ]);
   });
 
-  test('reports outcome "helped" and the relays for an indirect ack', () => {
+  test("reports a probe that succeeds through an indirect ack, along with the relays used", () => {
     const { bench, target } = startProbing(5);
     bench.run(600);
     const relay = target === "m3" ? "m4" : "m3";
@@ -128,7 +128,7 @@ describe("probe observations", () => {
     });
   });
 
-  test('sets "heard" if other packets arrive from the target of a lost probe', () => {
+  test("records that other packets arrived from the target during a failed probe", () => {
     const { bench, target } = startProbing(5);
     bench.run(300);
     bench.receive(addressOf(target), { kind: "nack", seq: 77 });
@@ -136,7 +136,7 @@ describe("probe observations", () => {
     expect(takeProbeReport(bench)).toMatchObject({ node: target, outcome: "lost", heard: true });
   });
 
-  test('sets "heard" for a target that advertises an IPv4-mapped address', () => {
+  test("attributes packets received during a failed probe to a target that advertises an IPv4-mapped address", () => {
     const mappedAlive = { ...makeAliveMessage("m2"), ip: parseIp("::ffff:10.0.0.2") as Uint8Array };
     const bench = SwimHarness.started();
     bench.receive("10.0.0.3:7946", mappedAlive);
@@ -148,7 +148,7 @@ describe("probe observations", () => {
   });
 
   test.for([true, false])(
-    'sets "unheard" if nothing was received during the probe (isolation check: %s)',
+    "flags the local node as isolated if no packet arrived during a failed probe (isolation check: %s)",
     (isolation) => {
       const { bench } = startProbing(5, { isolation });
       bench.run(1_000);
@@ -218,14 +218,14 @@ describe("probe observations", () => {
     expect(delays).toEqual([undefined, undefined, 140]);
   });
 
-  test('reports TCP as "untried" if the ack arrives while still connecting', () => {
+  test("reports no TCP ping attempt if the ack arrives while the TCP connection is still being established", () => {
     const { bench, target } = startProbing(1);
     bench.run(600);
     bench.receive(addressOf(target), ack);
     expect(takeProbeReport(bench)).toMatchObject({ outcome: "late", tcp: "untried" });
   });
 
-  test('reports TCP as "untried" for a protocol 2 member, which has no TCP ping', () => {
+  test("reports no TCP ping attempt for a protocol 2 member, which does not support TCP pings", () => {
     const bench = SwimHarness.started();
     bench.receive(
       "10.0.0.2:7946",
@@ -237,7 +237,7 @@ describe("probe observations", () => {
     expect(takeProbeReport(bench)).toMatchObject({ outcome: "lost", tcp: "untried" });
   });
 
-  test("reports a lost probe only once when two refusals end it early", () => {
+  test("reports a failed probe only once when two refused connections end it early", () => {
     const { bench, target } = startProbing(1, { refusals: true });
     const refuse = (): void => {
       const { stream } = bench.takeDial() ?? { stream: 0 };
@@ -282,7 +282,7 @@ describe("suspicion observations", () => {
     expect(takeObservations(bench)).toHaveLength(14);
   });
 
-  test('marks a suspicion from a push/pull as "exchanged"', () => {
+  test("records that a suspicion was learned through a push/pull", () => {
     const bench = setup(2);
     const state = memberState("m2", { state: "dead" });
     bench.request({ kind: "push-pull", join: false, members: [state], userState: noBytes });
@@ -361,7 +361,7 @@ describe("membership observations", () => {
     { by: "m3", state: "failed" },
     { by: "m2", state: "left" },
   ])(
-    "reports a member as $state when $by sends a dead message, and reports it again when it rejoins",
+    "reports member m2 as $state when $by sends a dead message about it, and reports its rejoin",
     ({ by, state }) => {
       const bench = setup();
       bench.receive("10.0.0.3:7946", dead("m2", by));
@@ -384,7 +384,7 @@ describe("membership observations", () => {
     ]);
   });
 
-  test("reports a move when an alive member changes its address", () => {
+  test("reports an address change of an alive member", () => {
     const bench = setup();
     const elsewhere = { ip: Uint8Array.of(10, 0, 0, 77), incarnation: 2 };
     bench.receive("10.0.0.77:7946", makeAliveMessage("m2", elsewhere));
@@ -415,7 +415,7 @@ describe("membership observations", () => {
     },
   );
 
-  test('marks an accusation from a push/pull as "exchanged"', () => {
+  test("records that an accusation against the local node arrived through a push/pull", () => {
     const bench = setup();
     const state = memberState("me", {
       ip: Uint8Array.of(10, 0, 0, 1),

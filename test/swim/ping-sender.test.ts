@@ -32,7 +32,7 @@ function countPushPullsAfter(bench: SwimHarness, time: Millis): number {
   return bench.swim.counters.pushPulls;
 }
 
-test("sends a dead message to a dead member that pings us", () => {
+test("replies to a ping from a dead member with a dead message so that it can refute", () => {
   const bench = start();
   bench.receive(senderAddress, makeAliveMessage("m2", { incarnation: 4 }));
   bench.receive(senderAddress, { kind: "dead", node: "m2", incarnation: 4, from: "m3" });
@@ -42,7 +42,7 @@ test("sends a dead message to a dead member that pings us", () => {
   expect(takeDeadMessages(bench)).toEqual([{ to: senderAddress, claim }]);
 });
 
-test("sends only an ack to an alive member that pings us", () => {
+test("replies to a ping from an alive member with only an ack", () => {
   const bench = start();
   bench.receive(senderAddress, makeAliveMessage("m2"));
   bench.takePackets();

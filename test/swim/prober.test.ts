@@ -172,7 +172,7 @@ describe("local health", () => {
     },
   );
 
-  test("scales the probe interval but not the probe timeout by the health score, which an ack lowers by one", () => {
+  test("scales the probe interval but not the probe timeout by the health score, and decrements the score on an ack", () => {
     const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.healthScore).toBe(3);
@@ -197,7 +197,7 @@ describe("local health", () => {
   });
 });
 
-test("sends a suspect only the ping and the suspect message, with a checksum", () => {
+test("bundles only the suspect message with a ping to a suspect, and adds a checksum", () => {
   const bench = SwimHarness.started();
   bench.receive("10.0.0.3:7946", makeAliveMessage("m2"), {
     kind: "suspect",

@@ -88,7 +88,7 @@ describe("merging remote state", () => {
     { state: "suspect", becomes: "suspect 2" },
     { state: "dead", becomes: "suspect 2" },
     { state: "left", becomes: "left 2" },
-  ])("records a member that the peer lists as $state as $becomes", ({ state, becomes }) => {
+  ])("merges the remote member state $state as $becomes", ({ state, becomes }) => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.request(pushPull([memberState("m2", { state, incarnation: 2 })]));

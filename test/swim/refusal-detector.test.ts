@@ -139,7 +139,7 @@ describe("refusals during a probe", () => {
     expect(node.accusations("m2")).toEqual([]);
   });
 
-  test("ignores future refusals from a member that refuses TCP but acks pings", () => {
+  test("stops treating refused connections as a sign of a crash for a member that refuses TCP but acks pings", () => {
     const node = startProbing();
     node.run(300, { refusing: new Set(["m2"]), answering: others });
     const all = { refusing: new Set(["m2"]), answering: new Set(memberRange(2, 10)) };
@@ -204,7 +204,7 @@ describe("refusals during a probe", () => {
     expect(node.state("m2")).toBe("alive 2");
   });
 
-  test("neither connects early nor acts on refusals when refusal detection is disabled", () => {
+  test("makes no early TCP connection and ignores refused connections when refusal detection is disabled", () => {
     const bench = SwimHarness.started({ refusals: false });
     bench.receive(addressOf("m2"), makeAliveMessage("m2"));
     bench.runUntilSent("ping");
@@ -223,7 +223,7 @@ test.for([
   { others: 1, time: 500 + 6 * 250 },
   { others: 2, time: undefined },
 ])(
-  "declares a member that refuses connections dead after further probes in a two-node cluster, or after one confirmation in a three-node cluster (peers: $others)",
+  "detects a crash from refused connections in a cluster too small for two confirmations (peers: $others)",
   (row) => {
     const { others, time } = row;
     const node = new RecordingNode(others);

@@ -43,7 +43,7 @@ describe("checksums", () => {
 });
 
 describe("piggybacking", () => {
-  test("piggybacks membership updates, then user broadcasts, within one budget", () => {
+  test("piggybacks membership updates before user broadcasts within the packet size limit", () => {
     const bench = SwimHarness.started();
     bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.delegate.queued = [text("intent")];

@@ -166,7 +166,7 @@ describe("inbound streams", () => {
     expect(bench.takeOutputs()).toEqual([]);
   });
 
-  test("closes a stream on early EOF but emits no output for a stream that was reset or is unknown", () => {
+  test("closes a stream on early EOF and ignores the close of a reset or unknown stream", () => {
     const bench = SwimHarness.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));

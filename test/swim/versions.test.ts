@@ -37,6 +37,6 @@ test.for<{ why: string; remote: NodeVersions[]; found: string | undefined }>([
     remote: [member("a", [3, 5, 3, 2, 5, 5])],
     found: "Node 'us' protocol version (2) is incompatible: [3, 5]",
   },
-])("findVersionMismatch returns the expected result for $why", ({ remote, found }) => {
+])("findVersionMismatch checks protocol compatibility given $why", ({ remote, found }) => {
   expect(findVersionMismatch(localMembers, remote)).toBe(found);
 });

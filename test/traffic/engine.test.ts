@@ -224,7 +224,7 @@ const faults: readonly ConfigFault[] = [
 ];
 
 testWithHaproxy.for(faults)(
-  "given $title, reports the error, still removes servers, loses no requests and recovers once fixed",
+  "reports an error for $title, keeps removing servers without losing requests, and recovers once the fault is fixed",
   async ({ damage, expectedError, repair, balancer: balancerConfig = {} }) => {
     const [web1, web2, web3] = [
       await startWebServer("web1", 151),
@@ -543,7 +543,7 @@ testWithHaproxy("reports a missing socket and recovers automatically", async () 
 });
 
 testWithHaproxy(
-  "converges on the latest cluster view after rapid and duplicate updates",
+  "converges on the latest member list after rapid and duplicate updates",
   async () => {
     const servers = [
       await startWebServer("web1", 231),
@@ -578,7 +578,7 @@ testWithHaproxy(
 );
 
 testWithHaproxy(
-  "two balancers converge when one is slow, and only the second balancer defers its reload",
+  "two balancers converge and stagger their reloads when one of them is slow",
   async () => {
     const servers = await Promise.all(
       [1, 2, 3, 4, 5, 6].map((index) => startWebServer(`web${index}`, 240 + index)),

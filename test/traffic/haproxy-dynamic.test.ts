@@ -181,20 +181,23 @@ testWithHaproxy(
   },
 );
 
-testWithHaproxy("removes leftover slots after switching to dynamic mode", async () => {
-  const [web1, web2] = [await startWebServer("web1", 51), await startWebServer("web2", 52)];
-  const haproxy = await startHaproxy();
-  await new HaproxyDriverHarness(haproxy.layout).converge(
-    makeDesiredState([toTestMember(web1), toTestMember(web2)]),
-  );
-  const harness = new HaproxyDriverHarness(
-    haproxy.layout,
-    makeBalancerConfig(haproxy.layout, dynamic),
-  );
-  await expectNoLossDuring(haproxy, async (load) => {
-    await harness.converge(makeDesiredState([toTestMember(web1), toTestMember(web2)]));
-    await load.waitForRequests(30);
-  });
-  const names = (await haproxy.servers()).map(({ name }) => name.slice(0, -5));
-  expect(names.sort()).toEqual(["web1", "web2"]);
-});
+testWithHaproxy(
+  "removes unused server slots after switching to HAProxy dynamic servers",
+  async () => {
+    const [web1, web2] = [await startWebServer("web1", 51), await startWebServer("web2", 52)];
+    const haproxy = await startHaproxy();
+    await new HaproxyDriverHarness(haproxy.layout).converge(
+      makeDesiredState([toTestMember(web1), toTestMember(web2)]),
+    );
+    const harness = new HaproxyDriverHarness(
+      haproxy.layout,
+      makeBalancerConfig(haproxy.layout, dynamic),
+    );
+    await expectNoLossDuring(haproxy, async (load) => {
+      await harness.converge(makeDesiredState([toTestMember(web1), toTestMember(web2)]));
+      await load.waitForRequests(30);
+    });
+    const names = (await haproxy.servers()).map(({ name }) => name.slice(0, -5));
+    expect(names.sort()).toEqual(["web1", "web2"]);
+  },
+);

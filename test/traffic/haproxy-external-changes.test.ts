@@ -48,7 +48,7 @@ async function waitPastConfigChange({ config }: HaproxyLayout): Promise<void> {
 }
 
 testWithHaproxy(
-  "detects a manual reload that loaded the desired state and plans no changes",
+  "makes no changes after a manual reload that already loaded the desired config",
   async () => {
     const [web1, web2] = [await startWebServer("web1", 11), await startWebServer("web2", 12)];
     const haproxy = await startHaproxy();
@@ -88,24 +88,27 @@ testWithHaproxy("restores servers after a manual reload with an outdated config"
   expect(harness.configText).toContain(web2.address);
 });
 
-testWithHaproxy("rejects steps that were planned for a previous HAProxy process", async () => {
-  const [web1, web2] = [await startWebServer("web1", 15), await startWebServer("web2", 16)];
-  const haproxy = await startHaproxy();
-  const harness = new HaproxyDriverHarness(haproxy.layout);
-  await harness.converge(makeDesiredState([toTestMember(web1)]));
-  const desired = makeDesiredState([web1, web2].map(toTestMember));
-  await harness.validateAndCommit(await harness.render(desired));
-  const { steps } = await harness.plan(desired);
-  expect(steps).not.toEqual([]);
-  await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
-  await expect(harness.proxy.perform(steps)).rejects.toThrow(
-    /was restarted or reloaded externally/,
-  );
-  await harness.converge(desired);
-  expect((await harness.observe()).servers.filter(({ state }) => state === "ready")).toHaveLength(
-    2,
-  );
-});
+testWithHaproxy(
+  "rejects runtime changes that were planned against a previous HAProxy process",
+  async () => {
+    const [web1, web2] = [await startWebServer("web1", 15), await startWebServer("web2", 16)];
+    const haproxy = await startHaproxy();
+    const harness = new HaproxyDriverHarness(haproxy.layout);
+    await harness.converge(makeDesiredState([toTestMember(web1)]));
+    const desired = makeDesiredState([web1, web2].map(toTestMember));
+    await harness.validateAndCommit(await harness.render(desired));
+    const { steps } = await harness.plan(desired);
+    expect(steps).not.toEqual([]);
+    await reloadExternally(haproxy.layout, (await haproxy.master()).worker);
+    await expect(harness.proxy.perform(steps)).rejects.toThrow(
+      /was restarted or reloaded externally/,
+    );
+    await harness.converge(desired);
+    expect((await harness.observe()).servers.filter(({ state }) => state === "ready")).toHaveLength(
+      2,
+    );
+  },
+);
 
 testWithHaproxy("reloads once after a manual edit outside the managed block", async () => {
   const web = await startWebServer("web1", 17);
@@ -130,7 +133,7 @@ testWithHaproxy("reloads once after a manual edit outside the managed block", as
 });
 
 testWithHaproxy(
-  "does not reload HAProxy just because the config has non-UTF-8 comments",
+  "does not treat non-UTF-8 comments in the config as a change that needs a reload",
   async () => {
     const web = await startWebServer("web1", 19);
     const haproxy = await startHaproxy();
@@ -149,7 +152,7 @@ testWithHaproxy(
 );
 
 testWithHaproxy(
-  "still observes the live servers when a marker is missing from the config",
+  "reads the live servers from HAProxy even if a managed block marker is missing from the config",
   async () => {
     const web = await startWebServer("web1", 20);
     const haproxy = await startHaproxy();

@@ -104,7 +104,7 @@ backend web
 const minimalConfig = withBackend("balance roundrobin");
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket", () => {
-  test("returns a reply for each of 2,000 batched commands and isolates an invalid one", async () => {
+  test("returns a reply for each of 2,000 batched commands, and an invalid command does not affect the others", async () => {
     const { runner } = await setUp({ webs: 0, text: minimalConfig, runner: { slots: 50 } });
     await runner.converge([]);
     const commands = Array.from(
@@ -335,7 +335,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     await expectNoLostRequests(load);
   });
 
-  test("sends runtime commands to the current worker after manual reloads, while a persistent connection stays on an old one", async () => {
+  test("sends runtime commands to the current HAProxy worker even while an old worker still has an open connection", async () => {
     const { haproxy, runner, webs } = await setUp({ webs: 3 });
     const [web1, web2, web3] = webs as [WebProcess, WebProcess, WebProcess];
     const pool = [desiredServer(web1), desiredServer(web2)];
@@ -414,7 +414,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
 });
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("exclusive pool", () => {
-  test("switches servers in one batch and sends no later request to the previous one", async () => {
+  test("replaces the active server atomically and sends no further requests to the previous server", async () => {
     const { haproxy, runner, webs } = await setUp({
       webs: 2,
       text: withBackend("balance first\n    option redispatch 1", "tcp"),
@@ -457,7 +457,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("exclusive pool", () => {
 describe.skipIf(missingPrograms("haproxy").length > 0)("http-reuse never", () => {
   // Without the slot cooldown, some of these requests would go to the old address, and no HAProxy
   // counter would show it.
-  test("the slot cooldown keeps private connections from sending requests to the old address", async () => {
+  test("delays reusing a server slot so that keep-alive clients do not reach the slot's previous address", async () => {
     const text = withBackend("balance roundrobin\n    http-reuse never");
     const withCooldown = { slots: 1, rest: 60_000 };
     const { haproxy, runner, webs } = await setUp({ webs: 5, text, runner: withCooldown });

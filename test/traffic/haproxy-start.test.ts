@@ -53,7 +53,7 @@ testWithHaproxy.for<{ title: string } & Pick<HaproxyOptions, "start" | "renderCo
     start: ({ config }) => ({ args: ["-W", "-f", config], env: { CONNECTIONS: "1999" } }),
   },
 ])(
-  "discovers how to validate, update and reload an HAProxy started with $title",
+  "auto-detects the validation, runtime API and reload settings of an HAProxy started with $title",
   async (options) => {
     const [web1, web2] = [await startWebServer("web1", 11), await startWebServer("web2", 12)];
     const haproxy = await startHaproxy(options);

@@ -40,27 +40,30 @@ async function startTwoServers(host: number): Promise<readonly [TestMember, Test
   return [toTestMember(web1), toTestMember(web2)];
 }
 
-testWithHaproxy("a template with the servers tag updates servers without a reload", async () => {
-  const [first, second] = await startTwoServers(11);
-  const haproxy = await startHaproxy();
-  const harness = createTemplateHarness(
-    haproxy,
-    new HaproxyDriverHarness(haproxy.layout),
-    `    {% servers "web" %}\n`,
-  );
-  await harness.converge(makeDesiredState([first]));
-  expect(harness.reloads).toBe(1);
-  await expectNoLossDuring(haproxy, async (load) => {
-    await harness.converge(makeDesiredState([first, second]));
-    await eventually("both serve", () => load.responseCount("web2") > 0);
-    await harness.converge(makeDesiredState([second]));
-  });
-  expect(harness.reloads).toBe(1);
-  expect(harness.configText).toMatch(/# gossipd begin web\n +server s01 /);
-});
+testWithHaproxy(
+  'updates servers without a reload when the template uses the built-in "servers" tag',
+  async () => {
+    const [first, second] = await startTwoServers(11);
+    const haproxy = await startHaproxy();
+    const harness = createTemplateHarness(
+      haproxy,
+      new HaproxyDriverHarness(haproxy.layout),
+      `    {% servers "web" %}\n`,
+    );
+    await harness.converge(makeDesiredState([first]));
+    expect(harness.reloads).toBe(1);
+    await expectNoLossDuring(haproxy, async (load) => {
+      await harness.converge(makeDesiredState([first, second]));
+      await eventually("both serve", () => load.responseCount("web2") > 0);
+      await harness.converge(makeDesiredState([second]));
+    });
+    expect(harness.reloads).toBe(1);
+    expect(harness.configText).toMatch(/# gossipd begin web\n +server s01 /);
+  },
+);
 
 testWithHaproxy(
-  "a template with its own server lines triggers a reload when a member joins but not when one fails",
+  "reloads on a member join but not on a member failure when the template renders the server lines itself",
   async () => {
     const [first, second] = await startTwoServers(13);
     const haproxy = await startHaproxy();

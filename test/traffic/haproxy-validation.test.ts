@@ -134,7 +134,7 @@ testWithHaproxy("rejects a bind address that is in use even with allow_bind_chan
 });
 
 testWithHaproxy(
-  "reports a config error that validation misses but the reload reveals, and recovers with the next valid config",
+  "reports a config that passes validation but fails to reload, and recovers with the next valid config",
   async () => {
     const web = await startWebServer("web1", 71);
     const haproxy = await startHaproxy();
@@ -175,7 +175,7 @@ testWithHaproxy(
 );
 
 testWithHaproxy(
-  "estimates the file descriptor limit to within 20 of what HAProxy uses",
+  "estimates HAProxy's file descriptor requirement to within 20 descriptors",
   async () => {
     const haproxy = await startHaproxy();
     const info = () => haproxy.command("show info");

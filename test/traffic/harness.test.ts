@@ -10,7 +10,7 @@ import { WebProcess } from "./support/web-process.js";
 const host = freshIp();
 
 test.skipIf(missingPrograms("haproxy", "nginx").length > 0).for(["haproxy", "nginx"] as const)(
-  "every client type gets responses through %s and the server counts them",
+  "the load test harness delivers and counts requests from every client type through %s",
   async (kind) => {
     const web = await WebProcess.start({ name: "web1", ip: host });
     onTestFinished(() => web.child.kill());

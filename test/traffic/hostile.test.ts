@@ -254,7 +254,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       for (const directory of [cwd, state]) rmSync(directory, { recursive: true, force: true });
     });
 
-    test(`rejects ${count} hostile members and logs each at most once a minute`, async () => {
+    test(`rejects ${count} members with malicious names or tags and logs each at most once a minute`, async () => {
       // A hostile value in an unused tag is no reason to reject the member.
       const good = await startWebNode("web1", 2, {
         note: 'canary0; "$(id)`{{ x }}\n# gossipd end web',

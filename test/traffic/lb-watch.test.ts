@@ -305,7 +305,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(await sidecar.stop()).toBe("exit status 0");
   });
 
-  test("lb status reports a killed lb watch process, and a new one takes over without a reload", async () => {
+  test("lb status reports a killed lb watch process, and restarting lb watch does not reload the proxy", async () => {
     const fixture = await SerfFixture.open();
     const edge = await fixture.startEdge();
     const web1 = await fixture.startNode("web1", edge);

@@ -99,7 +99,7 @@ const layouts: [string, string, (directory: string) => Record<string, string>][]
 ];
 
 describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a staged file", () => {
-  test.for(layouts)("validates the staged version of %s", async ([, file, files]) => {
+  test.for(layouts)("validates a pending config change to %s", async ([, file, files]) => {
     const isMain = file === "nginx.conf";
     const withUpstream = (text: string) => (directory: string) => ({
       ...files(directory),

@@ -89,7 +89,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(observed).toMatchObject({ process: before, oldWorkers: 0 });
   });
 
-  test("reloads when it cannot tell which config a manual reload loaded", async () => {
+  test("reloads nginx when the config loaded by a manual reload cannot be determined", async () => {
     const harness = await NginxDriverHarness.start({ ip });
     await harness.apply([]);
     const before = await listWorkerPids(harness);
@@ -196,7 +196,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await fetchServerName(harness)).toBe("web2");
   });
 
-  test("fails the reload if the generation URL returns a different generation", async () => {
+  test("fails the reload if nginx's verification URL does not return the new config generation", async () => {
     const { port } = await startWebServer("web1");
     const staleServer = createHttpServer((_, response) => response.end("0123456789ab")).listen(
       0,

@@ -158,7 +158,7 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
     await expectRecovery();
   });
 
-  test("keeps the pool while the balancer is isolated and serves again when the partition heals", async () => {
+  test("keeps all servers in the pool while the balancer is isolated, and resumes serving when the partition heals", async () => {
     const heal = network.isolate(network.host(0));
     try {
       // Wait longer than it takes to declare every member failed.
@@ -174,7 +174,7 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
     await expectRecovery();
   });
 
-  test("serves from the reachable half after a partition, and keeps the unreachable servers in the pool unless the balancer's health checks fail", async () => {
+  test("routes to reachable servers during a partition and removes unreachable ones only if their health checks fail", async () => {
     const traffic = startTraffic();
     const partitioned = network.hosts.slice(1, 1 + nodeCount / 2);
     try {

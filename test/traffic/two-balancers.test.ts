@@ -64,7 +64,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
   { speed: "equally fast", delay: 0 },
   { speed: "one slow", delay: 1 },
 ])(
-  "two balancers ($speed) converge after each change, and the second balancer defers its reload",
+  "two balancers converge after each membership change and stagger their reloads ($speed)",
   async ({ delay }) => {
     const net = freshNet();
     const first = await startEdge("edge1", net(1), [], 0);

@@ -61,7 +61,7 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
     expect(await pair.findHolder()).toBe(current);
   }
 
-  test("a planned handover of the virtual IP affects only in-flight requests, and the address stays on the new holder", async () => {
+  test("a planned virtual IP handover affects only in-flight requests and does not fail back", async () => {
     for (let round = 0; round < 2; round += 1) {
       const to = pair.peerOf(await pair.findHolder());
       const { lost } = await moveAddress(to, () => to.track.set(keepalivedTrackValues.preferred));
@@ -81,7 +81,7 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
     await moveAddress(from, () => to.track.set(keepalivedTrackValues.unfit));
   });
 
-  test("moves the virtual IP when a balancer's link goes down, and leaves exactly one holder once the link is restored", async () => {
+  test("fails over the virtual IP when a balancer's link goes down, and leaves exactly one owner once the link is restored", async () => {
     const from = await pair.findHolder();
     try {
       await moveAddress(pair.peerOf(from), () => pair.network.setLink(from.host, false));

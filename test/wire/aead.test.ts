@@ -46,7 +46,7 @@ describe("payload encryption", () => {
   });
 
   test.for(vectors.filter(({ version }) => version === 1))(
-    "reproduces vector $name when encrypting",
+    "encrypts to the expected ciphertext for test vector $name",
     (vector) => {
       const box = encryptPayload(
         vectorKeyring(vector),
@@ -65,7 +65,7 @@ describe("payload encryption", () => {
   });
 
   test.for(packets.filter(({ version }) => version === 1))(
-    "reproduces vector $name when sealing a datagram",
+    "encrypts a datagram to the expected bytes for test vector $name",
     (vector) => {
       const label = vectorLabel(vector);
       const datagram = sealPacket(unhex(vector.plain), {
@@ -80,7 +80,7 @@ describe("payload encryption", () => {
   );
 
   test.for(streams)(
-    "decrypts vector $name on a stream and rejects the plaintext because suspect messages are not valid on streams",
+    "decrypts test vector $name on a stream but rejects its suspect message as an invalid stream message",
     (vector) => {
       const reader = new StreamReader({
         keyring: vectorKeyring(vector),
@@ -157,7 +157,7 @@ describe("payload encryption", () => {
     { padding: 0, left: 32 },
     { padding: 33, left: undefined },
   ])(
-    "for a 32-byte version 0 plaintext whose padding byte is $padding, the unpadded length is $left",
+    "strips the padding from a 32-byte encryption version 0 plaintext (padding byte: $padding, expected length: $left)",
     ({ padding, left }) => {
       const padded = new Uint8Array(32).fill(padding);
       const box = encryptVersion0(unhex(vector.key), unhex(vector.nonce), padded);

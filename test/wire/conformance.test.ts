@@ -256,7 +256,7 @@ describe("wire conformance", () => {
     expect(sealPacket(frame, { ...plain, checksum: true })[0]).toBe(12);
   });
 
-  test("starts encrypted packets with the version, and streams with 0x0a and the length", () => {
+  test("prefixes an encrypted packet with the encryption version, and an encrypted stream with type 0x0a and its length", () => {
     const packet = hex(sealPacket(encodePacketMessage(ping), { ...plain, keyring }));
     expect(packet.startsWith(`01${hex(nonce())}`)).toBe(true);
     const bytes = encodeStreamMessage(ping, { ...stream, keyring });
@@ -352,7 +352,7 @@ describe("wire conformance", () => {
     expect(vsn).toEqual(["a6000000000000", "a6010500000000", "a6010502020505", "a6010502020505"]);
   });
 
-  test("round-trips user state with 512 or any other number of event slots", () => {
+  test("round-trips Serf push/pull state with an event buffer of any length", () => {
     const encoded = encodeSerfMessage(state);
     expect(hex(encoded)).toContain(`a6${ascii("Events")}dc0200${"c0".repeat(512)}`);
     expect(decodeSerfMessage(encoded)).toEqual(state);
@@ -372,7 +372,7 @@ describe("wire conformance", () => {
     expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
   });
 
-  test("writes encryption version 1 in an encrypted packet and the given protocol versions in an alive message", () => {
+  test("writes the encryption version in a packet and the protocol version vector in an alive message", () => {
     expect(sealPacket(encodePacketMessage(ping), { ...plain, keyring })[0]).toBe(1);
     expect(encodeHex(alive())).toContain(`a3${ascii("Vsn")}a6010502020505`);
   });

@@ -11,7 +11,7 @@ describe("Keyring", () => {
     expect(ring.primary).toEqual(key(1));
   });
 
-  test("appends an installed key once", () => {
+  test("does not add a duplicate when the same key is installed twice", () => {
     const ring = new Keyring([key(1)]);
     ring.install(key(2));
     ring.install(key(2));

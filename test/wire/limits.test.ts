@@ -214,7 +214,7 @@ describe("Serf push/pull state limits", () => {
     decodeSerfMessage(encodeSerfMessage({ ...state, ...part })) as SerfPushPull;
   const event = { name: "", payload: undefined };
 
-  test("enforces the limits on event slots, events and member names", () => {
+  test("rejects push/pull state that exceeds the limits on event buffer entries, events or member names", () => {
     const slots = new Array<undefined>(maxEventSlots).fill(undefined);
     expect(decode({ events: slots }).events.length).toBe(maxEventSlots);
     expect(() => decode({ events: [...slots, undefined] })).toThrow(limitError);

@@ -68,7 +68,7 @@ describe("LZW", () => {
     },
   );
 
-  test("rejects a code that has not been assigned yet", () => {
+  test("rejects an LZW code that is not in the code table yet", () => {
     // A clear code followed directly by code 258.
     expect(() => lzwDecompress(unhex("00050604"), noLimit)).toThrow(
       expect.objectContaining({ reason: "compression" }),

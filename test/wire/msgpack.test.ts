@@ -310,7 +310,7 @@ describe("MessagePack Reader", () => {
   const integers = vectors.encode.filter(({ value }) => /^(int|u8 |u16|u32|u64 |dur)/.test(value));
 
   test.for(integers)(
-    "decodes $value as written by both go-msgpack generations",
+    "decodes $value as encoded by both old and new go-msgpack versions",
     ({ value, raw, head_raw }) => {
       const writer = new MsgpackWriter();
       (values[value] as Write)(writer);
@@ -337,11 +337,14 @@ describe("MessagePack Reader", () => {
     { form: "cfffffffffffffffff", value: "limit" },
     { form: "d3ffffffffffffffff", value: "malformed" },
     { form: "cb3ff0000000000000", value: "malformed" },
-  ])("decodes Lamport time $form with result $value", ({ form, value }) => {
-    const read = (): number => new MsgpackReader(unhex(form)).uint(maxLamportTime);
-    if (typeof value === "number") expect(read()).toBe(value);
-    else expect(read).toThrow(expect.objectContaining({ reason: value }));
-  });
+  ])(
+    "decodes or rejects the Lamport time encoded as $form (expected: $value)",
+    ({ form, value }) => {
+      const read = (): number => new MsgpackReader(unhex(form)).uint(maxLamportTime);
+      if (typeof value === "number") expect(read()).toBe(value);
+      else expect(read).toThrow(expect.objectContaining({ reason: value }));
+    },
+  );
 
   test("reads array-encoded struct fields by position and skips unknown ones", () => {
     const fields = new StructFields([{ name: "First" }, { name: "Second" }]);
@@ -392,7 +395,7 @@ describe("MessagePack Reader", () => {
     expect(() => new MsgpackReader(deep.subarray(0, 1_000_000)).skip()).toThrow(DecodeError);
   });
 
-  test("returns a copy from internedBytes and a view from bytes", () => {
+  test("internedBytes() returns a copy, whereas bytes() shares memory with the input", () => {
     const input = Buffer.from("a20102a20304", "hex");
     const reader = new MsgpackReader(input);
     const kept = reader.internedBytes();

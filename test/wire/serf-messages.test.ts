@@ -204,12 +204,12 @@ describe("Serf messages", () => {
     expect([...decodeTags(unhex(findVector(name).hex))]).toEqual(testCase.back);
   });
 
-  test("encodes and decodes ack_payload like Serf", () => {
+  test("encodes and decodes an ack payload like Serf", () => {
     expect(hex(encodeAckPayload(coordinate))).toBe(findVector("ack_payload").hex);
     expect(decodeAckPayload(unhex(findVector("ack_payload").hex))).toEqual(coordinate);
   });
 
-  test("covers every recorded Serf vector", () => {
+  test("has a test case for every message fixture captured from Serf", () => {
     const tested = [messages, filters, tags].flatMap((group) => Object.keys(group));
     expect(vectors.map(({ name }) => name).sort()).toEqual([...tested, "ack_payload"].sort());
   });

@@ -136,7 +136,7 @@ describe("memberlist messages", () => {
     },
   );
 
-  test("encodes push_pull_header_large like Serf 0.9.4 and decodes the output of both go-msgpack generations", () => {
+  test("encodes a large push/pull header like Serf 0.9.4 and decodes it from both old and new go-msgpack versions", () => {
     const vector = findVector("push_pull_header_large");
     const header = { join: false, members: 200, userStateBytes: 70_000 };
     const writer = new MsgpackWriter();
@@ -148,7 +148,7 @@ describe("memberlist messages", () => {
     );
   });
 
-  test("packs and unpacks compound_ping_suspect", () => {
+  test("encodes and decodes a compound of a ping and a suspect message", () => {
     const frame = unhex(findVector("compound_ping_suspect").hex);
     const parts = [packets.ping, packets.suspect] as PacketMessage[];
     expect(hex(packCompound(parts.map(encodePacketMessage)))).toBe(hex(frame));
@@ -164,14 +164,14 @@ describe("memberlist messages", () => {
     expect(hex(decompressFrame(unhex(findVector(name).hex), frame.length))).toBe(hex(frame));
   });
 
-  test("adds and verifies the checksum of crc_suspect", () => {
+  test("adds and verifies the CRC of a suspect message", () => {
     const packet = unhex(findVector("crc_suspect").hex);
     const frame = encodePacketMessage(packets.suspect as PacketMessage);
     expect(hex(sealPacket(frame, { ...plainStream, checksum: true }))).toBe(hex(packet));
     expect(hex(openPacket(packet, plainStream))).toBe(hex(frame));
   });
 
-  test("covers every recorded memberlist vector", () => {
+  test("has a test case for every message fixture captured from memberlist", () => {
     const otherVectors = [
       "push_pull_header_large",
       "compound_ping_suspect",

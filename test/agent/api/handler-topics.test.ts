@@ -59,7 +59,7 @@ const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
 const failedMember = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
 
-test("reports each handler's script, filters, counters and the members it has been told about", async () => {
+test("reports each handler's script, filters, counters and the members from its delivered events", async () => {
   const { request, hub, waitForRuns } = setUpTopics(
     [
       "member-join,member-leave,member-failed=cat >/dev/null",

@@ -34,7 +34,7 @@ describe("environment variables for options", () => {
     );
   });
 
-  test("hides the variable of every secret option from handlers", () => {
+  test("removes the variables of all secret options from the handler environment", () => {
     const secret = settingOptions.filter((option) => option.secret === true).map((o) => o.variable);
     expect([...secretEnvVariables].sort()).toEqual(secret.sort());
   });
@@ -164,7 +164,7 @@ describe("environment layer", () => {
     });
   });
 
-  test("when merging files, environment and flags, a true switch stays true, lists are appended and tags are merged", () => {
+  test("merges files, environment and flags by OR-ing booleans, appending lists and merging tags", () => {
     const file = { replay_on_join: true, start_join: ["f"], tags: { a: "f", b: "f" } };
     const path = join(tempDir({ "c.json": JSON.stringify(file) }), "c.json");
     const { settings } = loadTestConfig(

@@ -41,7 +41,7 @@ function loadSettings(files: readonly object[], ...pairs: [string, string][]): S
 }
 
 describe("option table", () => {
-  test("declares each flag, key and field once", () => {
+  test("the option table has no duplicate flags, config keys or fields", () => {
     const flagNames = settingOptions
       .flatMap(({ flag, alias }) => [flag, alias?.flag])
       .filter(Boolean);
@@ -309,7 +309,7 @@ describe("flag layer", () => {
     },
     { given: [["retry-interval", "1m"]], values: { retryInterval: 60_000 } },
     { given: [["protocol", "4"]], values: { protocol: 4 } },
-  ])("parses the flags $given", ({ given, values }) => {
+  ])("parses the command-line flags $given into settings", ({ given, values }) => {
     expect(readFlagLayer(flags(...given), throwConfigError).values).toEqual(values);
   });
 
@@ -326,7 +326,7 @@ describe("flag layer", () => {
 });
 
 describe("config validation", () => {
-  test("raises intervals that are too low to 1s and prints the warnings in Serf's order", () => {
+  test("clamps intervals to a minimum of 1s and prints the warnings in the same order as Serf", () => {
     const { warnings, settings } = loadFromFlags(
       ["role", "web"],
       ["retry-interval", "10ms"],
@@ -414,7 +414,7 @@ describe("config validation", () => {
     expect(loadSettings([file], ["disable-compression", "false"]).compression).toBe(true);
   });
 
-  test("ignores a 0 in a later file or flag when an earlier file set the retry attempts or interval", () => {
+  test("a retry count or interval of 0 does not override the value from an earlier config file", () => {
     const files = [
       { retry_max_attempts: 3, retry_interval: "2m" },
       { retry_max_attempts: 0, retry_interval: "0s" },

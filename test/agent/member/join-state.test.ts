@@ -23,7 +23,7 @@ function createJoinState(
   return { joinState, members, env };
 }
 
-test("reports not joined until the local node has started", () => {
+test("hasJoined is false until the local node has started", () => {
   const { joinState } = createJoinState();
   expect(joinState.hasJoined).toBe(false);
   joinState.start();
@@ -35,7 +35,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
   { why: "discover", settings: { discover: "x" }, remembered: [] },
   { why: "a snapshot that lists other members", settings: {}, remembered: ["me", "web1"] },
-])("with $why, reports not joined until a seed responds or a peer is alive", (row) => {
+])("with $why, hasJoined is false until a seed responds or a peer is alive", (row) => {
   const joining = createJoinState(row.settings, row.remembered);
   joining.joinState.start();
   joining.members.push(member("web1", { status: "failed" }));
@@ -53,7 +53,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   expect(withPeer.joinState.hasJoined).toBe(true);
 });
 
-test("reports joined when the snapshot contains only the local member", () => {
+test("hasJoined is true when the snapshot contains only the local member", () => {
   const { joinState } = createJoinState({}, ["me"]);
   joinState.start();
   expect(joinState.hasJoined).toBe(true);
@@ -67,14 +67,14 @@ function createAfterQuietPeriod(settings: object = {}) {
   return { joinState, env };
 }
 
-test("is settled after two seconds without changes or suspects", () => {
+test("reports membership as stable after two seconds without changes or suspects", () => {
   const { joinState, env } = createAfterQuietPeriod();
   expect(joinState.isSettled).toBe(true);
   env.now = 1_999;
   expect(joinState.isSettled).toBe(false);
 });
 
-test("restarts the two-second quiet period on a membership change", () => {
+test("restarts the two-second stabilization timer on a membership change", () => {
   const { joinState, env } = createAfterQuietPeriod();
   joinState.onMembersChanged();
   env.now += 1_999;
@@ -83,11 +83,11 @@ test("restarts the two-second quiet period on a membership change", () => {
   expect(joinState.isSettled).toBe(true);
 });
 
-test("is not settled before the agent has joined", () => {
+test("does not report membership as stable before the agent has joined", () => {
   expect(createAfterQuietPeriod({ retryJoin: ["x"] }).joinState.isSettled).toBe(false);
 });
 
-test("is not settled while a member is suspect", () => {
+test("does not report membership as stable while a member is suspect", () => {
   const { joinState, env } = createAfterQuietPeriod();
   env.suspect = 1;
   expect(joinState.isSettled).toBe(false);

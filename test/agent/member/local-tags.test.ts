@@ -87,8 +87,8 @@ describe("transient tags", () => {
   });
 });
 
-describe("derived state tag", () => {
-  test("advertises the derived state without writing it to the tags file", async () => {
+describe("state tag of a supervised application", () => {
+  test("advertises the supervised application's state tag without writing it to the tags file", async () => {
     const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
     await setDefaults({ state: "ready" });
     expect(snapshot()).toEqual({ told: { role: "web", state: "ready" }, kept: undefined });
@@ -100,7 +100,7 @@ describe("derived state tag", () => {
   });
 
   test.for(["maint", "draining"])(
-    "lets the operator's %s state override the derived state until it is removed",
+    "an operator-set state=%s tag overrides the supervised application's state until it is removed",
     async (state) => {
       const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
       await update({ state });
@@ -114,7 +114,7 @@ describe("derived state tag", () => {
     },
   );
 
-  test("advertises the derived state when the operator sets the state tag to ready", async () => {
+  test("advertises the supervised application's state when the operator sets the state tag to ready", async () => {
     const { update, snapshot, setDefaults } = await setUpTags(
       { state: "starting" },
       { state: "ready" },
@@ -128,7 +128,7 @@ describe("derived state tag", () => {
     });
   });
 
-  test("lets a transient state override the derived state", async () => {
+  test("a transient state tag overrides the supervised application's state", async () => {
     const { setTransient, snapshot, setDefaults } = await setUpTags({ state: "ready" });
     await setTransient({ state: "draining" });
     await setDefaults({ state: "starting" });

@@ -61,7 +61,7 @@ test.for<{ what: string; span: Tick; told: object[] }>([
     told: [{ how: "clock", took: 5_000 }],
   },
   { what: "a small clock adjustment", span: { late: 1, jump: 400 }, told: [] },
-])("reports $told as the event loop stalls after $what", ({ span, told }) => {
+])("the event loop monitor reports the stalls $told after $what", ({ span, told }) => {
   const { tick, stalls } = createMonitor();
   tick({ late: 0 });
   tick(span);
@@ -88,7 +88,7 @@ test("computes delay percentiles over the last minute", () => {
   expect(monitor.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
 });
 
-test("cancels its timer on stop", () => {
+test("stopping the event loop monitor cancels its timer", () => {
   const { isWaiting, tick, monitor } = createMonitor();
   tick({ late: 0 });
   monitor.stop();

@@ -121,7 +121,7 @@ describe("advertise address", () => {
     );
   });
 
-  test("names the option when the advertise address is invalid", async () => {
+  test("includes the option name in the error for an invalid advertise address", async () => {
     await expect(resolveAdvertiseSpec("127.0.0.1:abc")).rejects.toThrow(
       "Invalid advertise address: address tcp/abc: unknown port",
     );

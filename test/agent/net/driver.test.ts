@@ -101,7 +101,7 @@ describe("SerfDriver network errors", () => {
     expect(failures[0]?.reason).toMatch(/connection reset by peer|broken pipe|EOF/);
   });
 
-  test("names the address when the TCP or UDP port is in use", async () => {
+  test("includes the address in the error when the TCP or UDP port is in use", async () => {
     const a = await startMember("a", "127.0.0.1");
     const { openGossipSockets } = await import("../../../src/agent/net/sockets.js");
     const { port } = a.address;
@@ -146,7 +146,7 @@ describe("SerfDriver with invalid input", () => {
     await waitForStatuses([a, b], { a: "alive", b: "alive" });
   });
 
-  test("delivers an error frame to the dialer even if its request was not fully read", async () => {
+  test("sends an error response to the TCP client even if its request was not fully read", async () => {
     const keyring = new Keyring([new Uint8Array(16).fill(1)]);
     const encrypted = await startMember("secret", "127.0.0.1", { keyring });
     const plaintext = await startMember("open", "127.0.0.1");
@@ -179,7 +179,7 @@ test("reads all buffered packets before running timers after a stall", async () 
   expect(inputs.indexOf("timeout")).toBe(150);
 });
 
-test("closes its listener on stop", async () => {
+test("closes the TCP listener when the driver stops", async () => {
   const a = await startMember("a", freshIp());
   const b = await startMember("b", "127.0.0.1");
   await b.join(a.address);

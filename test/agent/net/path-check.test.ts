@@ -41,7 +41,7 @@ describe("diagnoseNetworkPath", () => {
     ["answers", "silent", "172.17.0.2", true, /^outbound UDP to a member is blocked/],
     ["answers", "refused", undefined, true, /^outbound UDP to a member is blocked/],
   ] as const)(
-    "names the network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
+    "diagnoses the network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
     ([tcp, udp, seenAs, receivedUdp, pattern]) => {
       expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(
         pattern,

@@ -54,13 +54,13 @@ test("gets acks over TCP and UDP from members with and without encryption", asyn
   expect(await probe(encrypted.address, key(1))).toMatchObject({ tcp: "answers", udp: "answers" });
 });
 
-test("learns its own address as seen by the member from the TCP ack", async () => {
+test("reads the local node's externally visible address from the peer's TCP ack", async () => {
   const member = await startMember("a", "127.0.0.1");
   const path = await probePath({ address: member.address, keyring: undefined, timeout });
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: parseTestIp("127.0.0.1") });
 });
 
-test('reports TCP as "mute" and UDP as "silent" when the encryption keys do not match', async () => {
+test("reports that neither TCP nor UDP pings get a reply when the encryption keys do not match", async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const encrypted = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
   const mute = { tcp: "mute", udp: "silent" };
@@ -157,7 +157,7 @@ test.for([
   ["a string as the port", '{"port":"80"}'],
   ["a negative application offset", '{"application":-1}'],
   ["an oversized payload", JSON.stringify({ node: "x".repeat(2_000) })],
-])("ignores an invalid reach request: %s", async ([, text]) => {
+])("ignores an invalid reachability query: %s", async ([, text]) => {
   const introspection = createIntrospection();
   registerDoctorQueries(introspection, {
     ...baseDeps,
@@ -194,7 +194,7 @@ test("responds with a null application when the agent does not supervise one", a
   expect(await topics.dispatch("application", {})).toEqual({ application: null });
 });
 
-test("pages the application findings across several responses", async () => {
+test("paginates the supervised application's diagnostic findings across several query responses", async () => {
   const state = stateWithMissingDirs(9);
   const { query, topics } = setUpDoctor([], state);
   expect(await topics.dispatch("application", {})).toEqual({ application: state });
@@ -219,7 +219,7 @@ test("shortens a finding that does not fit into one response", async () => {
   expect(finding).toMatchObject({ found: "directory does not exist", remedy: [] });
 });
 
-test("answers at most four reach queries concurrently", async () => {
+test("handles at most four reachability queries concurrently", async () => {
   const peerMember = await startMember("b", "127.0.0.1");
   const { query } = setUpDoctor([peerMember]);
   const responses = await Promise.all(Array.from({ length: 12 }, () => query({ node: "b" })));

@@ -106,7 +106,7 @@ describe("gossipd-why responses", () => {
     expect(item?.kind === "fact" && item.fact.at).toBe(responder.now + 500_000 - 2_000);
   });
 
-  test("includes events about the queried member and the responder, plus summaries of lost probes of other members", () => {
+  test("includes events about the queried member and the responder, and summarizes failed probes of other members", () => {
     const responder = new FakeResponder();
     const stalled: AgentEvent = { kind: "stalled", node: "a", how: "busy", took: 900 };
     responder.record(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
@@ -120,18 +120,15 @@ describe("gossipd-why responses", () => {
   test.for([
     { later: 40_000, how: "lost", what: "keeps it as lost if an indirect ack follows soon after" },
     { later: 70_000, how: "helped", what: "supersedes it if an indirect ack follows much later" },
-  ])(
-    "summarizes a lost probe of a member other than the queried one and $what",
-    ({ how, later }) => {
-      const responder = new FakeResponder();
-      responder.record(lost("db"));
-      responder.now += later;
-      responder.record(probe("db", "helped"), suspected("web", "a"));
-      expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
-        { loss: { node: "db", outcome: how } },
-      ]);
-    },
-  );
+  ])("summarizes a failed probe of an unrelated member and $what", ({ how, later }) => {
+    const responder = new FakeResponder();
+    responder.record(lost("db"));
+    responder.now += later;
+    responder.record(probe("db", "helped"), suspected("web", "a"));
+    expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
+      { loss: { node: "db", outcome: how } },
+    ]);
+  });
 
   test("orders items by significance and then newest first", () => {
     const responder = new FakeResponder();
@@ -145,7 +142,7 @@ describe("gossipd-why responses", () => {
     expect(kinds).toEqual(["gone", "suspected", "told", "health"]);
   });
 
-  test("pages items within the response size limit without duplicates", () => {
+  test("paginates events so that each response fits the size limit and no event is repeated", () => {
     const responder = new FakeResponder();
     const count = 150;
     for (let i = 1; i <= count; i += 1) {

@@ -74,13 +74,13 @@ test.for<[string, (text: string) => string]>([
   ["from a process that has exited", (text) => text.replace(/ \d+ /, " 999999999 ")],
   ["from an earlier process with the same PID", (text) => text.replace(/\d+(?=\n)/, "7")],
   ["truncated", (text) => text.slice(0, text.indexOf("\n"))],
-])("health queries the agent if the health file is %s", ([, change]) => {
+])("the health command falls back to querying the agent if the health file is %s", ([, change]) => {
   const { path, run } = setUpHealthFile();
   writeFileSync(path, change(readFileSync(path, "utf8")));
   expect(run("health")).toEqual(fallback);
 });
 
-test("health queries the agent if the health file is a symlink", () => {
+test("the health command falls back to querying the agent if the health file is a symlink", () => {
   const { path, run } = setUpHealthFile();
   renameSync(path, `${path}.real`);
   onTestFinished(() => rmSync(`${path}.real`));

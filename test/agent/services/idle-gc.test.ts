@@ -38,7 +38,7 @@ function createFakeProcess() {
   return { collections, memory, advance, idleGc };
 }
 
-test("runs garbage collection right after the first probe ack that follows the quiet period", () => {
+test("runs garbage collection right after the next probe ack once the agent is idle", () => {
   const { collections, advance, idleGc } = createFakeProcess();
   idleGc.start();
   idleGc.onAck();

@@ -242,7 +242,7 @@ describe("LbComponent", () => {
     await waitForDesired(harness, "lb ready (alive)");
   });
 
-  test("keeps a failed server in rotation while the agent is isolated and stops holding it when the isolation ends", async () => {
+  test("keeps a failed server in rotation only for as long as the agent is isolated", async () => {
     const harness = await createHarness();
     await harness.component.open(harness.config({ guard: { keep_share: 0.5, min_servers: 1 } }));
     harness.component.start();

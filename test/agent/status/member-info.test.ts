@@ -58,7 +58,7 @@ describe("member info", () => {
     expect(infos.matching({}).map(({ rttMillis }) => rttMillis)).toEqual(Array(5).fill(null));
   });
 
-  test("includes the accusers, suspicion start time and lost probes of a suspect", () => {
+  test("includes a suspect member's accusers, suspicion start time and failed probes", () => {
     const { cluster, infos, peers } = createCluster();
     cluster.crash(peers[0]);
     for (let waited = 0; infos.counts().suspected === 0 && waited < 20; waited += 1)
@@ -101,7 +101,7 @@ describe("member info filter", () => {
     { ask: { status: "failed" }, names: "" },
     { ask: { tags: { role: "web" } }, names: "b c" },
     { ask: { name: "", tags: {} }, names: "a b c d e" },
-  ])("matches the filter $ask to the members '$names'", ({ ask, names }) => {
+  ])("filter $ask returns members '$names'", ({ ask, names }) => {
     const found = infos.matching(ask);
     expect(found.map(({ name }) => name).join(" ")).toBe(names);
   });

@@ -72,7 +72,7 @@ test("counts a script with several filters as one event handler and one state ha
   expect(hub.scripts()).toHaveLength(2);
 });
 
-test("records a member event in the event history, with at most 16 names, before notifying subscribers", () => {
+test("records a member event in the event history before notifying subscribers, and keeps at most 16 member names", () => {
   const recorded: unknown[] = [];
   const { hub } = createTestHub([], { record: (event) => recorded.push(event) });
   hub.subscribe("*", ({ kind }) => recorded.push(kind));

@@ -80,7 +80,7 @@ describe("member event coalescing", () => {
     expect(drainAfter("*", steps)).toEqual(told);
   });
 
-  test("batches member changes of the same kind into one event, sorted by name, at the queue position of the first change", () => {
+  test("batches member changes of the same kind into one event, sorted by name, without changing their queue position", () => {
     const steps = ["user one", "join b", "user two", "failed c", "join a", "user three"];
     expect(drainAfter("*", steps)).toEqual([
       "user one",
@@ -91,7 +91,7 @@ describe("member event coalescing", () => {
     ]);
   });
 
-  test("drops events that do not match the filter, but merges an update into a queued join", () => {
+  test("merges a member update into a queued join even if the filter excludes updates", () => {
     expect(drainAfter("member-join", ["join a", "update a:2", "failed a", "user x"])).toEqual([
       "member-join a:2",
     ]);
@@ -295,7 +295,7 @@ describe("HandlerQueue properties", () => {
     "member-leave",
     "member-reap",
   ])(
-    "coalesced events produce the same member statuses as delivering every event with the filter %s",
+    "coalescing does not change the final member statuses seen by a handler with the filter %s",
     (filterText) => {
       fc.assert(
         fc.property(steps, (sequence) => {

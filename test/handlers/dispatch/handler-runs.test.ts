@@ -301,12 +301,15 @@ describe("query responses", () => {
       script: "for i in 1 2 3 4; do echo out $i; echo err $i >&2; done",
       answer: [`1: ${[1, 2, 3, 4].map((i) => `out ${i}\nerr ${i}\n`).join("")}`],
     },
-  ])("sends the expected response, if any, for the script $script", async ({ script, answer }) => {
-    const { hub, responses, waitForRuns } = createTestHub([`query:load=${script}`]);
-    hub.dispatch(query("load", { payload: "payload" }));
-    await waitForRuns(1);
-    expect(responses).toEqual(answer);
-  });
+  ])(
+    "derives the query response from the output and exit status of the script $script",
+    async ({ script, answer }) => {
+      const { hub, responses, waitForRuns } = createTestHub([`query:load=${script}`]);
+      hub.dispatch(query("load", { payload: "payload" }));
+      await waitForRuns(1);
+      expect(responses).toEqual(answer);
+    },
+  );
 
   test("sends no response for a user event", async () => {
     const { hub, responses, waitForRuns } = createTestHub(["echo out"]);
@@ -392,7 +395,7 @@ const summarize = (kind: string, address: string) =>
 /** The events that each member cycles through. */
 const eventCycle = ["member-update", "member-failed", "member-join"] as const;
 
-test("runs separate join and leave/failed scripts in event order, and a catch-all script concurrently with them", async () => {
+test("runs the join and leave/failed handlers in event order while an unfiltered handler runs concurrently", async () => {
   const { hub, gate, waitForRuns, readOutput } = createTestHub([
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
     "*=echo heard >>$DIR/order",

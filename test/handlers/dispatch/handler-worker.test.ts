@@ -175,7 +175,7 @@ test("rate-limits warnings about dropped events", async () => {
   expect(log.lines[2]).toContain('"dropped":1,');
 });
 
-test("a replacement worker waits until the retired worker for the same script has drained its queue", async () => {
+test("a new handler worker starts only after the previous worker for the same script has drained its queue", async () => {
   const { started, context, finish } = createHarness();
   const old = new HandlerWorker(specs("a", "b"), context);
   old.enqueue(userEvent("one"));

@@ -255,7 +255,7 @@ describe("StateHandlers", () => {
     expect(started()).toHaveLength(3);
   });
 
-  test("redelivers an earlier list if a run for another list failed in between", async () => {
+  test("reruns a state handler when the member list reverts to its previous value after a failed run", async () => {
     const { started, finish, advance, setMembers } = createHarness("state=x");
     setMembers(web("a"));
     await advance(50);

@@ -171,7 +171,7 @@ describe("journal file", () => {
     });
   });
 
-  test("after the file is truncated, restores completed runs and marks a fully recorded unfinished run as interrupted", () => {
+  test("recovers completed runs from a truncated journal and marks a run without an end record as interrupted", () => {
     const path = journalPath();
     const first = createTestJournal({ path });
     first.end(first.begin("a", joined("x")));
@@ -220,7 +220,7 @@ describe("journal file", () => {
     );
   });
 
-  test("keeps the members that handlers have seen and the unfinished runs when compacting the file", () => {
+  test("journal compaction preserves unfinished runs and the members already delivered to handlers", () => {
     const path = journalPath();
     const first = createTestJournal({ path });
     first.journal.setHandlers([catchAllHandler("a")]);
@@ -247,7 +247,7 @@ describe("takeUnfinished", () => {
     { what: "a failed run with a pending retry", again: true, result: "failed", undone: true },
     { what: "a run interrupted by shutdown", again: false, result: "stopped", undone: true },
   ] as const)(
-    "after a restart, reports $what as unfinished: $undone",
+    "takeUnfinished handles $what after a restart (returned: $undone)",
     ({ again, result, undone }) => {
       const path = journalPath();
       const first = createTestJournal({ path });
