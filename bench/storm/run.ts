@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { computeDistribution } from "#sim/scenario/quantiles.js";
+import { computePercentiles } from "#sim/scenario/quantiles.js";
 import { type BroadcastKind, measureDissemination } from "./dissemination.js";
 import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
 
@@ -94,7 +94,7 @@ function stormRow(
     runStorm({ ...options, seed: index + 1 }),
   );
   const times = reports.map(({ convergedAfter }) => convergedAfter);
-  const { max, median, p90, p99 } = computeDistribution(times);
+  const { max, median, p90, p99 } = computePercentiles(times);
   const mean = (values: number[]): string =>
     (values.reduce((sum, value) => sum + value, 0) / seeds).toFixed(0);
   const cells = [
@@ -122,7 +122,7 @@ function disseminationRow(
     missed += report.missed;
     packets += report.packets * count;
   }
-  const { max, median, p99 } = computeDistribution(times);
+  const { max, median, p99 } = computePercentiles(times);
   const cells = [
     `${missed} of ${broadcasts}`,
     ...[median, p99, max].map((time) => Number(time).toFixed(0)),

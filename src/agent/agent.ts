@@ -1,17 +1,17 @@
 import { hostname } from "node:os";
-import { stateTag } from "../base/member.js";
+import { stateTagName } from "../base/member.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
-import type { Component } from "./component.js";
-import { createComponents } from "./components.js";
+import type { AgentComponent } from "./component.js";
+import { createAgentComponents } from "./components.js";
 import type { AgentConfig } from "./config/config.js";
 import { loadLbConfig } from "./config/lb-config.js";
 import {
   type AgentContext,
-  type AgentHost,
+  type AgentEmbeddingOptions,
   type AgentResources,
   createAgentContext,
 } from "./context.js";
@@ -39,9 +39,9 @@ export class Agent {
   /** The operations that the agent exposes to clients. */
   readonly api: RpcApi;
   readonly #drain: DrainCoordinator;
-  readonly #components: readonly Component[];
+  readonly #components: readonly AgentComponent[];
   /** Components whose `onLeave` hook has not been called yet, in reverse start order. */
-  readonly #pendingLeaveHooks: Component[];
+  readonly #pendingLeaveHooks: AgentComponent[];
   #joining: Promise<unknown> = Promise.resolve();
   /** Set when a leave starts. Resolves when the only remaining step is to broadcast the leave. */
   #readyToLeave: Promise<void> | undefined;
@@ -54,7 +54,7 @@ export class Agent {
    * Opens the gossip sockets and starts the components. On failure, closes everything it opened and
    * throws `OperatorError`.
    */
-  static async start(host: AgentHost): Promise<Agent> {
+  static async start(host: AgentEmbeddingOptions): Promise<Agent> {
     const { logs, plan, title } = host;
     logs.forComponent("agent").info({}, `${title} agent starting`);
     const sockets = await openGossipSockets(
@@ -68,7 +68,7 @@ export class Agent {
       clock: () => performance.timeOrigin + performance.now(),
       startedAt: performance.timeOrigin,
     });
-    let cleanups: Component[] = [
+    let cleanups: AgentComponent[] = [
       { stop: () => metrics.close() },
       { stop: () => closeGossipSockets(sockets) },
     ];
@@ -88,11 +88,11 @@ export class Agent {
     }
   }
 
-  private constructor(host: AgentHost, resources: AgentResources) {
+  private constructor(host: AgentEmbeddingOptions, resources: AgentResources) {
     this.context = createAgentContext(host, resources, () => this.#notifyMembersChanged());
     this.api = createRpcApi(this.context, () => this.leave());
     this.#drain = new DrainCoordinator(this.context, this.api);
-    this.#components = createComponents(this.context, this.api, () => this.isLeaving);
+    this.#components = createAgentComponents(this.context, this.api, () => this.isLeaving);
     this.#pendingLeaveHooks = this.#components.toReversed();
   }
 
@@ -135,7 +135,7 @@ export class Agent {
   #startApp(onLeave: () => void): void {
     const { app, environment, log, tags } = this.context;
     const setState = (state: string): void => {
-      tags.setDefaults(new Map([[stateTag, state]])).catch((error: unknown) => {
+      tags.setDefaults(new Map([[stateTagName, state]])).catch((error: unknown) => {
         log.warn({ state, reason: String(error) }, "failed to set the state tag");
       });
     };
@@ -244,6 +244,6 @@ export class Agent {
 }
 
 /** Stops the components in reverse order, so that each one stops before its dependencies. */
-async function stopAll(components: readonly Component[]): Promise<void> {
+async function stopAll(components: readonly AgentComponent[]): Promise<void> {
   for (const component of components.toReversed()) await component.stop?.();
 }

@@ -6,7 +6,7 @@ import type { ApplicationStatus } from "../observe/agent-setup.js";
  * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in
  * list order, `onLeave` and `stop` in reverse order.
  */
-export interface Component {
+export interface AgentComponent {
   /** Called when the agent starts. Throws or rejects with `OperatorError` to abort startup. */
   start?(): void | Promise<void>;
   /**

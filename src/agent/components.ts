@@ -1,27 +1,27 @@
 import { OperatorError } from "../base/errors.js";
-import { stateTag } from "../base/member.js";
-import { whyQueryName } from "../observe/why/member-report.js";
+import { stateTagName } from "../base/member.js";
+import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
-import { registerHandlerTopics } from "./api/handler-topics.js";
-import { createHttpService } from "./api/http-service.js";
+import { registerHandlerIntrospectionMethods } from "./api/handler-topics.js";
+import { createHttpComponent } from "./api/http-service.js";
 import { createRpcListener } from "./api/rpc-listener.js";
-import type { Component } from "./component.js";
+import type { AgentComponent } from "./component.js";
 import type { AgentContext } from "./context.js";
 import { MetricsPoller } from "./metrics/metrics-poller.js";
-import { createNetworkPathCheck } from "./net/path-check.js";
+import { createAdvertiseAddressCheck } from "./net/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
-import { registerViewQueries } from "./queries/view-queries.js";
-import { handleWhyQuery } from "./queries/why-query.js";
+import { registerMembershipViewQueries } from "./queries/view-queries.js";
+import { handleMemberHistoryQuery } from "./queries/why-query.js";
 import { createHealthFileWriter } from "./services/health-file.js";
 import { AgentStatusReporter } from "./status/self-status.js";
 
 /** Creates the agent's components in start order. They are stopped in reverse order. */
-export function createComponents(
+export function createAgentComponents(
   context: AgentContext,
   api: RpcApi,
   isLeaving: () => boolean,
-): readonly Component[] {
+): readonly AgentComponent[] {
   const { addressMonitor, lbComponent, driver, hub, metrics, plan, onRpcListening, serf } = context;
   const rpc = new RpcServer(api, {
     authKey: plan.config.settings.rpcAuth,
@@ -30,11 +30,11 @@ export function createComponents(
     onLeft: () => context.exit("left", "left the cluster at the request of an RPC client"),
   });
   const selfStatus = new AgentStatusReporter(context);
-  const handlerStates = registerHandlerTopics(context.topics, context);
+  const handlerStates = registerHandlerIntrospectionMethods(context.topics, context);
   registerTopics(context, selfStatus);
   const health = createHealthFileWriter(process.env, context.listeners, () => {
     const { name, tags } = serf.local;
-    return { name, state: tags.get(stateTag) ?? "", self: selfStatus.info() };
+    return { name, state: tags.get(stateTagName) ?? "", self: selfStatus.info() };
   });
   return [
     { stop: () => metrics.close() },
@@ -45,12 +45,12 @@ export function createComponents(
     { start: () => lbComponent.open(plan.lb) },
     { start: () => driver.start(), stop: () => driver.stop() },
     selfStatus,
-    createNetworkPathCheck(context),
+    createAdvertiseAddressCheck(context),
     context.joinState,
     ...(onRpcListening === undefined
       ? []
       : [createRpcListener(context, rpc), { listen: onRpcListening }]),
-    createHttpService({ ...context, api, rpc, selfStatus, handlerStates, isLeaving }),
+    createHttpComponent({ ...context, api, rpc, selfStatus, handlerStates, isLeaving }),
     context.dns,
     ...[health, context.idleGc].filter((component) => component !== undefined),
     // Listed after the listeners, so that running handlers can still query the agent during
@@ -77,7 +77,7 @@ function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter):
     if (typeof name !== "string") throw new OperatorError('"name" must be a string');
     return dns.resolve(name, liveSettings.settings);
   });
-  registerViewQueries(context, serf, responseLimit);
+  registerMembershipViewQueries(context, serf, responseLimit);
   registerDoctorQueries(context, {
     members: () => serf.members(),
     keyring: files.keyring,
@@ -87,5 +87,7 @@ function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter):
     responseLimit,
   });
   const whyDeps = { history, wallClock: Date.now, self, responseLimit };
-  peerQueries.set(whyQueryName, (payload, from) => handleWhyQuery(whyDeps, payload, from));
+  peerQueries.set(memberReportQueryName, (payload, from) =>
+    handleMemberHistoryQuery(whyDeps, payload, from),
+  );
 }

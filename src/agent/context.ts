@@ -1,8 +1,8 @@
 import type { Address } from "../base/address.js";
 import { encodeBase64 } from "../base/base64.js";
 import type { StructuredLogger } from "../base/log.js";
-import { type Member, stateTag } from "../base/member.js";
-import { EventHub } from "../handlers/dispatch/event-hub.js";
+import { type Member, stateTagName } from "../base/member.js";
+import { ClusterEventDispatcher } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
 import { getInheritedEnvironment } from "../handlers/script/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
@@ -11,32 +11,35 @@ import type { JoinResult } from "../swim/join.js";
 import type { Environment } from "../system/process-group.js";
 import { scheduleTimeout } from "../system/timers.js";
 import type { SupervisedApp } from "./component.js";
-import { LiveSettings } from "./config/live-settings.js";
+import { ReloadableSettings } from "./config/live-settings.js";
 import type { InitialTagsAndKeyring } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import type { LogRouter } from "./log/log-router.js";
-import { JoinState } from "./member/join-state.js";
-import { LocalTags, mergeTagLayers } from "./member/local-tags.js";
+import { InitialJoinTracker } from "./member/join-state.js";
+import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
 import type { MetricsAggregator } from "./metrics/metrics.js";
 import { AddressMonitor } from "./net/address-monitor.js";
 import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
 import { monotonicNow, SerfDriver } from "./net/driver.js";
 import { isPublicIp } from "./net/ip-ranges.js";
-import { createJoiner, type JoinOutcome } from "./net/join-targets.js";
+import { createJoinFunction, type JoinOutcome } from "./net/join-targets.js";
 import { MdnsComponent } from "./net/mdns-component.js";
 import { generateNonce } from "./net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "./net/sockets.js";
-import { type AgentPlan, buildSerfConfig } from "./preflight/agent-plan.js";
+import { type AgentStartupConfig, buildSerfConfig } from "./preflight/agent-plan.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
-import { createIntrospection, type Introspection } from "./queries/introspection.js";
+import {
+  createIntrospectionServices,
+  type IntrospectionServices,
+} from "./queries/introspection.js";
 import { DnsComponent } from "./services/dns-component.js";
-import { IdleGc, processHeapControl } from "./services/idle-gc.js";
+import { IdleGcScheduler, v8GcHooks } from "./services/idle-gc.js";
 import { LbComponent } from "./services/lb-component.js";
 
 /** Configuration and callbacks provided by the program that embeds the agent. */
-export interface AgentHost {
-  readonly plan: AgentPlan;
+export interface AgentEmbeddingOptions {
+  readonly plan: AgentStartupConfig;
   readonly files: InitialTagsAndKeyring;
   readonly logs: LogRouter;
   /** The program name used in log messages. */
@@ -59,7 +62,7 @@ export interface AgentResources {
 }
 
 /** State and services shared by all agent components. */
-export interface AgentContext extends AgentHost, AgentResources, Introspection {
+export interface AgentContext extends AgentEmbeddingOptions, AgentResources, IntrospectionServices {
   /** The logger of the `agent` component. */
   readonly log: StructuredLogger;
   /**
@@ -72,7 +75,7 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
-  readonly liveSettings: LiveSettings;
+  readonly liveSettings: ReloadableSettings;
   /** The RPC and HTTP listen addresses, set by the listeners once they are bound. */
   readonly listeners: ListenAddresses;
   /** The current bind and advertise addresses, which can change when the host's address does. */
@@ -81,7 +84,7 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   readonly mdns: MdnsComponent;
 
   /** Tracks whether the initial join has completed. */
-  readonly joinState: JoinState;
+  readonly joinState: InitialJoinTracker;
   /** Resolves the addresses and joins the cluster through them. */
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
   /** Records that a seed has responded, which marks the initial join as complete. */
@@ -89,10 +92,10 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** Returns the member list, or undefined until the initial join has completed. */
   readonly members: () => readonly Member[] | undefined;
   /** Updates the local member's tags and the tags file. */
-  readonly tags: LocalTags;
+  readonly tags: LocalTagStore;
 
   /** Dispatches Serf events to the log, RPC streams and event handlers. */
-  readonly hub: EventHub;
+  readonly hub: ClusterEventDispatcher;
   /** Returns the environment that event handlers and the supervised application inherit. */
   readonly environment: () => Environment;
   /** The DNS server. It is inactive unless `dns_addr` is set. */
@@ -100,12 +103,12 @@ export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** The load balancer integration. It is inactive unless a load balancer is configured. */
   readonly lbComponent: LbComponent;
   /** Runs garbage collection while the agent is idle. Undefined if the agent is embedded in another program. */
-  readonly idleGc: IdleGc | undefined;
+  readonly idleGc: IdleGcScheduler | undefined;
 }
 
 /** The first stage of construction: the state machine exists, but is not attached to the sockets. */
 interface MemberStage
-  extends Introspection,
+  extends IntrospectionServices,
     Pick<AgentContext, "joinState" | "coordinates" | "log" | "idleGc" | "serf"> {
   /** The gossip address at start-up, with the port that the system assigned. */
   readonly bound: Address;
@@ -126,7 +129,7 @@ interface ConnectedStage
  * member list changes and when the initial join completes. Throws `OperatorError`.
  */
 export function createAgentContext(
-  host: AgentHost,
+  host: AgentEmbeddingOptions,
   resources: AgentResources,
   onMembersChanged: () => void,
 ): AgentContext {
@@ -137,7 +140,7 @@ export function createAgentContext(
   });
   const { joinState, bound, driver, log, logs, plan, serf } = member;
   const { settings } = plan.config;
-  const liveSettings = new LiveSettings(settings, member);
+  const liveSettings = new ReloadableSettings(settings, member);
   const mdns = new MdnsComponent({ live: liveSettings, logs, serf });
   const addressMonitor = new AddressMonitor({
     ...member,
@@ -162,13 +165,13 @@ export function createAgentContext(
       };
       driver.dispatch((at) => serf.join(at, targets, replay, done));
     });
-  const join = createJoiner({ log, bindPort: bound.port, contact });
+  const join = createJoinFunction({ log, bindPort: bound.port, contact });
   return { ...member, liveSettings, mdns, addressMonitor, join, recordContact };
 }
 
 /** Creates the Serf state machine and its observers. */
 function createMember(
-  host: AgentHost,
+  host: AgentEmbeddingOptions,
   { metrics, snapshot, sockets }: AgentResources,
   onMembersChanged: () => void,
 ): MemberStage {
@@ -181,9 +184,11 @@ function createMember(
   if (isPublicIp(advertised.ip) && files.keyring === undefined) {
     swimLog.warn({}, "Binding to public address without encryption!");
   }
-  const introspection = createIntrospection();
+  const introspection = createIntrospectionServices();
   // A member with a supervised application advertises `starting` until the application is ready.
-  const defaultTags = new Map<string, string>(app === undefined ? [] : [[stateTag, "starting"]]);
+  const defaultTags = new Map<string, string>(
+    app === undefined ? [] : [[stateTagName, "starting"]],
+  );
   const tags = mergeTagLayers({
     defaults: defaultTags,
     persistent: files.tags,
@@ -192,7 +197,7 @@ function createMember(
   const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
   const idleGc =
     host.ownsProcess === true
-      ? new IdleGc({ ...processHeapControl, now: monotonicNow, schedule: scheduleTimeout })
+      ? new IdleGcScheduler({ ...v8GcHooks, now: monotonicNow, schedule: scheduleTimeout })
       : undefined;
   const serf = new Serf(buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state }), {
     random: { next: Math.random },
@@ -208,12 +213,17 @@ function createMember(
       if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
     },
   });
-  const joinState = new JoinState(serf, settings, snapshot?.state.alive.keys() ?? [], monotonicNow);
+  const joinState = new InitialJoinTracker(
+    serf,
+    settings,
+    snapshot?.state.alive.keys() ?? [],
+    monotonicNow,
+  );
   const coordinates = !settings.disableCoordinates;
   return { ...introspection, log, serf, joinState, bound, defaultTags, idleGc, coordinates };
 }
 
-type UnwiredMember = AgentHost & AgentResources & MemberStage;
+type UnwiredMember = AgentEmbeddingOptions & AgentResources & MemberStage;
 
 /**
  * Connects the Serf state machine to its sockets. Queries go to the built-in query handler first,
@@ -230,7 +240,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
   const members = () => (joinState.hasJoined ? serf.members() : undefined);
   const respond: RpcApi["respond"] = (id, payload) =>
     driver.dispatch((at) => serf.respond(at, id, payload));
-  const hub = new EventHub({
+  const hub = new ClusterEventDispatcher({
     log,
     now: monotonicNow,
     self: () => serf.local,
@@ -260,7 +270,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
   });
   const { nodeName: self, protocol, tags: configured, tagsFile: file } = settings;
   const initial = files.tags;
-  const tags = new LocalTags({
+  const tags = new LocalTagStore({
     serf,
     driver,
     protocol,

@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { createDeferred } from "../base/deferred.js";
 import {
-  asOperatorError,
+  asOperatorErrorOrRethrow,
   type OperatorError,
   withErrorPrefix,
   withErrorPrefixAsync,
@@ -14,20 +14,20 @@ import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config
 import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
-import { readAgentFiles } from "./disk/agent-files.js";
+import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
 import { KeyringConflictError } from "./disk/keyring-file.js";
 import {
-  type AgentOutput,
+  type AgentStatusPrinter,
   type AgentTerminal,
   type BannerEntry,
-  createJsonOutput,
-  createTextOutput,
+  createJsonStatusPrinter,
+  createTextStatusPrinter,
 } from "./log/agent-output.js";
 import { parseLogFormat } from "./log/log-format.js";
 import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
-import { createAgentPlan } from "./preflight/agent-plan.js";
+import { resolveStartupConfig } from "./preflight/agent-plan.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
@@ -112,7 +112,7 @@ class AgentRunner {
   readonly #inputs: ConfigInputs;
   readonly #terminal: AgentTerminal;
   /** The terminal output, which uses the text format until the configuration has been loaded. */
-  #output: AgentOutput;
+  #output: AgentStatusPrinter;
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
   readonly #warn: WarningCallback = (warning) => this.#output.status("warn", warning);
   readonly #outcome = createDeferred<AgentOutcome>();
@@ -132,12 +132,14 @@ class AgentRunner {
   constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
     this.#terminal = terminal;
-    this.#output = createTextOutput(terminal);
+    this.#output = createTextStatusPrinter(terminal);
   }
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
   async run(createApp: SupervisedAppFactory | undefined): Promise<number> {
-    this.#start(createApp).catch((error: unknown) => this.#failStartup(asOperatorError(error)));
+    this.#start(createApp).catch((error: unknown) =>
+      this.#failStartup(asOperatorErrorOrRethrow(error)),
+    );
     const outcome = await this.#outcome.promise;
     const agent = this.#agent;
     await agent?.stop();
@@ -152,7 +154,7 @@ class AgentRunner {
     const logs = this.#output.createLogRouter(config.settings.logLevel);
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const app = createApp?.(config.settings);
-    const plan = await createAgentPlan(config, this.#warn);
+    const plan = await resolveStartupConfig(config, this.#warn);
     if (this.#isExiting) return;
     for (const notice of plan.notices) {
       this.#output.status(notice.startsWith("Warning: ") ? "warn" : "info", notice);
@@ -160,7 +162,7 @@ class AgentRunner {
     this.#printStatus(`Starting ${title} agent...`);
     const failedTo = (verb: string): string => `Failed to ${verb} the ${title} agent`;
     const files = withErrorPrefix(failedTo("setup"), () =>
-      readAgentFiles(config.settings, this.#warn),
+      loadInitialTagsAndKeyring(config.settings, this.#warn),
     );
     const exit = (outcome: AgentOutcome): void => {
       logs.open();
@@ -210,7 +212,7 @@ class AgentRunner {
       (warning) => warnings.push(warning),
     );
     if (parseLogFormat(config.settings.logFormat) === "json") {
-      this.#output = await createJsonOutput(this.#terminal);
+      this.#output = await createJsonStatusPrinter(this.#terminal);
     }
     for (const warning of warnings) this.#warn(warning);
     if (errors[0] !== undefined) throw errors[0];
@@ -257,7 +259,7 @@ class AgentRunner {
       const levelError = agent.reload(this.#reloadConfig(), this.#warn);
       if (levelError !== undefined) this.#printError(levelError);
     } catch (error) {
-      this.#printError(asOperatorError(error).message);
+      this.#printError(asOperatorErrorOrRethrow(error).message);
       this.#printError("Failed to reload configs");
     }
   }

@@ -20,7 +20,7 @@ export function isSameAddress(a: Address, b: Address): boolean {
 /** Compares two IP addresses, treating an IPv4 address and its IPv4-mapped form as equal. */
 export function isSameIp(a: Bytes, b: Bytes): boolean {
   if (a.length === b.length) return bytesEqual(a, b);
-  return bytesEqual(toUnmappedIp(a), toUnmappedIp(b));
+  return bytesEqual(unmapIpv4(a), unmapIpv4(b));
 }
 
 export function bytesEqual(a: Bytes, b: Bytes): boolean {
@@ -54,7 +54,7 @@ export function formatIp(ip: Bytes): string {
   if (ip.length === 0) return "<nil>";
   if (ip.length !== 16)
     return `?${Array.from(ip, (byte) => byte.toString(16).padStart(2, "0")).join("")}`;
-  const short = toUnmappedIp(ip);
+  const short = unmapIpv4(ip);
   return short.length === 4 ? short.join(".") : formatIpv6(ip);
 }
 
@@ -62,7 +62,7 @@ export function formatIp(ip: Bytes): string {
  * Converts an IPv4 address to its IPv4-mapped IPv6 form (::ffff:a.b.c.d). IPv6 addresses are
  * returned unchanged.
  */
-export function toMappedIp(ip: Bytes): Bytes {
+export function toIpv4MappedIp(ip: Bytes): Bytes {
   if (ip.length !== 4) return ip;
   const long = new Uint8Array(16);
   long.fill(0xff, 10, 12);
@@ -74,7 +74,7 @@ export function toMappedIp(ip: Bytes): Bytes {
  * Converts an IPv4-mapped address to 4 bytes and returns any other address unchanged. The result
  * may share memory with `ip`.
  */
-export function toUnmappedIp(ip: Bytes): Bytes {
+export function unmapIpv4(ip: Bytes): Bytes {
   return isMappedIpv4(ip) ? ip.subarray(12) : ip;
 }
 

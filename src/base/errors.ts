@@ -81,7 +81,7 @@ export class OperatorError extends Error {
 }
 
 /** Returns `error` if it has a specific code, otherwise an error with the same message and `code`. */
-export function withFallbackCode(error: OperatorError, code: OperatorErrorCode): OperatorError {
+export function withDefaultErrorCode(error: OperatorError, code: OperatorErrorCode): OperatorError {
   if (error.code !== "GOSSIPD_ERR_FAILED" || code === error.code) return error;
   return new OperatorError(error.message, { cause: error, code });
 }
@@ -100,14 +100,14 @@ export function assert(condition: boolean, message: string): asserts condition {
 }
 
 /** Returns a caught value if it is an {@link OperatorError}, and rethrows anything else. */
-export function asOperatorError(error: unknown): OperatorError {
+export function asOperatorErrorOrRethrow(error: unknown): OperatorError {
   if (error instanceof OperatorError) return error;
   throw error;
 }
 
 /** Swallows a caught {@link OperatorError} and rethrows anything else. */
 export function ignoreOperatorError(error: unknown): undefined {
-  asOperatorError(error);
+  asOperatorErrorOrRethrow(error);
 }
 
 /**
@@ -117,7 +117,7 @@ export function catchOperatorError<T>(run: () => T): T | OperatorError {
   try {
     return run();
   } catch (error) {
-    return asOperatorError(error);
+    return asOperatorErrorOrRethrow(error);
   }
 }
 
@@ -156,5 +156,7 @@ export async function withErrorPrefixAsync<T>(prefix: string, step: () => Promis
  * error.
  */
 export function wrapOperatorError(prefix: string, error: unknown): OperatorError {
-  return new OperatorError(`${prefix}: ${asOperatorError(error).message}`, { cause: error });
+  return new OperatorError(`${prefix}: ${asOperatorErrorOrRethrow(error).message}`, {
+    cause: error,
+  });
 }

@@ -8,7 +8,7 @@ import type { Instant } from "./units.js";
  * stay in their slots in `#items` and never move, which keeps the queue cheap with hundreds of
  * thousands of simulated packets in flight.
  */
-export class EventQueue<Item> {
+export class DeadlineQueue<Item> {
   /**
    * Due times in heap order. Like the other arrays, it never shrinks, so its length is the peak
    * queue length.

@@ -33,19 +33,19 @@ export type MemberEventKind = (typeof memberEventKinds)[number];
 /**
  * The tag that advertises whether a member accepts requests. A member without this tag is ready.
  */
-export const stateTag = "state";
+export const stateTagName = "state";
 
 /** The tag that lists the balancers running on a member, separated by commas. */
-export const balancerTag = "balancer";
+export const balancerTagName = "balancer";
 
-export type MemberState = "ready" | "draining" | "maintenance" | "starting";
+export type MemberServiceState = "ready" | "draining" | "maintenance" | "starting";
 
 /**
  * Returns the state that a member advertises in its tags. Unknown values map to "maintenance", so
  * that the member receives no requests.
  */
-export function getMemberState(tags: ReadonlyMap<string, string>): MemberState {
-  const state = tags.get(stateTag) ?? "ready";
+export function getMemberServiceState(tags: ReadonlyMap<string, string>): MemberServiceState {
+  const state = tags.get(stateTagName) ?? "ready";
   return state === "ready" || state === "draining" || state === "starting" ? state : "maintenance";
 }
 
@@ -53,7 +53,7 @@ export function getMemberState(tags: ReadonlyMap<string, string>): MemberState {
  * Returns true if the member is draining or in maintenance. A member that is only starting does not
  * count.
  */
-export function isOutOfService(tags: ReadonlyMap<string, string>): boolean {
-  const state = getMemberState(tags);
+export function isDrainingOrInMaintenance(tags: ReadonlyMap<string, string>): boolean {
+  const state = getMemberServiceState(tags);
   return state === "draining" || state === "maintenance";
 }

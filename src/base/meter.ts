@@ -4,7 +4,7 @@
  *
  * Metric names match Serf's without the prefix, for example `memberlist.udp.sent`.
  */
-export interface Meter {
+export interface MetricsRecorder {
   /** Increments a counter by `by` events or bytes (default 1). */
   count(name: string, by?: number): void;
   /** Records one observation of a distribution. Durations are in milliseconds. */
@@ -14,4 +14,8 @@ export interface Meter {
 }
 
 /** A recorder that discards all metrics. */
-export const noopMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };
+export const noopMetricsRecorder: MetricsRecorder = {
+  count: () => {},
+  sample: () => {},
+  gauge: () => {},
+};

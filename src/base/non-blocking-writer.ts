@@ -1,5 +1,5 @@
 /** A Node.js writable stream, or any other sink whose `write` does not block. */
-export interface TextStream {
+export interface NonBlockingSink {
   /** Amount of data that is buffered and not yet flushed. */
   readonly writableLength: number;
   /** Calls `done` once `text` has been flushed, or with an error if the write failed. */
@@ -10,7 +10,7 @@ export interface TextStream {
  * Formats a newline-terminated notice that `count` lines were dropped. `error` is the last write
  * error, if any.
  */
-export type DropNoticeFormatter = (count: number, error: Error | undefined) => string;
+export type DroppedLinesNoticeFormatter = (count: number, error: Error | undefined) => string;
 
 /**
  * Maximum amount of data buffered for a stalled reader, which is enough for a few thousand lines.
@@ -24,12 +24,12 @@ const maxBufferedBytes = 262_144;
  * written are dropped and counted, and a notice precedes the next line that is written.
  */
 export class NonBlockingWriter {
-  readonly #formatDropNotice: DropNoticeFormatter;
+  readonly #formatDropNotice: DroppedLinesNoticeFormatter;
   readonly #limit: number;
   #dropped = 0;
   #error: Error | undefined;
 
-  constructor(formatDropNotice: DropNoticeFormatter, limit = maxBufferedBytes) {
+  constructor(formatDropNotice: DroppedLinesNoticeFormatter, limit = maxBufferedBytes) {
     this.#formatDropNotice = formatDropNotice;
     this.#limit = limit;
   }
@@ -43,7 +43,7 @@ export class NonBlockingWriter {
    * Writes one newline-terminated line. The line is dropped if `stream` is undefined or its buffer
    * is full.
    */
-  write(stream: TextStream | undefined, line: string): void {
+  write(stream: NonBlockingSink | undefined, line: string): void {
     if (stream === undefined || stream.writableLength > this.#limit) {
       this.#dropped += 1;
       return;

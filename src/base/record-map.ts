@@ -4,7 +4,7 @@
  * An implementation may share records between tables, so a caller must get a record from {@link
  * getMutable} before it modifies the record.
  */
-export interface RecordMap<Value> {
+export interface MemberRecordTable<Value> {
   readonly size: number;
   get(name: string): Value | undefined;
   /** Returns the modifiable version of `record`, which {@link get} returned for `name`. */
@@ -18,7 +18,10 @@ export interface RecordMap<Value> {
  * A {@link MemberRecordTable} that shares no records with other tables, so they can be modified
  * without copying.
  */
-export class OwnedRecordMap<Value> extends Map<string, Value> implements RecordMap<Value> {
+export class UnsharedMemberRecordTable<Value>
+  extends Map<string, Value>
+  implements MemberRecordTable<Value>
+{
   getMutable(name: string, record: Value): Value {
     return this.get(name) ?? record;
   }

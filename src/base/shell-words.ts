@@ -1,5 +1,5 @@
 /** The first simple command of a shell command line, as far as it can be parsed statically. */
-export interface SimpleCommand {
+export interface ParsedShellCommand {
   /**
    * The program and its arguments, without leading variable assignments. Empty if no program could
    * be identified.
@@ -16,7 +16,7 @@ const wrapperCommands: ReadonlySet<string> = new Set(["exec", "command", "nohup"
  * Parses the first simple command of a shell command line, handling quotes, backslashes,
  * assignments and wrappers such as `exec`.
  */
-export function parseFirstShellCommand(line: string): SimpleCommand {
+export function parseFirstShellCommand(line: string): ParsedShellCommand {
   const words: string[] = [];
   let word: string | undefined;
   let quote = "";

@@ -1,4 +1,4 @@
-import { EventQueue } from "./event-queue.js";
+import { DeadlineQueue } from "./event-queue.js";
 import type { Instant, Millis } from "./units.js";
 
 /**
@@ -10,7 +10,7 @@ export type TimerCallback = (now: Instant) => void;
  * Schedules callbacks. Timers cannot be cancelled, so a callback must check whether the state that
  * it was scheduled for is still current, and do nothing otherwise.
  */
-export interface Timers {
+export interface TimerScheduler {
   at(when: Instant, run: TimerCallback): void;
 }
 
@@ -19,7 +19,7 @@ export interface Timers {
  * interval`.
  */
 export function scheduleRepeating(
-  timers: Timers,
+  timers: TimerScheduler,
   now: Instant,
   interval: Millis,
   run: TimerCallback,
@@ -35,9 +35,9 @@ export function scheduleRepeating(
  * The timers of one node, ordered by due time. Timers with the same due time run in the order in
  * which they were scheduled.
  */
-export class TimerQueue implements Timers {
+export class TimerQueue implements TimerScheduler {
   /** Holds at most one entry per active suspicion, probe, push/pull and periodic task. */
-  readonly #queue = new EventQueue<TimerCallback>();
+  readonly #queue = new DeadlineQueue<TimerCallback>();
 
   get length(): number {
     return this.#queue.length;

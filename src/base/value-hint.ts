@@ -3,4 +3,4 @@
  * or one of a fixed set of choices. Addresses have their own kind because they can be given as a
  * comma-separated list.
  */
-export type ValueHint = "address" | "path" | "member" | readonly string[];
+export type CompletionHint = "address" | "path" | "member" | readonly string[];

@@ -1,6 +1,6 @@
-import type { DropNoticeFormatter } from "../base/non-blocking-writer.js";
+import type { DroppedLinesNoticeFormatter } from "../base/non-blocking-writer.js";
 import type { Bytes, Millis } from "../base/units.js";
-import type { ValueHint } from "../base/value-hint.js";
+import type { CompletionHint } from "../base/value-hint.js";
 import type { Environment } from "../system/process-group.js";
 
 /**
@@ -17,7 +17,7 @@ export interface FlagSpec {
   /** Placeholder for the value in help output, such as `ADDR`. Switches have none. */
   readonly placeholder?: string;
   /** Shell completion hint for the value. Undefined means free text. */
-  readonly value?: ValueHint;
+  readonly value?: CompletionHint;
   /**
    * Whether the flag can be repeated, with its values kept in order. Otherwise the last value wins.
    */
@@ -102,7 +102,7 @@ export interface Terminal {
    * exits or hangs or the disk fills up, and output that cannot be written is dropped.
    * `formatDropNotice` replaces the default notice about dropped lines.
    */
-  enableLogMode(formatDropNotice?: DropNoticeFormatter): void;
+  enableLogMode(formatDropNotice?: DroppedLinesNoticeFormatter): void;
   /** Width of the terminal on stderr, or undefined if stderr is not a TTY. */
   readonly stderrColumns: number | undefined;
   /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */
@@ -123,10 +123,10 @@ export interface TerminalScreen {
    * Enters full-screen mode. Returns a function that restores the terminal, which also happens on
    * process exit.
    */
-  open(listener: ScreenListener): () => void;
+  open(listener: TerminalScreenListener): () => void;
 }
 
-export interface ScreenListener {
+export interface TerminalScreenListener {
   /**
    * Called with a character or a key name such as `up`, `page down` or `ctrl-c`. Ctrl-C does not
    * raise SIGINT in this mode.
@@ -147,7 +147,7 @@ export interface CliCommand {
   readonly description: string;
   readonly options: readonly FlagSpec[];
   /** Shell completion hint for the positional arguments. */
-  readonly positionals?: ValueHint;
+  readonly positionals?: CompletionHint;
   /**
    * Declares trailing arguments that are not parsed as flags. `payload` is the single argument
    * after the event or query name, and `application` is everything from the first positional
@@ -176,7 +176,7 @@ export interface Subcommand {
 }
 
 /** An entry in the top-level command list. */
-export interface CommandEntry {
+export interface CommandRegistryEntry {
   readonly name: string;
   readonly summary: string;
   /** Lazily imports the command's module. */

@@ -5,7 +5,7 @@ import { eventRecordCodec } from "../rpc/messages.js";
  * Formats an event as `serf monitor` does, with one line per field and values in Go syntax. Fields
  * are sorted by name, as on the wire, whereas Serf prints them in random order.
  */
-export function formatEventInfo(event: RpcEvent): string {
+export function formatMonitorEvent(event: RpcEvent): string {
   const fields = Object.entries(eventRecordCodec.encode(event) as object);
   const lines = fields.map(([name, value]) => `\t${name}: ${formatGoField(value)}\n`);
   return `Event Info:\n${lines.join("")}`;

@@ -1,4 +1,4 @@
-import type { CommandEntry } from "./command.js";
+import type { CommandRegistryEntry } from "./command.js";
 
 /** Command summaries, grouped by task, with the most commonly used first. */
 const commandGroups = {
@@ -45,7 +45,7 @@ const commandGroups = {
 type KeysOfEach<Group> = Group extends object ? keyof Group : never;
 type RegisteredName = KeysOfEach<(typeof commandGroups)[keyof typeof commandGroups]>;
 
-const loaders: Readonly<Record<RegisteredName, CommandEntry["load"]>> = {
+const loaders: Readonly<Record<RegisteredName, CommandRegistryEntry["load"]>> = {
   agent: async () => (await import("./commands/agent.js")).agentCommand,
   completion: async () =>
     (await import("./commands/completion.js")).createCompletionCommand(commandRegistry),
@@ -79,7 +79,7 @@ const loaders: Readonly<Record<RegisteredName, CommandEntry["load"]>> = {
   why: async () => (await import("./commands/why.js")).whyCommand,
 };
 
-export const commandRegistry: readonly CommandEntry[] = Object.values(commandGroups)
+export const commandRegistry: readonly CommandRegistryEntry[] = Object.values(commandGroups)
   .flatMap((group) => Object.entries(group))
   .map(([name, summary]) => ({ name, summary, load: loaders[name as RegisteredName] }));
 

@@ -20,7 +20,7 @@ export const rpcFlags = defineFlags({
  * Declares the flags of a command that connects to an agent: those in `table`, followed by {@link
  * rpcFlags}.
  */
-export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): readonly FlagSpec[] {
+export function defineFlagsWithRpc(table: Parameters<typeof defineFlags>[0]): readonly FlagSpec[] {
   return [...defineFlags(table), ...rpcFlags];
 }
 

@@ -32,7 +32,7 @@ export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<voi
  * Sends a gossipd-specific query through the local agent, which may be gossipd or Serf. Resolves
  * with the responses, keyed by node name.
  */
-export function queryGossipdMembers(
+export function sendBuiltinQuery(
   agent: RpcClient,
   request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {

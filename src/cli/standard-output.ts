@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";
-import { NonBlockingWriter, type TextStream } from "../base/non-blocking-writer.js";
+import { type NonBlockingSink, NonBlockingWriter } from "../base/non-blocking-writer.js";
 import { formatSystemError } from "../base/system-errors.js";
 import type { Bytes } from "../base/units.js";
 
@@ -66,7 +66,7 @@ export class StdioWriter {
   }
 }
 
-function createFileStream(fd: number): TextStream {
+function createFileStream(fd: number): NonBlockingSink {
   return { writableLength: 0, write: (text, done) => done(writeToFile(fd, text)) };
 }
 

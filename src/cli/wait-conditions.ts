@@ -1,17 +1,17 @@
 import { sortEntriesByKey } from "../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../base/errors.js";
 import { formatTruncatedList, pluralize } from "../base/format-text.js";
-import { balancerTag, type Member } from "../base/member.js";
+import { balancerTagName, type Member } from "../base/member.js";
 import { type Millis, seconds } from "../base/units.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
-import type { ViewDigestResponse } from "../observe/view/view-query.js";
+import type { MemberListDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { createViewDigest, queryViewDigests } from "./members/agreement.js";
+import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
-import { fetchMembers, getAliveMemberNames, queryGossipdMembers } from "./rpc-requests.js";
+import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
@@ -99,10 +99,10 @@ const maxListedNames = 5;
  * Checks that all members that respond to the view digest query have the same member list as the
  * local agent. The condition is unmet if no member responds.
  */
-export async function checkViewsAgree(agent: RpcClient): Promise<WaitConditionState> {
+export async function checkMemberListsConverged(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
   const alive = getAliveMemberNames(members);
-  const digests = await queryViewDigests(agent, { awaited: alive });
+  const digests = await queryMemberListDigests(agent, { awaited: alive });
   if (digests.size === 0)
     return { isMet: false, description: "no member reported its member list" };
   const description = `member lists agree (${digests.size} of ${alive.length} responded)`;
@@ -115,9 +115,9 @@ export async function checkViewsAgree(agent: RpcClient): Promise<WaitConditionSt
  */
 function findDisagreement(
   members: readonly Member[],
-  digests: ReadonlyMap<string, ViewDigestResponse>,
+  digests: ReadonlyMap<string, MemberListDigestResponse>,
 ) {
-  const { present } = createViewDigest(members);
+  const { present } = createMemberListDigest(members);
   const names = sortEntriesByKey(digests).flatMap(([name, digest]) =>
     digest.present === present ? [] : name,
   );
@@ -140,13 +140,15 @@ function summarizeNames(names: readonly string[]): string {
  */
 export async function checkBalancersInSync(agent: RpcClient): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
-  const balancerNodes = getAliveMemberNames(members.filter(({ tags }) => tags.has(balancerTag)));
+  const balancerNodes = getAliveMemberNames(
+    members.filter(({ tags }) => tags.has(balancerTagName)),
+  );
   if (balancerNodes.length === 0)
     return { isMet: false, description: "no member is running a load balancer" };
-  const recipients = { filterTags: new Map([[balancerTag, "."]]), awaited: balancerNodes };
-  const differing = findDisagreement(members, await queryViewDigests(agent, recipients));
+  const recipients = { filterTags: new Map([[balancerTagName, "."]]), awaited: balancerNodes };
+  const differing = findDisagreement(members, await queryMemberListDigests(agent, recipients));
   if (differing !== undefined) return differing;
-  const responses = await queryGossipdMembers(agent, { name: "lb-status", ...recipients });
+  const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...recipients });
   const unresponsive = balancerNodes.filter((name) => !responses.has(name));
   if (unresponsive.length > 0) {
     return {

@@ -1,6 +1,6 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import { type DnsMemberView, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
+import { type DnsMembershipSnapshot, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
 import type { DnsTarget } from "./targets.js";
 
 /**
@@ -9,7 +9,7 @@ import type { DnsTarget } from "./targets.js";
  */
 export function explainDnsResolution(
   naming: DnsNamingConfig,
-  view: DnsMemberView,
+  view: DnsMembershipSnapshot,
   name: string,
 ): Omit<Resolution, "servers"> {
   const index = new DnsNameIndex(naming, view);

@@ -1,17 +1,17 @@
-import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
 import { groupBy } from "../base/collections.js";
-import { balancerTag } from "../base/member.js";
+import { balancerTagName } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { matchesSelector, type TagSelector } from "../lb/selector.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import {
+  computeHashRingPosition,
   type DnsEligibility,
   type DnsTarget,
   DnsTargetSet,
   defaultDnsWeight,
   evaluateDnsEligibility,
-  hashToRing,
 } from "./targets.js";
 
 export interface DnsNamingConfig {
@@ -25,7 +25,7 @@ export interface DnsNamingConfig {
 }
 
 /** A snapshot of the member list. */
-export interface DnsMemberView {
+export interface DnsMembershipSnapshot {
   /** Name of the local node. */
   readonly self: string;
   /** All known members, including failed and left ones. */
@@ -75,7 +75,7 @@ const maxNameLength = 253;
  */
 export class DnsNameIndex {
   readonly #naming: DnsNamingConfig;
-  readonly #view: DnsMemberView;
+  readonly #view: DnsMembershipSnapshot;
   readonly #byName = new Map<string, LbMember>();
   readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
   /**
@@ -87,7 +87,7 @@ export class DnsNameIndex {
   #byAddress: ReadonlyMap<string, readonly string[]> | undefined;
   #parents: ReadonlySet<string> | undefined;
 
-  constructor(naming: DnsNamingConfig, view: DnsMemberView) {
+  constructor(naming: DnsNamingConfig, view: DnsMembershipSnapshot) {
     this.#naming = naming;
     this.#view = view;
     for (const member of view.members) {
@@ -204,7 +204,7 @@ export class DnsNameIndex {
    */
   #findBalancer(name: string): DnsTargetMatch | undefined {
     const balancerMembers = this.#view.members.filter(({ tags }) => {
-      const names = tags.get(balancerTag)?.toLowerCase() ?? "";
+      const names = tags.get(balancerTagName)?.toLowerCase() ?? "";
       return name === "" ? names !== "" : names.split(",").includes(name);
     });
     if (balancerMembers.length === 0) return name === "" ? emptyMatch : undefined;
@@ -276,8 +276,13 @@ export class DnsNameIndex {
     const ip = member.status === "alive" ? parseIp(member.ip) : undefined;
     if (ip === undefined) return undefined;
     const { name, suspected } = member;
-    const base = this.#createAddressTarget(toUnmappedIp(ip));
-    return { ...base, target: this.#getTargetName(member, ip), hash: hashToRing(name), suspected };
+    const base = this.#createAddressTarget(unmapIpv4(ip));
+    return {
+      ...base,
+      target: this.#getTargetName(member, ip),
+      hash: computeHashRingPosition(name),
+      suspected,
+    };
   }
 
   #createAddressTarget(ip: Bytes): DnsTarget {
@@ -308,7 +313,7 @@ export class DnsNameIndex {
 function getHeldVirtualIp({ status, tags }: LbMember): Bytes | undefined {
   const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
   const ip = claim && holdsVirtualIp(claim.state) ? parseIp(claim.address) : undefined;
-  return ip && toUnmappedIp(ip);
+  return ip && unmapIpv4(ip);
 }
 
 /** Indexes members by `value.key` and by `key` alone. */
@@ -335,7 +340,7 @@ function getParentNames(name: string): string[] {
 }
 
 function ipToHex(ip: Bytes): string {
-  return Buffer.from(toUnmappedIp(ip)).toString("hex");
+  return Buffer.from(unmapIpv4(ip)).toString("hex");
 }
 
 /** Parses a reverse lookup name into its address (RFC 1035 section 3.5, RFC 3596 section 2.5). */

@@ -1,10 +1,15 @@
 import type { Bytes } from "../base/units.js";
-import { type DnsRecord, optRecordType, type RecordTypeName, recordTypeCodes } from "./records.js";
+import {
+  type DnsRecord,
+  type DnsRecordTypeName,
+  dnsRecordTypeCodes,
+  optRecordType,
+} from "./records.js";
 
 export interface DnsQuestion {
   readonly name: string;
   /** Undefined for a type that this server does not support. */
-  readonly type: RecordTypeName | undefined;
+  readonly type: DnsRecordTypeName | undefined;
   /** The class without its top bit, which multicast DNS uses as a flag. */
   readonly class: number;
 }
@@ -64,9 +69,9 @@ export function readDnsMessage(packet: Bytes): DnsMessage | undefined {
 const malformedError = new Error("malformed");
 
 const typeNames = new Map(
-  Object.entries(recordTypeCodes).map(([name, number]) => [
+  Object.entries(dnsRecordTypeCodes).map(([name, number]) => [
     number as number,
-    name as RecordTypeName,
+    name as DnsRecordTypeName,
   ]),
 );
 
@@ -130,7 +135,7 @@ class DnsReader {
   #readData(
     name: string,
     ttl: number,
-    type: RecordTypeName | undefined,
+    type: DnsRecordTypeName | undefined,
     end: number,
   ): DnsRecord | undefined {
     switch (type) {

@@ -4,7 +4,7 @@ import type { Bytes } from "../base/units.js";
  * The supported record and query types. Questions of other types are parsed, but their records are
  * skipped.
  */
-export const recordTypeCodes = {
+export const dnsRecordTypeCodes = {
   A: 1,
   NS: 2,
   SOA: 6,
@@ -21,7 +21,7 @@ export const recordTypeCodes = {
 export const optRecordType = 41;
 export const dnsClassInternet = 1;
 
-export type RecordTypeName = keyof typeof recordTypeCodes;
+export type DnsRecordTypeName = keyof typeof dnsRecordTypeCodes;
 
 /** The data of an SRV record (RFC 2782). */
 interface SrvData {

@@ -10,8 +10,13 @@ import {
   readDnsHeader,
   readDnsMessage,
 } from "./read-message.js";
-import { type DnsRecord, dnsClassInternet, type RecordTypeName } from "./records.js";
-import { type DnsTarget, type DnsTargetSet, hashToRing, type TargetRecordType } from "./targets.js";
+import { type DnsRecord, type DnsRecordTypeName, dnsClassInternet } from "./records.js";
+import {
+  computeHashRingPosition,
+  type DnsTarget,
+  type DnsTargetSet,
+  type TargetRecordType,
+} from "./targets.js";
 import {
   emptyQuestionSection,
   getDnsRecordBytes,
@@ -206,7 +211,7 @@ function selectTargets(
 
 /** Returns the index of the first target at or after the client's position on the hash ring. */
 function findRingStart(ring: readonly DnsTarget[], ip: string): number {
-  const point = hashToRing(ip);
+  const point = computeHashRingPosition(ip);
   return binarySearch(0, ring.length, (index) => (ring[index] as DnsTarget).hash >= point);
 }
 
@@ -214,7 +219,7 @@ function findRingStart(ring: readonly DnsTarget[], ip: string): number {
  * Maps a query type to a record type. ANY is answered with addresses only (RFC 8482 section 4.1).
  */
 function resolveRecordType(
-  type: RecordTypeName | undefined,
+  type: DnsRecordTypeName | undefined,
   targetSet: DnsTargetSet,
 ): TargetRecordType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;

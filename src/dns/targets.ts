@@ -1,4 +1,4 @@
-import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
@@ -72,11 +72,11 @@ export function evaluateDnsEligibility(
   ];
   const target = getTargetName(member, ip);
   const dnsTarget = {
-    ip: toUnmappedIp(ip),
+    ip: unmapIpv4(ip),
     port,
     weight,
     target,
-    hash: hashToRing(name),
+    hash: computeHashRingPosition(name),
     suspected,
   };
   return { target: dnsTarget, reason: notes.join("; ") };
@@ -132,6 +132,6 @@ function supportsRecordType(type: TargetRecordType, { ip, port }: DnsTarget): bo
 }
 
 /** Returns the position of a name or address on the hash ring. */
-export function hashToRing(text: string): number {
+export function computeHashRingPosition(text: string): number {
   return hash32(text.split("").map((unit) => unit.charCodeAt(0)));
 }

@@ -2,10 +2,10 @@ import type { Bytes } from "../base/units.js";
 import { dnsHeaderBytes, type QuestionSection } from "./read-message.js";
 import {
   type DnsRecord,
+  type DnsRecordTypeName,
   dnsClassInternet,
+  dnsRecordTypeCodes,
   optRecordType,
-  type RecordTypeName,
-  recordTypeCodes,
 } from "./records.js";
 
 export interface OutgoingDnsMessage {
@@ -38,10 +38,10 @@ export const optRecordBytes = 11;
 export const maxDnsMessageBytes = 65_535;
 
 /** Encodes a question section with a single question of class IN. */
-export function encodeQuestionSection(name: string, type: RecordTypeName): QuestionSection {
+export function encodeQuestionSection(name: string, type: DnsRecordTypeName): QuestionSection {
   const writer = new DnsWriter(0, maxDnsMessageBytes);
   writer.writeName(name, false);
-  writer.writeUint16(recordTypeCodes[type]);
+  writer.writeUint16(dnsRecordTypeCodes[type]);
   writer.writeUint16(dnsClassInternet);
   return { count: 1, bytes: writer.finish([]) };
 }
@@ -139,7 +139,7 @@ class DnsWriter {
 
   writeRecord(record: DnsRecord): void {
     this.writeName(record.name);
-    this.writeUint16(recordTypeCodes[record.type]);
+    this.writeUint16(dnsRecordTypeCodes[record.type]);
     this.writeUint16(dnsClassInternet);
     this.#writeUint32(record.ttl);
     const lengthAt = this.#offset;

@@ -1,6 +1,6 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import type { AgentSetup, ApplicationStatus } from "../observe/agent-setup.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../observe/agent-setup.js";
 import type { HandlerStatus } from "../observe/handler-run.js";
 import type { RpcStats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
@@ -8,7 +8,7 @@ import type { ClusterCheckContext } from "./cluster.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 import type { AgentConfigSummary, DoctorOptions } from "./options.js";
-import { PeerClient } from "./peer-client.js";
+import { PeerDiagnosticsClient } from "./peer-client.js";
 
 /** An open RPC connection to a running agent, together with the state that the agent reported. */
 export interface AgentConnection extends ClusterCheckContext {
@@ -17,7 +17,7 @@ export interface AgentConnection extends ClusterCheckContext {
    * The agent's response to the `setup` topic. Undefined for a Serf agent, which does not support
    * it.
    */
-  readonly setup: AgentSetup | undefined;
+  readonly setup: AgentDiagnosticInfo | undefined;
   readonly handlerStates: readonly HandlerStatus[] | undefined;
   readonly application: ApplicationStatus | undefined;
 }
@@ -41,7 +41,7 @@ export async function openAgentConnection({
     const applicationReply = setup && (await agent.askIfSupported("application", {}));
     const application = applicationReply?.application ?? undefined;
     const self = stats.get("agent")?.get("name") ?? "";
-    const peers = new PeerClient(agent, self, setup && connect);
+    const peers = new PeerDiagnosticsClient(agent, self, setup && connect);
     const encrypted = stats.get("serf")?.get("encrypted") === "true";
     const seeds = setup?.seeds ?? agentConfig.seeds;
     return {
@@ -143,7 +143,7 @@ function reportUnreachable(
  */
 function checkRestartNeeded(
   agentConfig: AgentConfigSummary,
-  setup: AgentSetup,
+  setup: AgentDiagnosticInfo,
   findings: FindingCollector,
 ): void {
   const { advertised, successor: newAddress } = setup;

@@ -3,17 +3,17 @@ import { formatDuration } from "../base/duration.js";
 import { pluralize } from "../base/format-text.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
-import type { ClusterView } from "../lb/model.js";
+import type { MembershipView } from "../lb/model.js";
 import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
 import type { LbStatusResponse } from "../lb/queries.js";
 import { describeStatusStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
-import { findUnservedMembers } from "../lb/report/unserved-members.js";
+import { findMembersWithoutTraffic } from "../lb/report/unserved-members.js";
 import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import {
-  createHostRemedy,
+  createHostRemediationStep,
   type DoctorCheckName,
   FindingCollector,
   type FindingDetails,
@@ -22,7 +22,7 @@ import {
   quotePositionalArgument,
 } from "./finding.js";
 import { checkReadableFile, checkWritableDirectory } from "./paths.js";
-import { findProxyProgram } from "./programs.js";
+import { findProxyExecutable } from "./programs.js";
 import { checkProxy } from "./proxy.js";
 import type { ServerCheckDeps } from "./servers.js";
 import { checkVirtualIp } from "./virtual-ip.js";
@@ -32,7 +32,7 @@ export interface BalancerCheckContext {
   /** PATH of the process that manages the balancers. */
   readonly path: string;
   /** Undefined if no agent was reachable. */
-  readonly view: ClusterView | undefined;
+  readonly view: MembershipView | undefined;
   readonly deps: ServerCheckDeps;
   readonly status: LbStatus | undefined;
   /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
@@ -144,7 +144,7 @@ async function checkBalancerProxy(
   }
   const findings = new FindingCollector("proxy-program", `commands of balancer ${name}`);
   for (const [program] of [proxy.check ?? [], proxy.reload, proxy.confirm ?? []]) {
-    if (program !== undefined) findProxyProgram(program, path, findings);
+    if (program !== undefined) findProxyExecutable(program, path, findings);
   }
   findings.okIfNoProblems("all found");
   const config = findings.forSubject(file, "proxy-config");
@@ -168,11 +168,14 @@ async function checkPool(
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
     const remedy = candidates.portRejections.has(node)
-      ? createHostRemedy(
+      ? createHostRemediationStep(
           node,
           `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
         )
-      : createHostRemedy(node, "correct the member's name, address or tags (see gossipd members)");
+      : createHostRemediationStep(
+          node,
+          "correct the member's name, address or tags (see gossipd members)",
+        );
     findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
   }
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
@@ -225,7 +228,9 @@ function explainNotReady(
     }
     return {
       cause,
-      remedy: starting.slice(0, 5).map(({ node }) => createHostRemedy(node, "gossipd doctor")),
+      remedy: starting
+        .slice(0, 5)
+        .map(({ node }) => createHostRemediationStep(node, "gossipd doctor")),
     };
   }
   return {
@@ -240,7 +245,7 @@ function explainNotReady(
 
 function explainNoMembers(
   pool: PoolConfig,
-  view: ClusterView,
+  view: MembershipView,
   findings: FindingCollector,
 ): readonly Finding[] {
   const { select } = pool;
@@ -259,14 +264,14 @@ function explainNoMembers(
   return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
     cause: describeMemberTags(view, pool),
     remedy: [
-      createHostRemedy("each web server", `gossipd tags -set ${tag}`),
+      createHostRemediationStep("each web server", `gossipd tags -set ${tag}`),
       'or change the pool\'s "members" selector; to list the current tags, run: gossipd members',
     ],
   });
 }
 
 function describeMemberTags(
-  { members, self }: ClusterView,
+  { members, self }: MembershipView,
   { includeSelf, select }: PoolConfig,
 ): string {
   const localMembers = members.filter(({ name }) => name === self);
@@ -289,7 +294,10 @@ export function checkReportedBalancerStatus({
 }: LbStatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
   if (ok) return findings.ok("healthy, according to the agent");
-  const remedy = createHostRemedy("the agent's host, as the agent's user", "gossipd lb status");
+  const remedy = createHostRemediationStep(
+    "the agent's host, as the agent's user",
+    "gossipd lb status",
+  );
   return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
 }
 
@@ -330,10 +338,9 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       );
     }
   }
-  for (const { node, pool, reason: detail, remedy } of findUnservedMembers(status.pools).slice(
-    0,
-    10,
-  )) {
+  for (const { node, pool, reason: detail, remedy } of findMembersWithoutTraffic(
+    status.pools,
+  ).slice(0, 10)) {
     findings.warn(`member ${node} receives no traffic in pool ${pool}: ${detail}`, { remedy });
   }
   for (const { node, until } of status.damped) {

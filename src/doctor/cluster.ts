@@ -1,25 +1,25 @@
 import { formatAddress } from "../base/address.js";
-import { asOperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import type { Member } from "../base/member.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
-import type { Finding, RemedyStep } from "./finding.js";
+import type { Finding, RemediationStep } from "./finding.js";
 import {
-  createHostRemedy,
+  createHostRemediationStep,
   type DoctorCheckName,
   FindingCollector,
   formatNameList,
   quotePositionalArgument,
 } from "./finding.js";
-import type { PeerClient, ReachabilityResponses } from "./peer-client.js";
+import type { PeerDiagnosticsClient, ReachabilityResponses } from "./peer-client.js";
 import { describePingOutcome } from "./peer-client.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;
   readonly self: string;
   readonly members: readonly Member[];
-  readonly peers: PeerClient;
+  readonly peers: PeerDiagnosticsClient;
   /** Whether gossip is encrypted. */
   readonly encrypted: boolean;
   /** Seed addresses, as written in the configuration. */
@@ -64,7 +64,7 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   return findings.warn("the agent has no live peers", {
     cause: "no seeds are configured",
     remedy: [
-      createHostRemedy("another member", `gossipd join ${address}`),
+      createHostRemediationStep("another member", `gossipd join ${address}`),
       `to rejoin automatically, start the other agents with -retry-join ${address}`,
     ],
   });
@@ -90,7 +90,10 @@ async function checkFailedMembers({
   );
 }
 
-async function checkFailedMember(member: Member, peers: PeerClient): Promise<readonly Finding[]> {
+async function checkFailedMember(
+  member: Member,
+  peers: PeerDiagnosticsClient,
+): Promise<readonly Finding[]> {
   const { name } = member;
   const address = formatAddress(member.address);
   const createFindings = (check: DoctorCheckName) =>
@@ -123,7 +126,10 @@ async function checkFailedMember(member: Member, peers: PeerClient): Promise<rea
       `marked as failed, but its packets are arriving from a different address (${seenAt})`,
       {
         cause: "the host's address has changed, or it is behind NAT",
-        remedy: createHostRemedy(name, `restart the agent with ${seenAt} in -bind or -advertise`),
+        remedy: createHostRemediationStep(
+          name,
+          `restart the agent with ${seenAt} in -bind or -advertise`,
+        ),
       },
     );
   }
@@ -226,7 +232,10 @@ function checkInbound(
       cause: refused
         ? "connections are refused; the address may belong to another host"
         : undefined,
-      remedy: createHostRemedy("this host", `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`),
+      remedy: createHostRemediationStep(
+        "this host",
+        `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
+      ),
     });
   }
   return findings.okIfNoProblems(
@@ -235,7 +244,7 @@ function checkInbound(
 }
 
 async function checkOutbound(
-  peers: PeerClient,
+  peers: PeerDiagnosticsClient,
   names: readonly string[],
 ): Promise<readonly Finding[]> {
   const findings = new FindingCollector("reach", "outbound connectivity");
@@ -249,7 +258,7 @@ async function checkOutbound(
     if (reachability.udp === "answers") problem = "unreachable over TCP";
     findings.fail(`${name} at ${reachability.address}: ${problem}`, {
       cause: "probes or their replies are being dropped",
-      remedy: createHostRemedy(
+      remedy: createHostRemediationStep(
         name,
         `allow TCP and UDP port ${extractPort(reachability.address)} in both directions`,
       ),
@@ -297,7 +306,7 @@ function checkMemberCounts(alive: number, responses: ReachabilityResponses): rea
 async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<readonly Finding[]> {
   const findings = new FindingCollector("keys", "encryption keys");
   if (!encrypted) return findings.skip("gossip is not encrypted");
-  const response = await agent.keys("list").catch(asOperatorError);
+  const response = await agent.keys("list").catch(asOperatorErrorOrRethrow);
   if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
   const { error, keys, messages, numNodes } = response;
   const partial = [...keys.values()].filter((count) => count < numNodes);
@@ -323,8 +332,8 @@ function extractPort(address: string): string {
   return address.slice(address.lastIndexOf(":") + 1);
 }
 
-function formatAllowUdpRemedy(port: string): RemedyStep {
-  return createHostRemedy(
+function formatAllowUdpRemedy(port: string): RemediationStep {
+  return createHostRemediationStep(
     "this host",
     `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
   );

@@ -4,7 +4,7 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
  * Check names, ordered from cause to effect. When several checks fail, the earliest is the most
  * likely root cause.
  */
-export const checkNamesInCausalOrder = [
+export const doctorCheckNames = [
   "service",
   "application",
   "config",
@@ -33,7 +33,7 @@ export const checkNamesInCausalOrder = [
   "clock",
 ] as const;
 
-export type DoctorCheckName = (typeof checkNamesInCausalOrder)[number];
+export type DoctorCheckName = (typeof doctorCheckNames)[number];
 
 /** Outcome of a check. `skipped` means that it could not run or did not apply. */
 export type DoctorCheckResult = "ok" | "warn" | "fail" | "skipped";
@@ -61,19 +61,19 @@ export interface Finding {
  * A remediation step to be performed on a named host. Its commands do not get the local agent's
  * `-rpc-addr` flag.
  */
-export interface HostRemedyStep {
+export interface HostRemediationStep {
   readonly host: string;
   readonly action: string;
 }
 
-export type RemedyStep = string | HostRemedyStep;
+export type RemediationStep = string | HostRemediationStep;
 
 export interface FindingDetails {
   readonly cause?: string | undefined;
-  readonly remedy?: RemedyStep | readonly RemedyStep[];
+  readonly remedy?: RemediationStep | readonly RemediationStep[];
 }
 
-export function createHostRemedy(host: string, action: string): HostRemedyStep {
+export function createHostRemediationStep(host: string, action: string): HostRemediationStep {
   return { host, action };
 }
 
@@ -128,8 +128,8 @@ export class FindingCollector {
   }
 }
 
-function formatRemedy(steps: readonly RemedyStep[]): Pick<Finding, "remedy" | "hostSteps"> {
-  const format = (step: RemedyStep): string =>
+function formatRemedy(steps: readonly RemediationStep[]): Pick<Finding, "remedy" | "hostSteps"> {
+  const format = (step: RemediationStep): string =>
     typeof step === "string" ? step : `on ${step.host}: ${step.action}`;
   const remedy = steps.map(format);
   const hostSteps = new Set(steps.filter((step) => typeof step !== "string").map(format));

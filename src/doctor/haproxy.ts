@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { normalizeIp } from "../base/address.js";
-import { asOperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { type DeclaredServer, listDeclaredServers } from "../lb/haproxy/config-servers.js";
 import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
@@ -17,7 +17,7 @@ import {
 import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
-import type { ProxyCheckContext, ProxyInspection, ServerGroup } from "./proxy-inspection.js";
+import type { ConfiguredPool, ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
 const socketTimeout = 3_000;
 
@@ -27,10 +27,10 @@ const socketTimeout = 3_000;
  */
 const mtimeTolerance = 2_000;
 
-export async function inspectHaproxy(
+export async function createHaproxyInspector(
   context: ProxyCheckContext,
   text: string,
-): Promise<ProxyInspection> {
+): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
   const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now());
   await launchWatcher.refresh();
@@ -48,7 +48,7 @@ export async function inspectHaproxy(
 }
 
 /** Returns the servers of each backend, omitting backends that are expected to have no servers. */
-function listServerGroups(parsed: ParsedHaproxyConfig): readonly ServerGroup[] {
+function listServerGroups(parsed: ParsedHaproxyConfig): readonly ConfiguredPool[] {
   const allServers = listDeclaredServers(parsed);
   return parsed.backends
     .filter(({ isInManagedFile }) => isInManagedFile)
@@ -113,7 +113,7 @@ async function checkRuntimeSocket(
   const { parsed, running } = context;
   const replies = await new RuntimeSocket(path, socketTimeout)
     .send(["show stat"])
-    .catch(asOperatorError);
+    .catch(asOperatorErrorOrRethrow);
   if (replies instanceof Error) {
     const { code, message } = replies;
     if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
@@ -169,7 +169,7 @@ async function checkMasterSocket(
   { file, loaded, reloadRemedy }: ProcessCheckContext,
   path: string,
 ): Promise<void> {
-  const state = await new MasterSocket(path, socketTimeout).state().catch(asOperatorError);
+  const state = await new MasterSocket(path, socketTimeout).state().catch(asOperatorErrorOrRethrow);
   if (state instanceof Error) {
     const remedy = `start HAProxy with: -W -S ${path},mode,600`;
     loaded.fail(`cannot query the master process: ${state.message}`, { remedy });

@@ -11,12 +11,12 @@ import {
 import { parseUpstreams } from "../lb/nginx/upstreams.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
-import type { ProxyCheckContext, ProxyInspection } from "./proxy-inspection.js";
+import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
-export async function inspectNginx(
+export async function createNginxInspector(
   context: ProxyCheckContext,
   text: string,
-): Promise<ProxyInspection> {
+): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
   const start = await findNginxLaunchInfo(file, timeout);
   const locateInstallation = (binary?: string) =>

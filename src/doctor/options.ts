@@ -33,7 +33,7 @@ export interface DoctorReport {
 /**
  * A group of checks that runs concurrently with the others. The title is reported if it times out.
  */
-export type CheckTask = readonly [
+export type DoctorCheckGroup = readonly [
   title: string,
   findings: readonly Finding[] | Promise<readonly Finding[]>,
 ];

@@ -101,7 +101,7 @@ export function findNearbyFile(path: string): string | undefined {
 /**
  * Returns the shell-quoted path of a file that ships with gossipd, such as `handlers/haproxy.sh`.
  */
-export function getQuotedBundledPath(file: string): string {
+export function quoteBundledFilePath(file: string): string {
   // The bundle is one directory deeper than the sources.
   const candidates = ["../../", "../../../"].map((up) =>
     fileURLToPath(new URL(up + file, import.meta.url)),
@@ -137,7 +137,7 @@ export function checkReadableFile(
   const createRemedy =
     sample === undefined
       ? "create the file"
-      : `copy the sample file: install -D ${getQuotedBundledPath(sample)} ${quotePath(file)}`;
+      : `copy the sample file: install -D ${quoteBundledFilePath(sample)} ${quotePath(file)}`;
   findings.fail("file does not exist", {
     cause: explainMissingPath(file),
     remedy:

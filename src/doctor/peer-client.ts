@@ -3,8 +3,8 @@ import { isObject, tryParseJsonObject } from "../base/json-object.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import type { ApplicationProblem, ApplicationReport } from "../observe/agent-setup.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../observe/introspection-topics.js";
 import {
   type HostPortStatus,
@@ -16,7 +16,7 @@ import {
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
 import type { Finding } from "./finding.js";
-import { createHostRemedy, FindingCollector } from "./finding.js";
+import { createHostRemediationStep, FindingCollector } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedResponse {
@@ -39,7 +39,7 @@ const maxPages = 8;
  * Queries other members, through the local agent, for information that only they have, such as
  * whether they can reach this node.
  */
-export class PeerClient {
+export class PeerDiagnosticsClient {
   readonly #agent: RpcClient;
   readonly #self: string;
   readonly #connect: (() => Promise<RpcClient>) | undefined;
@@ -124,9 +124,9 @@ export class PeerClient {
   }
 
   /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
-  async #request<Name extends IntrospectionTopicName>(
+  async #request<Name extends IntrospectionMethodName>(
     topic: Name,
-    params: IntrospectionTopics[Name]["ask"],
+    params: IntrospectionMethods[Name]["ask"],
   ) {
     // Use a separate connection, because the agent handles the requests on one connection serially
     // and some take seconds.
@@ -157,11 +157,11 @@ export class PeerClient {
 
 /** Fetches each member's application problems at most once, and reports them at most once. */
 export class ApplicationProblemCache {
-  readonly #peers: Pick<PeerClient, "queryApplicationProblems"> | undefined;
+  readonly #peers: Pick<PeerDiagnosticsClient, "queryApplicationProblems"> | undefined;
   readonly #problems = new Map<string, Promise<readonly ApplicationProblem[]> | undefined>();
   readonly #reported = new Set<string>();
 
-  constructor(peers: Pick<PeerClient, "queryApplicationProblems"> | undefined) {
+  constructor(peers: Pick<PeerDiagnosticsClient, "queryApplicationProblems"> | undefined) {
     this.#peers = peers;
   }
 
@@ -182,7 +182,7 @@ export class ApplicationProblemCache {
     return problems.flatMap(({ about: subject, cause, found: summary, remedy }) =>
       new FindingCollector("application", `${node}: ${subject}`).fail(summary, {
         cause: cause ?? undefined,
-        remedy: remedy.map((line) => createHostRemedy(node, line)),
+        remedy: remedy.map((line) => createHostRemediationStep(node, line)),
       }),
     );
   }

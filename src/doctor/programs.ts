@@ -37,7 +37,7 @@ export function readElfInterpreter(program: Buffer): string | undefined {
 }
 
 /** Returns an install command for a missing program. */
-export function formatInstallRemedy(name: string): string {
+export function formatInstallHint(name: string): string {
   if (!["haproxy", "keepalived", "nginx"].includes(name)) return `install ${name}`;
   return `apt-get install ${name}   (or: apk add ${name}, dnf install ${name})`;
 }
@@ -46,7 +46,7 @@ export function formatInstallRemedy(name: string): string {
  * Returns the path of a proxy's executable. If it is not found, adds a failure to `findings` and
  * returns undefined.
  */
-export function findProxyProgram(
+export function findProxyExecutable(
   binary: string,
   path: string,
   findings: FindingCollector,
@@ -78,7 +78,7 @@ export function findProxyProgram(
   findings.fail(`${binary} is not installed`, {
     cause: "the executable is required to validate the configuration and serve traffic",
     remedy: [
-      formatInstallRemedy(binary),
+      formatInstallHint(binary),
       'or, if it is installed elsewhere, set "binary" to its path',
     ],
   });

@@ -2,7 +2,7 @@ import { basename, resolve } from "node:path";
 import { formatHostPort, formatIp } from "../base/address.js";
 import { countOccurrences } from "../base/collections.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../base/errors.js";
-import { balancerTag, getMemberState, type Member } from "../base/member.js";
+import { balancerTagName, getMemberServiceState, type Member } from "../base/member.js";
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
@@ -10,7 +10,7 @@ import { listDeclaredServers } from "../lb/haproxy/config-servers.js";
 import { ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { toLbMember } from "../lb/model.js";
 import { getStatusFilePath, readLbStatus } from "../lb/report/read-status.js";
-import type { AgentSetup } from "../observe/agent-setup.js";
+import type { AgentDiagnosticInfo } from "../observe/agent-setup.js";
 import { listProcessTreeListeners } from "../system/listening-sockets.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
@@ -20,7 +20,7 @@ import type { AgentConnection } from "./agent-connection.js";
 import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
 import type { Finding } from "./finding.js";
 import {
-  createHostRemedy,
+  createHostRemediationStep,
   FindingCollector,
   type FindingDetails,
   formatNameList,
@@ -28,8 +28,8 @@ import {
   quotePositionalArgument,
 } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
-import type { CheckTask, DoctorOptions } from "./options.js";
-import { getQuotedBundledPath, readTextHead } from "./paths.js";
+import type { DoctorCheckGroup, DoctorOptions } from "./options.js";
+import { quoteBundledFilePath, readTextHead } from "./paths.js";
 import { ApplicationProblemCache } from "./peer-client.js";
 import type { ExecutionEnvironment } from "./programs.js";
 import { checkProxy } from "./proxy.js";
@@ -47,7 +47,7 @@ interface ProxyTaskContext extends DoctorOptions, ExecutionEnvironment {
  * Creates the check tasks for the built-in balancers and for proxies that are managed by handlers
  * or by hand.
  */
-export function* createProxyTasks(context: ProxyTaskContext): Generator<CheckTask> {
+export function* createProxyCheckGroups(context: ProxyTaskContext): Generator<DoctorCheckGroup> {
   const lbFile = context.connection?.setup?.lbFile ?? null;
   const deps = createServerDeps(context);
   const warnings = new FindingCollector("config", "load balancer configuration");
@@ -74,7 +74,7 @@ async function checkLbConfig(
 ): Promise<readonly Finding[]> {
   const { connection, path } = context;
   const { members = [], peers, self = "", setup } = connection ?? {};
-  const hasBalancers = members.find(({ name }) => name === self)?.tags.has(balancerTag);
+  const hasBalancers = members.find(({ name }) => name === self)?.tags.has(balancerTagName);
   const agentStatuses = hasBalancers && peers ? await peers.queryBalancerStatus() : [];
   if (config instanceof Error) {
     const findings = new FindingCollector("config", "load balancer configuration");
@@ -105,7 +105,7 @@ async function checkLbConfig(
  * enough, because a process in another container can have the same PID, so the process must also
  * listen on the agent's RPC port.
  */
-async function isAgentLocal({ pid, rpc }: AgentSetup): Promise<boolean> {
+async function isAgentLocal({ pid, rpc }: AgentDiagnosticInfo): Promise<boolean> {
   const [listeners, hasSameFiles] = await Promise.all([
     listProcessTreeListeners(pid),
     sharesRootDirectory(pid),
@@ -173,7 +173,7 @@ async function checkExternalProxy(
   if (connection !== undefined && !hasLb && handler === undefined) {
     const summary =
       "nothing updates this file: the agent has no membership event handler and no load balancer";
-    const remedy = `start the agent with -lb FILE (recommended) or with -event-handler '*=${getQuotedBundledPath(`handlers/${kind}.sh`)}'`;
+    const remedy = `start the agent with -lb FILE (recommended) or with -event-handler '*=${quoteBundledFilePath(`handlers/${kind}.sh`)}'`;
     findings.fail(summary, { remedy });
   }
   const emptyCause =
@@ -226,7 +226,7 @@ async function checkListedMembers(
   const role = handlerEnv.BACKEND_ROLE ?? findMostCommonRole(inFile) ?? "web";
   const expected = alive.filter(({ tags }) => tags.get("role") === role);
   const missing = expected.filter(
-    (member) => !isListed(member) && getMemberState(member.tags) === "ready",
+    (member) => !isListed(member) && getMemberServiceState(member.tags) === "ready",
   );
   if (missing.length > 0) {
     const summary = `live members with role=${role} are missing from the file: ${formatNameList(missing, 8)}`;
@@ -237,7 +237,7 @@ async function checkListedMembers(
     const roles = [...roleTags].join(", ");
     findings.fail(`no live member has the tag role=${role}`, {
       cause: roles === "" ? "the agent has no live peers" : `the live members are tagged ${roles}`,
-      remedy: createHostRemedy(
+      remedy: createHostRemediationStep(
         "each web server",
         `gossipd tags -set role=${shellQuoteIfNeeded(role)}`,
       ),
@@ -258,7 +258,7 @@ async function checkListedMembers(
 
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {
   if (handler === undefined) {
-    const remedy = `start the agent with: -event-handler '*=${getQuotedBundledPath("handlers/haproxy.sh")}'`;
+    const remedy = `start the agent with: -event-handler '*=${quoteBundledFilePath("handlers/haproxy.sh")}'`;
     return { cause: "no event handler is configured to add the missing members", remedy };
   }
   const { host, port } = context.target;

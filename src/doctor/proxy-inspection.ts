@@ -23,7 +23,7 @@ export interface ProxyCheckContext {
 }
 
 /** An HAProxy backend or nginx upstream, as defined in the config file. */
-export interface ServerGroup {
+export interface ConfiguredPool {
   readonly name: string;
   /** The enabled servers. */
   readonly servers: readonly Pick<DeclaredServer, "name" | "line" | "host" | "port">[];
@@ -33,7 +33,7 @@ export interface ServerGroup {
 }
 
 /** Proxy-specific checks for one config file. */
-export interface ProxyInspection {
+export interface ProxyInspector {
   /** Executable of the running proxy, or undefined if no process was found. */
   readonly program: string | undefined;
   /** Runs the proxy's config validation. Throws `OperatorError` with its output on failure. */
@@ -42,5 +42,5 @@ export interface ProxyInspection {
   validateMarkers(): void;
   /** Checks that the proxy is running and has loaded the current file. */
   checkProcess(binary: string | undefined): Promise<readonly Finding[]>;
-  readonly groups: readonly ServerGroup[];
+  readonly groups: readonly ConfiguredPool[];
 }

@@ -1,18 +1,22 @@
-import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  catchOperatorError,
+  type OperatorError,
+} from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
-import { inspectHaproxy } from "./haproxy.js";
-import { inspectNginx } from "./nginx.js";
+import { createHaproxyInspector } from "./haproxy.js";
+import { createNginxInspector } from "./nginx.js";
 import { checkReadableFile } from "./paths.js";
-import { findProxyProgram } from "./programs.js";
-import type { ProxyCheckContext, ProxyInspection } from "./proxy-inspection.js";
+import { findProxyExecutable } from "./programs.js";
+import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 import { checkServers, type ServerCheckDeps } from "./servers.js";
 
 const proxyKinds = {
   haproxy: {
-    inspect: inspectHaproxy,
+    inspect: createHaproxyInspector,
     title: "HAProxy",
     sample: "handlers/haproxy.cfg",
     group: "backend",
@@ -26,7 +30,7 @@ const proxyKinds = {
     fixVerb: "change",
   },
   nginx: {
-    inspect: inspectNginx,
+    inspect: createNginxInspector,
     title: "nginx",
     sample: "handlers/nginx.conf",
     group: "upstream",
@@ -50,11 +54,11 @@ export async function checkProxy(
   const inspection = await inspect(context, text);
   const program = new FindingCollector("proxy-program", title);
   const binaryName = proxy.binary ?? inspection.program ?? proxy.kind;
-  const binary = findProxyProgram(binaryName, path, program);
+  const binary = findProxyExecutable(binaryName, path, program);
   program.okIfNoProblems(`found at ${binary}`);
   if (!isReadable) return [...program.all, ...config.all];
   if (binary !== undefined) {
-    const validationError = await inspection.validateConfig(binary).catch(asOperatorError);
+    const validationError = await inspection.validateConfig(binary).catch(asOperatorErrorOrRethrow);
     if (validationError)
       config.fail(
         validationError.message,
@@ -69,7 +73,7 @@ export async function checkProxy(
 }
 
 async function checkServerGroups(
-  { groups }: ProxyInspection,
+  { groups }: ProxyInspector,
   { emptyCause, file, proxy }: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
@@ -133,7 +137,7 @@ function explainValidationError(
 }
 
 function checkMarkers(
-  inspection: ProxyInspection,
+  inspection: ProxyInspector,
   text: string,
   { pools, proxy }: ProxyCheckContext,
   findings: FindingCollector,

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../base/address.js";
-import { asOperatorError, OperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
 import { type AgentConnection, checkAgent, openAgentConnection } from "./agent-connection.js";
 import { checkApplication } from "./application.js";
@@ -9,26 +9,26 @@ import { type Finding, FindingCollector, quotePath } from "./finding.js";
 import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers.js";
 import {
   type AgentConfigSummary,
-  type CheckTask,
   type ConfigProblem,
+  type DoctorCheckGroup,
   type DoctorOptions,
   type DoctorReport,
   defaultRpcAddress,
 } from "./options.js";
 import { checkPortsAvailable } from "./ports.js";
 import { systemSearchPath } from "./programs.js";
-import { createProxyTasks } from "./proxies.js";
+import { createProxyCheckGroups } from "./proxies.js";
 import { checkSeeds } from "./seeds.js";
-import { checkService } from "./service.js";
+import { checkServiceCanStart } from "./service.js";
 import { checkKeepalived } from "./virtual-ip.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {
   const connectResult =
-    options.addressError ?? (await openAgentConnection(options).catch(asOperatorError));
+    options.addressError ?? (await openAgentConnection(options).catch(asOperatorErrorOrRethrow));
   const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
-    const tasks: CheckTask[] = [
+    const tasks: DoctorCheckGroup[] = [
       ["agent configuration", checkAgentConfig(options.agentConfig)],
       ["agent", checkAgent(options, connectResult)],
       ...createCheckTasks(options, connection),
@@ -63,7 +63,7 @@ function addRpcAddrToRemedy(finding: Finding, { target: { host, port } }: Doctor
 
 /** Collects the findings of the tasks that finish within `timeout`. */
 async function collectFindings(
-  tasks: readonly CheckTask[],
+  tasks: readonly DoctorCheckGroup[],
   timeout: number,
 ): Promise<DoctorReport> {
   const findings: Finding[] = [];
@@ -72,7 +72,9 @@ async function collectFindings(
     const [title, result] = task;
     // If the agent disappears during the run, fail only this task.
     const reportError = (error: unknown) =>
-      new FindingCollector("agent", title).fail(`check failed: ${asOperatorError(error).message}`);
+      new FindingCollector("agent", title).fail(
+        `check failed: ${asOperatorErrorOrRethrow(error).message}`,
+      );
     findings.push(...(await Promise.resolve(result).catch(reportError)));
     pending.delete(task);
   });
@@ -83,7 +85,7 @@ async function collectFindings(
 function* createCheckTasks(
   options: DoctorOptions,
   connection?: AgentConnection,
-): Generator<CheckTask> {
+): Generator<DoctorCheckGroup> {
   const { env, cwd, keepalived, agentConfig, services, startServices } = options;
   const { application, members, handlerStates, self, setup } = connection ?? {};
   const ownPath = env.PATH ?? systemSearchPath;
@@ -97,7 +99,10 @@ function* createCheckTasks(
     yield ["application", checkApplication(application, path, portTag)];
   }
   for (const command of services) {
-    yield [`service ${command}`, checkService(command, { path: ownPath, cwd }, startServices)];
+    yield [
+      `service ${command}`,
+      checkServiceCanStart(command, { path: ownPath, cwd }, startServices),
+    ];
   }
   for (const handler of handlers)
     yield [`handler ${handler.script}`, checkHandler(handler, commandEnv)];
@@ -113,7 +118,7 @@ function* createCheckTasks(
   if (agentConfig.seeds.length > 0) yield ["seeds", checkSeeds(agentConfig.seeds, agentConfig)];
   if (connection !== undefined) yield* createClusterTasks(connection);
   const variables = { ...env, ...setup?.environment };
-  yield* createProxyTasks({
+  yield* createProxyCheckGroups({
     ...options,
     ...commandEnv,
     connection,
@@ -136,7 +141,7 @@ function resolveHandlers(
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
 
-function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> {
+function* createClusterTasks(connection: AgentConnection): Generator<DoctorCheckGroup> {
   const { agent, self, setup } = connection;
   // If the host's address has changed, that already explains why the agent is unreachable, so drop
   // the reachability findings, which would wrongly blame the network.

@@ -2,7 +2,7 @@ import { type Address, formatAddress, formatIp } from "../base/address.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { Finding } from "./finding.js";
 import {
-  createHostRemedy,
+  createHostRemediationStep,
   downgradeToWarning,
   FindingCollector,
   quotePositionalArgument,
@@ -64,7 +64,7 @@ async function checkSeedAddress(
         return findings.ok(`an agent responds at ${address} over TCP and UDP`);
       return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
         cause: "a firewall is probably blocking UDP, which is required for gossip and probes",
-        remedy: createHostRemedy(
+        remedy: createHostRemediationStep(
           "both hosts",
           `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
         ),
@@ -77,7 +77,7 @@ async function checkSeedAddress(
           "no agent is running on that host, or the agent is listening on a different address or port",
         remedy: [
           "start an agent on that host with this address in -bind or -advertise",
-          createHostRemedy("that host", `ss -ltnp 'sport = :${port}'`),
+          createHostRemediationStep("that host", `ss -ltnp 'sport = :${port}'`),
         ],
       });
     default:
@@ -114,7 +114,9 @@ async function reportKeyMismatch(
     cause: "the encryption settings do not match, or another program is using the port",
     remedy: [
       "start this agent with the key from the seed's configuration: -encrypt KEY",
-      ...(deps.encrypted ? [createHostRemedy("a cluster member", "gossipd keys -list")] : []),
+      ...(deps.encrypted
+        ? [createHostRemediationStep("a cluster member", "gossipd keys -list")]
+        : []),
     ],
   });
 }

@@ -11,8 +11,8 @@ import {
 } from "../system/listening-sockets.js";
 import { raceTimeout } from "../system/timers.js";
 import type { Finding } from "./finding.js";
-import { createHostRemedy, FindingCollector, quotePositionalArgument } from "./finding.js";
-import type { ApplicationProblemCache, PeerClient } from "./peer-client.js";
+import { createHostRemediationStep, FindingCollector, quotePositionalArgument } from "./finding.js";
+import type { ApplicationProblemCache, PeerDiagnosticsClient } from "./peer-client.js";
 import { listLocalIps } from "./ports.js";
 
 /** A server entry in a proxy's config file. */
@@ -30,7 +30,7 @@ type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
 export interface ServerCheckDeps {
   /** Members that may own a server. Empty if there is no agent. */
   readonly members: readonly ServerOwner[];
-  readonly peers: Pick<PeerClient, "queryPortState"> | undefined;
+  readonly peers: Pick<PeerDiagnosticsClient, "queryPortState"> | undefined;
   readonly applications: ApplicationProblemCache;
   /** Local ports that belong to agents or balancers and therefore cannot be a backend service. */
   readonly reservedPorts: ReadonlySet<number>;
@@ -167,7 +167,7 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
     return findings.fail(summary, {
-      remedy: createHostRemedy(node, `bind the service to 0.0.0.0 or ${ip}`),
+      remedy: createHostRemediationStep(node, `bind the service to 0.0.0.0 or ${ip}`),
     });
   }
   if (state?.listens === "yes") {
@@ -244,7 +244,10 @@ function reportClosedPort(
     const condition = `if the service uses port ${likelyPort}`;
     const change =
       owner?.tags.get("port") === String(port)
-        ? createHostRemedy(owner.name, `${condition}, run: gossipd tags -set port=${likelyPort}`)
+        ? createHostRemediationStep(
+            owner.name,
+            `${condition}, run: gossipd tags -set port=${likelyPort}`,
+          )
         : `${condition}, change port ${port} to ${likelyPort} in ${location}`;
     const shown = open.find((description) => description.startsWith(likelyPort)) ?? likelyPort;
     return findings.fail(formatNotListening(port), {

@@ -21,7 +21,7 @@ const interpreterPattern = /^(sh|bash|dash|ash|python[\d.]*|node|perl|ruby|php|j
  * named in its arguments and config files. If `shouldStart` is set, also runs the service briefly
  * and captures its output.
  */
-export async function checkService(
+export async function checkServiceCanStart(
   command: string,
   commandEnv: ExecutionEnvironment,
   shouldStart: boolean,

@@ -1,22 +1,22 @@
 import { networkInterfaces } from "node:os";
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
-import type { ClusterView } from "../lb/model.js";
+import type { MembershipView } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
 import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
-import { createHostRemedy, FindingCollector, formatNameList } from "./finding.js";
+import { createHostRemediationStep, FindingCollector, formatNameList } from "./finding.js";
 import { checkReadableFile } from "./paths.js";
-import { findInPathOrSystemDirectories, formatInstallRemedy } from "./programs.js";
+import { findInPathOrSystemDirectories, formatInstallHint } from "./programs.js";
 
 /** Checks the prerequisites, status and ownership of the virtual IP. */
 export function checkVirtualIp(
   { virtualIp: config }: LbConfig,
   path: string,
-  view: ClusterView | undefined,
+  view: MembershipView | undefined,
   status: LbStatus | undefined,
 ): readonly Finding[] {
   if (config === undefined) return [];
@@ -56,7 +56,7 @@ export function checkVirtualIp(
 
 function checkVirtualIpClaims(
   ip: string,
-  { members, self }: ClusterView,
+  { members, self }: MembershipView,
   reason: string | undefined,
   findings: FindingCollector,
 ): void {
@@ -67,7 +67,7 @@ function checkVirtualIpClaims(
   const holders = claims.filter(({ state }) => state === "holds" || state === "yields");
   if (holders.length === 0) {
     findings.fail(`not held by any member${reason === undefined ? "" : `: ${reason}`}`, {
-      remedy: createHostRemedy("each load balancer", "gossipd lb status"),
+      remedy: createHostRemediationStep("each load balancer", "gossipd lb status"),
     });
   }
   if (holders.length > 1) {
@@ -109,7 +109,7 @@ async function validateKeepalivedConfig(
 ): Promise<void> {
   const program = findInPathOrSystemDirectories("keepalived", path);
   if (program === undefined) {
-    const remedy = formatInstallRemedy("keepalived");
+    const remedy = formatInstallHint("keepalived");
     findings.fail("keepalived is not installed", { remedy });
     return;
   }

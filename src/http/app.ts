@@ -6,10 +6,10 @@ import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import type { HttpHost } from "./host.js";
+import type { HttpServerDeps } from "./host.js";
 import { HttpError } from "./http-error.js";
 import { readQueryParameters } from "./inputs.js";
-import { readRoutes } from "./read-routes.js";
+import { readOnlyRoutes } from "./read-routes.js";
 import {
   authorizeWriteRequest,
   rejectCrossSiteRequest,
@@ -65,7 +65,7 @@ const pageRoute = defineGetRoute("/", "page", {
 
 export const httpRoutes: readonly HttpRoute[] = [
   pageRoute,
-  ...readRoutes,
+  ...readOnlyRoutes,
   ...writeRoutes,
   defineGetRoute("/v1/openapi.json", "openapi", {
     summary: "Get the OpenAPI document",
@@ -132,7 +132,7 @@ export function createRequestHandler({
   };
 }
 
-function toHttpError(error: unknown, { log }: HttpHost): HttpError {
+function toHttpError(error: unknown, { log }: HttpServerDeps): HttpError {
   if (error instanceof HttpError) return error;
   if (error instanceof RequestError) {
     return new HttpError(400, "invalid Host header or request target");

@@ -4,7 +4,7 @@ import type { AgentEvent } from "../observe/agent-event.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { HistoryEntryJson, ServerSentEvents } from "../observe/introspection-topics.js";
 import type { AgentStreamEvent } from "../rpc/api.js";
-import type { HttpHost } from "./host.js";
+import type { HttpServerDeps } from "./host.js";
 
 /** Maximum number of members per event. Larger batches are split to bound the event size. */
 const membersPerEvent = 50;
@@ -30,7 +30,7 @@ interface BufferedEvent {
  * The position at which a stream resumes, plus a `reset` event to send first if the requested
  * position is unavailable.
  */
-export interface ResumePoint {
+export interface EventStreamResumePoint {
   /** Sequence number of the next event to send. */
   readonly seq: number;
   readonly reset: ServerSentEvents["reset"] | undefined;
@@ -63,7 +63,10 @@ export class EventReplayBuffer {
   }
 
   /** Appends a member event, user event or query. */
-  appendRecord(record: AgentStreamEvent, host: Pick<HttpHost, "describe" | "wallClock">): void {
+  appendRecord(
+    record: AgentStreamEvent,
+    host: Pick<HttpServerDeps, "describe" | "wallClock">,
+  ): void {
     const at = host.wallClock();
     if (record.kind === "member") {
       for (let first = 0; first < record.members.length; first += membersPerEvent) {
@@ -126,7 +129,7 @@ export class EventReplayBuffer {
   }
 
   /** Returns the resume point after event `id`, or undefined if `id` is not in our ID format. */
-  resumeAfter(id: string): ResumePoint | undefined {
+  resumeAfter(id: string): EventStreamResumePoint | undefined {
     const [, epoch, count] = /^([0-9a-f]{12})-(\d{1,15})$/.exec(id) ?? [];
     if (count === undefined) return undefined;
     const seq = Number(count) + 1;
@@ -141,7 +144,7 @@ export class EventReplayBuffer {
    * Returns the resume point for events at or after `at`. It includes a reset if some of them may
    * have been evicted.
    */
-  resumeSince(at: string): ResumePoint {
+  resumeSince(at: string): EventStreamResumePoint {
     const index = this.#events.findIndex((event) => event.at >= at);
     const isComplete = index !== 0 || this.#firstSeq === 1;
     return {

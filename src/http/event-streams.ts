@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import type { EventReplayBuffer, ResumePoint } from "./event-replay-buffer.js";
+import type { EventReplayBuffer, EventStreamResumePoint } from "./event-replay-buffer.js";
 import type { HttpLimits } from "./host.js";
 import { HttpError } from "./http-error.js";
 
@@ -34,7 +34,7 @@ export const sseHeaders = {
  * The open SSE streams. Each has a cursor into the replay buffer and advances only when its socket
  * has drained. A client that stalls for too long is disconnected and can resume later.
  */
-export class EventStreams {
+export class SseStreamRegistry {
   readonly #log: EventReplayBuffer;
   readonly #limits: HttpLimits;
   /** Holds at most `limits.streams` streams. */
@@ -57,7 +57,7 @@ export class EventStreams {
    * Takes over `response` as an event stream. Throws {@link HttpError} if the stream limit is
    * reached.
    */
-  open(response: ServerResponse, { reset, seq }: ResumePoint): void {
+  open(response: ServerResponse, { reset, seq }: EventStreamResumePoint): void {
     if (this.#streams.size >= this.#limits.streams) {
       throw new HttpError(503, `too many event streams (limit ${this.#limits.streams})`);
     }
@@ -78,7 +78,7 @@ export class EventStreams {
    * Formats an SSE `id` line for the stream position, plus a `reset` event if given. An `id`
    * without data dispatches no event, but the client sends it as Last-Event-ID when it reconnects.
    */
-  #formatPreamble(seq: number, reset: ResumePoint["reset"]): string {
+  #formatPreamble(seq: number, reset: EventStreamResumePoint["reset"]): string {
     const id = `id: ${this.#log.idBefore(seq)}\n`;
     return reset === undefined
       ? `${id}\n`

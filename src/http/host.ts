@@ -48,7 +48,7 @@ export const createHttpLimits = (connections: number) => ({
 export type HttpLimits = Readonly<ReturnType<typeof createHttpLimits>>;
 
 /** The agent services that the HTTP server depends on. */
-export interface HttpHost {
+export interface HttpServerDeps {
   readonly log: StructuredLogger;
   /**
    * Bearer token required for write requests. If empty, writes are allowed only over Unix sockets.

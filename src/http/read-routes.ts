@@ -3,10 +3,10 @@ import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerStatus } from "../observe/handler-run.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../observe/introspection-topics.js";
-import { type ResumePoint, toHistoryEntryJson } from "./event-replay-buffer.js";
+import { type EventStreamResumePoint, toHistoryEntryJson } from "./event-replay-buffer.js";
 import { sseHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
 import { queryParamParsers } from "./inputs.js";
@@ -30,7 +30,7 @@ import {
 const within = queryParamParsers.count("How far back to search, in milliseconds.");
 
 /** Read-only routes, which require no token. */
-export const readRoutes: readonly HttpRoute[] = [
+export const readOnlyRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/members", "members", {
     summary: "List members, sorted by name",
     parameters: {
@@ -47,7 +47,7 @@ export const readRoutes: readonly HttpRoute[] = [
       arraySchema(schemaRef("MemberInfo")),
     ),
     async handler(c, { tag: tags = {}, ...filter }) {
-      const { members } = await requestIntrospectionTopic(c, "members", { ...filter, tags });
+      const { members } = await callIntrospectionMethod(c, "members", { ...filter, tags });
       return sendJson(c, members);
     },
   }),
@@ -58,7 +58,7 @@ export const readRoutes: readonly HttpRoute[] = [
       "The agent's configuration and health.",
       schemaRef("SelfInfo"),
     ),
-    handler: async (c) => sendJson(c, await requestIntrospectionTopic(c, "self", {})),
+    handler: async (c) => sendJson(c, await callIntrospectionMethod(c, "self", {})),
   }),
   defineGetRoute("/v1/resolve", "resolve", {
     summary: "Explain how a DNS name resolves",
@@ -72,7 +72,7 @@ export const readRoutes: readonly HttpRoute[] = [
       schemaRef("Resolution"),
     ),
     handler: async (c, { name = "" }) =>
-      sendJson(c, await requestIntrospectionTopic(c, "resolve", { name })),
+      sendJson(c, await callIntrospectionMethod(c, "resolve", { name })),
   }),
   defineGetRoute("/v1/events", "events", {
     summary: "Stream events (server-sent events)",
@@ -114,7 +114,7 @@ export const readRoutes: readonly HttpRoute[] = [
       objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
     ),
     async handler(c, { after = 0, ...filter }) {
-      const { entries } = await requestIntrospectionTopic(c, "chronicle", filter);
+      const { entries } = await callIntrospectionMethod(c, "chronicle", filter);
       return sendJson(c, {
         entries: entries.filter(({ seq }) => seq > after).map(toHistoryEntryJson),
       });
@@ -140,7 +140,7 @@ export const readRoutes: readonly HttpRoute[] = [
       schemaRef("Handlers"),
     ),
     async handler(c) {
-      const { handlers, journal } = await requestIntrospectionTopic(c, "handlers", {});
+      const { handlers, journal } = await callIntrospectionMethod(c, "handlers", {});
       return sendJson(c, { handlers: handlers.map(redactHandlerState), journal });
     },
   }),
@@ -161,7 +161,7 @@ export const readRoutes: readonly HttpRoute[] = [
       objectSchema({ runs: arraySchema(schemaRef("HandlerRun")) }),
     ),
     async handler(c, filter) {
-      const { runs } = await requestIntrospectionTopic(c, "handlers-log", filter);
+      const { runs } = await callIntrospectionMethod(c, "handlers-log", filter);
       return sendJson(c, { runs: runs.map(redactScriptArguments) });
     },
   }),
@@ -201,12 +201,12 @@ export const readRoutes: readonly HttpRoute[] = [
 ];
 
 /** Calls an introspection method on the agent and returns its typed response. */
-export function requestIntrospectionTopic<Name extends IntrospectionTopicName>(
+export function callIntrospectionMethod<Name extends IntrospectionMethodName>(
   c: RouteContext,
   topic: Name,
-  request: IntrospectionTopics[Name]["ask"],
+  request: IntrospectionMethods[Name]["ask"],
 ) {
-  return c.env.server.host.api.ask(topic, request) as Promise<IntrospectionTopics[Name]["answer"]>;
+  return c.env.server.host.api.ask(topic, request) as Promise<IntrospectionMethods[Name]["answer"]>;
 }
 
 /** Returns the balancer status. Throws {@link HttpError} if no balancer is configured. */
@@ -238,7 +238,7 @@ function redactHandlerState(handler: HandlerStatus): HandlerStatus {
  * Determines where an event stream starts. Reconnecting browsers send Last-Event-ID; other clients
  * can pass an ID or a time in `since`.
  */
-function getResumePoint(c: RouteContext, since: string | undefined): ResumePoint {
+function getResumePoint(c: RouteContext, since: string | undefined): EventStreamResumePoint {
   const { events } = c.env.server;
   const lastEventId = c.env.incoming.headers["last-event-id"];
   if (typeof lastEventId === "string" && lastEventId !== "") {

@@ -2,8 +2,8 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Context } from "hono";
 import type { EventReplayBuffer } from "./event-replay-buffer.js";
-import type { EventStreams } from "./event-streams.js";
-import type { HttpHost, HttpLimits } from "./host.js";
+import type { SseStreamRegistry } from "./event-streams.js";
+import type { HttpLimits, HttpServerDeps } from "./host.js";
 import {
   createOpenApiResponse,
   type JsonSchema,
@@ -26,10 +26,10 @@ interface HttpConnection {
 
 /** State shared by all requests to one HTTP server. */
 export interface HttpServerState {
-  readonly host: HttpHost;
+  readonly host: HttpServerDeps;
   readonly limits: HttpLimits;
   readonly events: EventReplayBuffer;
-  readonly streams: EventStreams;
+  readonly streams: SseStreamRegistry;
   /** Holds at most `limits.connections` entries per listen address. */
   readonly connections: Map<Socket, HttpConnection>;
   /** Path of the dashboard page. Defaults to the bundled one. */

@@ -17,8 +17,8 @@ import { lazyImport } from "../base/lazy-import.js";
 import { bindServer } from "../rpc/listener.js";
 import type { createRequestHandler } from "./app.js";
 import { EventReplayBuffer } from "./event-replay-buffer.js";
-import { EventStreams } from "./event-streams.js";
-import { createHttpLimits, type HttpHost, type HttpLimits } from "./host.js";
+import { SseStreamRegistry } from "./event-streams.js";
+import { createHttpLimits, type HttpLimits, type HttpServerDeps } from "./host.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange, HttpServerState } from "./route.js";
 
@@ -49,13 +49,13 @@ export class HttpServer {
   #app: Promise<ReturnType<typeof createRequestHandler>> | undefined;
 
   /** `connections` is the connection limit per listen address. */
-  constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
+  constructor(host: HttpServerDeps, connections: number, options: HttpServerOptions = {}) {
     const { load = () => lazyImport(() => import("./app.js")), page } = options;
     const limits = { ...createHttpLimits(connections), ...options.limits };
     const events: EventReplayBuffer = new EventReplayBuffer(limits.eventBytes, () =>
       streams.wake(),
     );
-    const streams = new EventStreams(events, limits);
+    const streams = new SseStreamRegistry(events, limits);
     this.#state = { host, limits, events, streams, connections: new Map(), page, queries: 0 };
     this.#load = load;
     this.#subscriptions = [

@@ -3,11 +3,7 @@ import { queryInProcess } from "../rpc/query-members.js";
 import { toPayloadJson } from "./event-replay-buffer.js";
 import { HttpError } from "./http-error.js";
 import { bodyFieldParsers, readBodyFields, readJsonBodyText, withFieldDefault } from "./inputs.js";
-import {
-  redactScriptArguments,
-  requestIntrospectionTopic,
-  requireLbStatus,
-} from "./read-routes.js";
+import { callIntrospectionMethod, redactScriptArguments, requireLbStatus } from "./read-routes.js";
 import {
   definePostRoute,
   type HttpRoute,
@@ -161,7 +157,7 @@ export const writeRoutes: readonly HttpRoute[] = [
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
       const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
       extendIdleTimeout(c, wait);
-      const { run, ...rerun } = await requestIntrospectionTopic(c, "handlers-rerun", {
+      const { run, ...rerun } = await callIntrospectionMethod(c, "handlers-rerun", {
         ...selector,
         wait,
       });

@@ -1,4 +1,4 @@
-import { balancerTag } from "../base/member.js";
+import { balancerTagName } from "../base/member.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainResponse } from "./host.js";
 import type { LbMember } from "./model.js";
@@ -13,7 +13,7 @@ export type DrainTargetState = "out" | "serving";
 type BalancerMember = Pick<LbMember, "name" | "tags">;
 
 /** The most recent drain state that one balancer reported for the node. */
-export interface BalancerAck {
+export interface BalancerDrainAck {
   readonly member: string;
   /** Name of the balancer, or an empty string if the member did not report a name. */
   readonly balancer: string;
@@ -26,7 +26,7 @@ export interface BalancerAck {
 }
 
 /** The cluster operations that `waitForBalancerAcks` needs. */
-export interface BalancerAckDeps {
+export interface BalancerDrainAckDeps {
   now(): Instant;
   sleep(delay: Millis): Promise<void>;
   /** Returns the members that are currently alive and have the {@link balancerTag} tag. */
@@ -45,7 +45,7 @@ type DrainQueryResponse = { readonly from: string; readonly payload?: Uint8Array
  * the query size limit.
  */
 function createDrainQuery(node: string, awaited: readonly string[], timeout: Millis) {
-  const filterTags = new Map([[balancerTag, "."]]);
+  const filterTags = new Map([[balancerTagName, "."]]);
   return { name: "lb-drained", payload: node, filterTags, timeout, awaited };
 }
 
@@ -72,13 +72,13 @@ const gracePeriod: Millis = seconds(2);
  *
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
-export async function waitForBalancerAcks(
+export async function waitForBalancerDrainAcks(
   node: string,
   target: DrainTargetState,
   timeout: Millis,
-  cluster: BalancerAckDeps,
-  onChange: (state: readonly BalancerAck[]) => void = () => {},
-): Promise<readonly BalancerAck[]> {
+  cluster: BalancerDrainAckDeps,
+  onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
+): Promise<readonly BalancerDrainAck[]> {
   const startedAt = cluster.now();
   let members: QueriedMembers = new Map();
   const pendingAt = (now: Instant): readonly string[] => {
@@ -87,7 +87,7 @@ export async function waitForBalancerAcks(
   };
   let interval = minQueryInterval;
   let lastReported = "[]";
-  const reportChanges = (): readonly BalancerAck[] => {
+  const reportChanges = (): readonly BalancerDrainAck[] => {
     const state = collectAcks(members, target, cluster.now());
     const text = JSON.stringify(state);
     if (text !== lastReported) onChange(state);
@@ -134,7 +134,9 @@ function refreshMembers(
 ): QueriedMembers {
   const members: QueriedMembers = new Map();
   for (const { name, tags } of present) {
-    const names = (tags.get(balancerTag) ?? "").split(",").filter((balancer) => balancer !== "");
+    const names = (tags.get(balancerTagName) ?? "")
+      .split(",")
+      .filter((balancer) => balancer !== "");
     if (names.length > 0)
       members.set(name, { names, latest: previous.get(name)?.latest ?? new Map() });
   }
@@ -162,7 +164,7 @@ function collectAcks(
   members: QueriedMembers,
   target: DrainTargetState,
   now: Instant,
-): BalancerAck[] {
+): BalancerDrainAck[] {
   const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
   const isServed = responses.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, latest }]) => {

@@ -1,8 +1,8 @@
 import { formatHostPort } from "../base/address.js";
-import { asOperatorError, OperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
-import type { BalancerConfig, CommandProxyConfig } from "./config/config.js";
+import type { BalancerConfig, GenericProxyConfig } from "./config/config.js";
 import { findManagedBlocks, replaceManagedBlocks } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
 import {
@@ -31,9 +31,9 @@ interface LastLoad {
  * Creates a driver for any program that reads a configuration file. The driver assumes that the
  * program serves the last file it was asked to load, unless the `confirm` command fails.
  */
-export function createCommandProxy(
+export function createGenericProxyDriver(
   config: BalancerConfig,
-  command: CommandProxyConfig,
+  command: GenericProxyConfig,
   deps: ProxyDriverDeps,
 ): ProxyDriver {
   const { checkTimeout, file, reloadTimeout, template } = config;
@@ -49,7 +49,7 @@ export function createCommandProxy(
       const { version, servers } = parseLastLoad(deps.stateStore.read(lastLoadKey));
       const observation = { process: version ?? "", servers, oldWorkers: 0, error: undefined };
       if (confirm === undefined || version === undefined) return observation;
-      const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorError);
+      const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorErrorOrRethrow);
       if (confirmError === undefined) return observation;
       // The program restarted or serves a different configuration. This is not an error; it
       // triggers a reload.
@@ -110,7 +110,7 @@ export function createCommandProxy(
 }
 
 function renderServerLines(
-  { line, emptyLine }: CommandProxyConfig,
+  { line, emptyLine }: GenericProxyConfig,
   servers: readonly DesiredServer[],
 ): string[] {
   const lines = servers.filter(receivesTraffic).map((server) => expandLineFormat(line, server));

@@ -8,7 +8,7 @@ import type { ConfigStore } from "./file/config-store.js";
 import { CachedFile, nodeFileSystem, toFileSystemError, writePrivateFile } from "./file/disk.js";
 import { copyManagedBlocks } from "./file/marker.js";
 import { runHealthCheck } from "./health-check.js";
-import type { LbHost } from "./host.js";
+import type { LoadBalancerDeps } from "./host.js";
 import type { BalancerTasks, TaskExecutor } from "./machine/coroutine.js";
 import { createFailedObservation } from "./model.js";
 import type { ProxyDriver } from "./proxy.js";
@@ -38,10 +38,10 @@ type TaskHandlers = {
 
 /** Serialises the reloads of all balancers in this process. */
 export class ReloadQueue {
-  readonly #host: Pick<LbHost, "after">;
+  readonly #host: Pick<LoadBalancerDeps, "after">;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(host: Pick<LbHost, "after">) {
+  constructor(host: Pick<LoadBalancerDeps, "after">) {
     this.#host = host;
   }
 
@@ -59,7 +59,7 @@ export class ReloadQueue {
 }
 
 /** The resources that a balancer needs to modify the configuration file and reload the proxy. */
-export interface ProxyWriteAccess {
+export interface ProxyWriteDeps {
   readonly store: ConfigFileStore;
   /** State directory that is private to this balancer. */
   readonly directory: string;
@@ -70,11 +70,11 @@ export interface ProxyWriteAccess {
  * Creates the executor that runs a balancer's tasks against the proxy and the disk. All of the
  * balancer's I/O goes through it. Without `writeAccess`, the executor is read-only.
  */
-export function createExecutor(
+export function createBalancerTaskExecutor(
   config: BalancerConfig,
   proxy: ProxyDriver,
-  writeAccess: ProxyWriteAccess | undefined,
-  host: LbHost,
+  writeAccess: ProxyWriteDeps | undefined,
+  host: LoadBalancerDeps,
 ): TaskExecutor {
   const cachedFile = new CachedFile(config.file);
   const { probe = runHealthCheck } = host;
@@ -110,8 +110,8 @@ export function createExecutor(
 function createWriteHandlers(
   { checkTimeout, file, pools, reloadTimeout, template }: BalancerConfig,
   proxy: ProxyDriver,
-  { directory, reloads, store }: ProxyWriteAccess,
-  host: LbHost,
+  { directory, reloads, store }: ProxyWriteDeps,
+  host: LoadBalancerDeps,
 ): Omit<TaskHandlers, "observe" | "render" | "probe"> {
   return {
     perform: async (steps) =>
@@ -169,7 +169,7 @@ async function withTimeout<T>(
   promise: Promise<T>,
   timeout: Millis,
   operation: string,
-  host: Pick<LbHost, "after">,
+  host: Pick<LoadBalancerDeps, "after">,
 ): Promise<T> {
   const wrapped = promise.then((value) => ({ value }));
   const result = await raceTimeout(timeout, wrapped, (delay, run) => host.after(delay, run));

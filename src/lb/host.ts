@@ -8,7 +8,7 @@ import type { PolicyCommand } from "./policy/decision.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 
 /** The services that the load balancer needs from its host process. */
-export interface LbHost {
+export interface LoadBalancerDeps {
   readonly log: StructuredLogger;
   now(): Instant;
   /** Returns the current time as ISO 8601 in UTC. */

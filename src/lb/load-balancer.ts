@@ -1,15 +1,15 @@
 import { join } from "node:path";
 import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import { balancerTag, isOutOfService } from "../base/member.js";
+import { balancerTagName, isDrainingOrInMaintenance } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
-import { createExecutor, ReloadQueue } from "./executor.js";
+import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateDirLockedError } from "./file/state-dir.js";
-import type { DrainResponse, LbCommand, LbHost, ReconcilePreview } from "./host.js";
+import type { DrainResponse, LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import { Balancer, type BalancerResources } from "./machine/balancer.js";
-import type { ClusterView, LbMember } from "./model.js";
+import type { LbMember, MembershipView } from "./model.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 import { AuditLog } from "./report/audit-log.js";
 import { getStatusFilePath } from "./report/read-status.js";
@@ -20,7 +20,7 @@ import {
   computeKeepalivedTrackValue,
   KeepalivedTrackFile,
 } from "./report/track-file.js";
-import { InterfaceAddress } from "./vip/interface-address.js";
+import { InterfaceAddressManager } from "./vip/interface-address.js";
 import { VirtualIpController } from "./vip/virtual-ip.js";
 
 /**
@@ -41,7 +41,7 @@ const maxStaggerSlots = 4;
 /** Keeps the proxies of one configuration in sync with cluster membership. */
 export class LoadBalancer {
   readonly #config: LbConfig;
-  readonly #host: LbHost;
+  readonly #host: LoadBalancerDeps;
   readonly #stateDir: StateDir;
   readonly #audit: AuditLog;
   readonly #statusFile: StatusFile | undefined;
@@ -50,11 +50,11 @@ export class LoadBalancer {
   readonly #virtualIp: VirtualIpController | undefined;
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
-  #view: ClusterView | undefined;
+  #view: MembershipView | undefined;
 
   private constructor(
     config: LbConfig,
-    host: LbHost,
+    host: LoadBalancerDeps,
     mode: "manage" | "read-only",
     directory: StateDir,
     opened: ReadonlyMap<BalancerConfig, BalancerResources>,
@@ -81,7 +81,7 @@ export class LoadBalancer {
     if (virtualIp === undefined || host.publishClaim === undefined) return;
     this.#virtualIp = new VirtualIpController({
       config: { ...virtualIp, settleTime },
-      address: new InterfaceAddress(virtualIp, host.log),
+      address: new InterfaceAddressManager(virtualIp, host.log),
       host,
       isProxyReachable: () => areProxiesReachable(this.#statuses()),
       onStatusChange: () => this.#statusFile?.touch(),
@@ -98,7 +98,7 @@ export class LoadBalancer {
    */
   static async open(
     config: LbConfig,
-    host: LbHost,
+    host: LoadBalancerDeps,
     mode: "manage" | "read-only" = "manage",
     lockTimeout: Millis = 0,
   ): Promise<LoadBalancer> {
@@ -140,7 +140,7 @@ export class LoadBalancer {
   }
 
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
-  update(view: ClusterView): void {
+  update(view: MembershipView): void {
     this.#view = view;
     const names = this.#config.balancers.map(({ name }) => name);
     for (const balancer of this.#balancers) {
@@ -156,7 +156,7 @@ export class LoadBalancer {
    * or have failed, or after `timeout`. `ok` is true if every balancer is in sync.
    */
   async reconcileOnce(
-    view: ClusterView,
+    view: MembershipView,
     timeout: Millis,
   ): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
@@ -176,7 +176,7 @@ export class LoadBalancer {
    * Returns the changes that would be made for `view`. Throws OperatorError if a file cannot be
    * rendered.
    */
-  async preview(view: ClusterView): Promise<readonly ReconcilePreview[]> {
+  async preview(view: MembershipView): Promise<readonly ReconcilePreview[]> {
     this.#view = view;
     const previews = [];
     for (const balancer of this.#balancers) previews.push(await balancer.preview(view));
@@ -240,7 +240,7 @@ export class LoadBalancer {
       computeKeepalivedTrackValue(
         this.#statuses(),
         isPreferred,
-        localMember && isOutOfService(localMember.tags),
+        localMember && isDrainingOrInMaintenance(localMember.tags),
       ),
     );
   }
@@ -279,7 +279,11 @@ export class LoadBalancer {
   }
 }
 
-async function lockStateDir(path: string, host: LbHost, deadline: Instant): Promise<StateDir> {
+async function lockStateDir(
+  path: string,
+  host: LoadBalancerDeps,
+  deadline: Instant,
+): Promise<StateDir> {
   for (;;) {
     try {
       return await StateDir.open(path, host.log);
@@ -298,7 +302,7 @@ async function lockStateDir(path: string, host: LbHost, deadline: Instant): Prom
  */
 async function openBalancerResources(
   config: BalancerConfig,
-  host: LbHost,
+  host: LoadBalancerDeps,
   state: StateDir,
   reloads: ReloadQueue | undefined,
 ): Promise<BalancerResources> {
@@ -314,7 +318,11 @@ async function openBalancerResources(
     );
   }
   const writeAccess = reloads && store && { store, directory, reloads };
-  return { proxy, stateStore, execute: createExecutor(config, proxy, writeAccess, host) };
+  return {
+    proxy,
+    stateStore,
+    execute: createBalancerTaskExecutor(config, proxy, writeAccess, host),
+  };
 }
 
 /**
@@ -323,12 +331,12 @@ async function openBalancerResources(
  * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
  */
 function computeStaggerRank(
-  view: ClusterView,
+  view: MembershipView,
   localNames: readonly string[],
   name: string,
 ): number {
   const known = view.members
-    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
+    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTagName))
     .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
   const all = new Set([...known, ...localNames.map((balancer) => `${view.self}\n${balancer}`)]);
   const localKey = `${view.self}\n${name}`;
@@ -336,7 +344,7 @@ function computeStaggerRank(
 }
 
 function parseBalancerTag(member: LbMember): readonly string[] {
-  return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxStaggerSlots);
+  return (member.tags.get(balancerTagName) ?? "").split(",").slice(0, maxStaggerSlots);
 }
 
 /** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */
@@ -353,6 +361,6 @@ export async function openProxyDriver(
     const { NginxDriver } = await lazyImport(() => import("./nginx/nginx.js"));
     return new NginxDriver(config, proxy, deps);
   }
-  const { createCommandProxy } = await lazyImport(() => import("./command-proxy.js"));
-  return createCommandProxy(config, proxy, deps);
+  const { createGenericProxyDriver } = await lazyImport(() => import("./command-proxy.js"));
+  return createGenericProxyDriver(config, proxy, deps);
 }

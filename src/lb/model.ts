@@ -17,7 +17,7 @@ export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
 }
 
 /** A snapshot of cluster membership. */
-export interface ClusterView {
+export interface MembershipView {
   /** Name of the local member, or an empty string if unknown. */
   readonly self: string;
   /** All known members, in no particular order. */
@@ -111,7 +111,7 @@ export interface MemberRejection {
 }
 
 /** A safeguard that temporarily keeps a pool from following cluster membership. */
-export interface PoolHold {
+export interface ActiveSafeguard {
   readonly pool: string;
   readonly kind:
     | "warm-up"
@@ -142,7 +142,7 @@ export interface DesiredState {
   /** Hash of {@link pools} as 12 hex digits. Equal pools have the same version on every node. */
   readonly version: string;
   readonly refused: readonly MemberRejection[];
-  readonly holds: readonly PoolHold[];
+  readonly holds: readonly ActiveSafeguard[];
   /**
    * True during warm-up, when there is no stable cluster view and nothing may be written or
    * applied.
@@ -244,7 +244,7 @@ export function receivesTraffic({ admission: adminState, weight }: DesiredServer
 }
 
 /** Returns true if `a` has a more restrictive admin state than `b`. */
-export function isMoreRestricted(a: DesiredServer, b: DesiredServer): boolean {
+export function hasStricterAdminState(a: DesiredServer, b: DesiredServer): boolean {
   return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);
 }
 

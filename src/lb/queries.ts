@@ -1,5 +1,5 @@
 import { parseDuration } from "../base/duration.js";
-import { asOperatorError, OperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { getJsonField, tryParseJsonObject } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainResponse, LbCommand } from "./host.js";
@@ -136,7 +136,10 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
     if (name !== undefined && !isLocal) return undefined;
     return truncate(balancer.execute(command), maxResponseBytes);
   } catch (error) {
-    return truncate(`${lbCommandErrorPrefix}${asOperatorError(error).message}`, maxResponseBytes);
+    return truncate(
+      `${lbCommandErrorPrefix}${asOperatorErrorOrRethrow(error).message}`,
+      maxResponseBytes,
+    );
   }
 }
 

@@ -1,4 +1,4 @@
-import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
 import { getErrorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
@@ -17,11 +17,11 @@ const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
  * Matches the strings that JavaScript prints for a missing value. They are rejected in names and
  * tags, because they would make the output check of a correct template fail (see file/template.ts).
  */
-export const missingValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
+export const stringifiedJsValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 
 export function validateNodeName(text: string): ValidationResult<string> {
   if (nodeNamePattern.test(text)) {
-    if (missingValuePattern.test(text))
+    if (stringifiedJsValuePattern.test(text))
       return { error: `name ${quoteUntrusted(text)} looks like an unset variable` };
     return { error: undefined, value: text };
   }
@@ -37,7 +37,7 @@ export function validateIp(text: string): ValidationResult<string> {
   const value = formatIp(ip);
   // Reject the unspecified address too. It connects to the local host or, in HAProxy, to the
   // client's original destination.
-  const bytes = toUnmappedIp(ip);
+  const bytes = unmapIpv4(ip);
   const [first = 0] = bytes;
   const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
   if (multicast || bytes.every((byte) => byte === 0)) {
@@ -96,7 +96,7 @@ export function validateTagValue(text: string): ValidationResult<string> {
   if (text.length > maxTagLength) {
     return { error: `value ${quoteUntrusted(text)} is longer than ${maxTagLength} characters` };
   }
-  if (missingValuePattern.test(text))
+  if (stringifiedJsValuePattern.test(text))
     return { error: `value ${quoteUntrusted(text)} looks like an unset variable` };
   const [unsafe] = unsafeCharacter.exec(text) ?? [];
   if (unsafe === undefined) return { error: undefined, value: text };
@@ -107,7 +107,9 @@ export function validateTagValue(text: string): ValidationResult<string> {
 const tagNamePattern = /^[A-Za-z_][A-Za-z0-9_.-]{0,63}$/;
 
 /** Returns only the tags that are safe to render. Other tags never reach a config file. */
-export function filterTemplateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
+export function filterSafeMemberTags(
+  tags: ReadonlyMap<string, string>,
+): ReadonlyMap<string, string> {
   return new Map(
     [...tags].filter(
       ([name, value]) => tagNamePattern.test(name) && validateTagValue(value).error === undefined,

@@ -2,7 +2,7 @@
 
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
-import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.js";
 import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
 import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
@@ -162,7 +162,7 @@ export function toKeyReport({ messages, keys, error, ...counts }: ClusterKeyRepo
 
 /** Rethrows a join failure with Serf's multi-line error list collapsed to a single line. */
 export function rethrowJoinError(cause: unknown): never {
-  const { message } = asOperatorError(cause);
+  const { message } = asOperatorErrorOrRethrow(cause);
   const failures = parseJoinFailures(message);
   throw new OperatorError(failures.length === 0 ? message.trim() : failures.join("; "), { cause });
 }
@@ -172,8 +172,8 @@ export function rethrowJoinError(cause: unknown): never {
  * code is looked up by message, because the Serf layer uses the error strings of the RPC protocol.
  */
 export function rethrowWithRpcCode(cause: unknown): never {
-  const error = asOperatorError(cause);
-  throw withFallbackCode(error, getRpcErrorCode(error.message));
+  const error = asOperatorErrorOrRethrow(cause);
+  throw withDefaultErrorCode(error, getRpcErrorCode(error.message));
 }
 
 /** Calls the embedded agent synchronously. Errors pass through {@link rethrowWithRpcCode}. */

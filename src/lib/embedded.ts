@@ -1,17 +1,17 @@
 import { Agent } from "../agent/agent.js";
 import { createConfigFromSettings } from "../agent/config/config.js";
 import {
-  findOptionByFlag,
+  findSettingByFlag,
   type PartialSettings,
-  type SettingOption,
+  type SettingDefinition,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "../agent/config/settings.js";
-import { readAgentFiles } from "../agent/disk/agent-files.js";
+import { loadInitialTagsAndKeyring } from "../agent/disk/agent-files.js";
 import { logLevels } from "../agent/log/log-levels.js";
 import { LogRouter } from "../agent/log/log-router.js";
-import { createAgentPlan } from "../agent/preflight/agent-plan.js";
-import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
+import { resolveStartupConfig } from "../agent/preflight/agent-plan.js";
+import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
 import { findClosestMatch } from "../base/suggest.js";
 import type { WarningCallback } from "../base/trailing-data.js";
@@ -36,8 +36,8 @@ const optionAliases: Partial<Record<keyof Settings, string>> = {
 };
 
 /** Maps each library option name to its setting. */
-const optionsByName: ReadonlyMap<string, SettingOption> = new Map(
-  settingOptions
+const optionsByName: ReadonlyMap<string, SettingDefinition> = new Map(
+  settingDefinitions
     .filter(({ field, runOnly }) => runOnly !== true && !standaloneOnlySettings.has(field))
     .map((option) => [optionAliases[option.field] ?? option.field, option]),
 );
@@ -46,7 +46,7 @@ const isDuration = (value: unknown): boolean => Number.isFinite(value) && Number
 
 /** The expected type and its predicate for each kind of setting. */
 const typeChecks: Record<
-  SettingOption["kind"],
+  SettingDefinition["kind"],
   [expected: string, isValid: (value: unknown) => boolean]
 > = {
   text: ["a string", (value) => typeof value === "string"],
@@ -84,8 +84,8 @@ export async function launchEmbeddedAgent(
     else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
-  const plan = await runConfigStep(() => createAgentPlan(config, warn));
-  const files = await runConfigStep(() => readAgentFiles(settings, warn));
+  const plan = await runConfigStep(() => resolveStartupConfig(config, warn));
+  const files = await runConfigStep(() => loadInitialTagsAndKeyring(settings, warn));
   for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);
   for (const notice of plan.notices) logs.forComponent("agent").info({}, notice);
   const exit = (_outcome: string, reason: string): void => void lifecycle.close(reason);
@@ -121,7 +121,7 @@ async function runConfigStep<Result>(step: () => Result | Promise<Result>): Prom
   try {
     return await step();
   } catch (error) {
-    throw withFallbackCode(asOperatorError(error), "GOSSIPD_ERR_INVALID_CONFIG");
+    throw withDefaultErrorCode(asOperatorErrorOrRethrow(error), "GOSSIPD_ERR_INVALID_CONFIG");
   }
 }
 
@@ -162,7 +162,7 @@ function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings 
  * different name in the library, returns that name. Otherwise returns the most similar option.
  */
 function suggestOptionName(name: string): string | undefined {
-  const field = findOptionByFlag(name)?.field ?? name;
+  const field = findSettingByFlag(name)?.field ?? name;
   const renamed = [...optionsByName].find(([, option]) => option.field === field)?.[0];
   return renamed ?? findClosestMatch(name, ["log", "logger", ...optionsByName.keys()]);
 }

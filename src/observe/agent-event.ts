@@ -96,7 +96,7 @@ interface AgentLeaving {
  * Maximum number of member names in one event. It bounds the size of the history when many members
  * change at once.
  */
-export const maxListedNodes = 16;
+export const maxMemberNamesPerEvent = 16;
 
 export type AgentEventOfKind<K extends AgentEvent["kind"]> = Extract<
   AgentEvent,

@@ -2,7 +2,7 @@
  * The parts of an agent's configuration that `gossipd doctor` checks. Never contains keys or
  * tokens.
  */
-export interface AgentSetup {
+export interface AgentDiagnosticInfo {
   readonly name: string;
   readonly pid: number;
   /** Bind address, as `ip:port`. */

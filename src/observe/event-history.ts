@@ -1,7 +1,7 @@
 import { setLruEntry } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
 import type { ProbeAckedObservation, SwimObservation } from "../swim/observation.js";
-import { type AgentEvent, maxListedNodes } from "./agent-event.js";
+import { type AgentEvent, maxMemberNamesPerEvent } from "./agent-event.js";
 
 /** Wall-clock time in milliseconds since the Unix epoch. */
 export type WallTime = number;
@@ -143,6 +143,6 @@ export function filterHistoryByNode(
   return entries.filter(({ deed: event }) =>
     "node" in event
       ? event.node === node
-      : event.count > maxListedNodes || event.nodes.includes(node),
+      : event.count > maxMemberNamesPerEvent || event.nodes.includes(node),
   );
 }

@@ -91,7 +91,7 @@ export interface HandlerStatus {
   /** Time of the last successful run, as ISO 8601 in UTC, or null if none is recorded. */
   readonly lastSuccessAt: string | null;
   /** The handler's view of the membership, or null unless it receives both joins and departures. */
-  readonly seen: HandlerMemberView | null;
+  readonly seen: HandlerMembershipDiff | null;
 }
 
 /** Handler counters since the agent started. */
@@ -125,7 +125,7 @@ export const runDurationBucketBounds: readonly Millis[] = [
  * The difference between the actual membership and the membership implied by the events that a
  * handler has received.
  */
-export interface HandlerMemberView {
+export interface HandlerMembershipDiff {
   /** Number of members for which the handler received a join and no later departure. */
   readonly present: number;
   /**

@@ -1,4 +1,4 @@
-import type { AgentSetup, ApplicationStatus } from "./agent-setup.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "./agent-setup.js";
 import type { EventHistoryEntry } from "./event-history.js";
 import type {
   HandlerRerunResult,
@@ -9,13 +9,13 @@ import type {
 import type { LocalAgentInfo, MemberInfo } from "./member-info.js";
 import type { Reachability } from "./reachability.js";
 import type { Resolution } from "./resolution.js";
-import type { ViewDigestResponse } from "./view/view-query.js";
+import type { MemberListDigestResponse } from "./view/view-query.js";
 
 /**
  * The introspection methods that gossipd adds to the Serf RPC API, served by the `ask` RPC command
  * and over HTTP. Each method declares its JSON request (`ask`) and response (`answer`).
  */
-export interface IntrospectionTopics {
+export interface IntrospectionMethods {
   /** Returns the status of the supervised application. */
   readonly application: {
     readonly ask: Record<never, never>;
@@ -90,7 +90,7 @@ export interface IntrospectionTopics {
   readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
   readonly self: { readonly ask: Record<never, never>; readonly answer: LocalAgentInfo };
   /** Returns the configuration that `gossipd doctor` checks. */
-  readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentSetup };
+  readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentDiagnosticInfo };
   /** Checks whether the agent can reach a member right now. */
   readonly reach: {
     readonly ask: { readonly node: string };
@@ -98,10 +98,10 @@ export interface IntrospectionTopics {
     readonly answer: { readonly reach: Reachability | null };
   };
   /** Returns a digest of the member list, which is equal on all agents that have the same view. */
-  readonly view: { readonly ask: object; readonly answer: ViewDigestResponse };
+  readonly view: { readonly ask: object; readonly answer: MemberListDigestResponse };
 }
 
-export type IntrospectionTopicName = keyof IntrospectionTopics;
+export type IntrospectionMethodName = keyof IntrospectionMethods;
 
 /**
  * Payloads of the server-sent events of `GET /v1/events`, by event name. Times are ISO 8601 in UTC.

@@ -9,13 +9,13 @@ import { formatElapsed, formatNumber, pluralize, sanitizeText, truncateMiddle } 
 import { memo, useElementSize, usePageActions } from "./hooks.js";
 import { StatusIcon } from "./inline.js";
 import {
+  type CellDetailLevel,
   chooseCellLayout,
-  countLaneStatuses,
-  type DetailLevel,
-  groupIntoLanes,
-  labelledStatuses,
+  countNonAliveStatuses,
+  groupMembersByTag,
+  highlightedStatuses,
   maxDisplayedNameLength,
-  sortLabelledFirst,
+  sortHighlightedFirst,
 } from "./lanes.js";
 import { type DisplayStatus, getDisplayStatus, getMemberRtt, getMemberTag } from "./members.js";
 
@@ -34,7 +34,7 @@ export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Ele
   const { members, self, selected, tag } = props;
   const { select } = usePageActions();
   const [containerRef, { width }] = useElementSize<HTMLDivElement>();
-  const lanes = useMemo(() => groupIntoLanes(members, tag), [members, tag]);
+  const lanes = useMemo(() => groupMembersByTag(members, tag), [members, tag]);
   const titleWidth = tag === undefined || width < 560 ? 0 : laneTitleWidth;
   const availableWidth = Math.max(160, width - 32 - titleWidth);
   const cells = useMemo(() => chooseCellLayout(lanes, availableWidth), [lanes, availableWidth]);
@@ -70,7 +70,7 @@ export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Ele
                   {formatLaneName(tag, value)}
                 </b>
                 <small>{pluralize(laneMembers.length, "member")}</small>
-                {countLaneStatuses(laneMembers).map(({ status, count }) => (
+                {countNonAliveStatuses(laneMembers).map(({ status, count }) => (
                   <small key={status} class={status}>
                     {formatNumber(count)} {status}
                   </small>
@@ -78,7 +78,7 @@ export const MemberBoard = memo(function MemberBoard(props: BoardProps): JSX.Ele
               </div>
             )}
             <div class="cells">
-              {(cells.detail === "dot" ? sortLabelledFirst(laneMembers) : laneMembers).map(
+              {(cells.detail === "dot" ? sortHighlightedFirst(laneMembers) : laneMembers).map(
                 (member) => (
                   <MemberCell
                     key={member.name}
@@ -148,7 +148,7 @@ interface CellProps {
   readonly address: string;
   readonly roleTag: string;
   readonly status: DisplayStatus;
-  readonly detail: DetailLevel;
+  readonly detail: CellDetailLevel;
   readonly isSelf: boolean;
   readonly selected: boolean;
   readonly note: string;
@@ -160,7 +160,7 @@ const MemberCell = memo(function MemberCell(props: CellProps): JSX.Element {
   const caption = [truncateMiddle(sanitizeText(roleTag), maxDisplayedNameLength), note]
     .filter(Boolean)
     .join(" · ");
-  const isDot = detail === "dot" && !labelledStatuses.includes(status);
+  const isDot = detail === "dot" && !highlightedStatuses.includes(status);
   return (
     <div
       id={selected ? "selected-member" : undefined}

@@ -18,14 +18,14 @@ export type TimelineCategory = (typeof timelineCategories)[number];
  * possible problems, `good` for joins and recoveries, `info` for routine events, and `quiet` for
  * intermediate steps that are hidden by default.
  */
-export type TimelineTone = "bad" | "warn" | "good" | "info" | "quiet";
+export type TimelineSeverity = "bad" | "warn" | "good" | "info" | "quiet";
 
 /** A sentence fragment: plain text or a clickable member name. */
 export type SentencePart = string | { readonly member: string };
 
 export interface EventDescription {
   readonly topic: TimelineCategory;
-  readonly tone: TimelineTone;
+  readonly tone: TimelineSeverity;
   readonly summary: readonly SentencePart[];
   /** The cause or evidence. Empty if there is none to show. */
   readonly cause: readonly SentencePart[];
@@ -265,7 +265,7 @@ const applyMethodLabels = {
 
 function describe(
   topic: TimelineCategory,
-  tone: TimelineTone,
+  tone: TimelineSeverity,
   summary: readonly SentencePart[],
   ...cause: SentencePart[]
 ): EventDescription {
@@ -289,10 +289,10 @@ export function formatMemberLinks(names: readonly string[], count = names.length
 }
 
 /** Joins sentence parts into plain text. */
-export function toPlainText(parts: readonly SentencePart[]): string {
+export function sentenceToPlainText(parts: readonly SentencePart[]): string {
   return parts.map((part) => (typeof part === "string" ? part : part.member)).join("");
 }
 
 /** Like {@link formatMemberLinks}, but returns plain text. */
 export const formatMemberNames = (names: readonly string[]): string =>
-  toPlainText(formatMemberLinks(names));
+  sentenceToPlainText(formatMemberLinks(names));

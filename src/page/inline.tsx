@@ -6,7 +6,7 @@ import { usePageActions } from "./hooks.js";
 import type { DisplayStatus } from "./members.js";
 
 /** Renders a sentence in which member names are clickable. */
-export function LinkedSentence({
+export function TextWithMemberLinks({
   parts,
 }: {
   parts: readonly SentencePart[];

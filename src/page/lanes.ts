@@ -43,7 +43,7 @@ export function findGroupingTags(members: readonly MemberInfo[]): readonly strin
  * Groups members by the value of `tag`. The groups are sorted, with untagged members last. Returns
  * a single group if `tag` is undefined.
  */
-export function groupIntoLanes(
+export function groupMembersByTag(
   members: readonly MemberInfo[],
   tag: string | undefined,
 ): readonly Lane[] {
@@ -58,10 +58,10 @@ export function groupIntoLanes(
 }
 
 /** Level of detail of a member cell: name, role and address; the name; the name in small type; or a dot. */
-export type DetailLevel = "full" | "name" | "small" | "dot";
+export type CellDetailLevel = "full" | "name" | "small" | "dot";
 
 export interface CellLayout {
-  readonly detail: DetailLevel;
+  readonly detail: CellDetailLevel;
   /** Cell width in pixels. */
   readonly width: number;
 }
@@ -113,7 +113,7 @@ function getCaptionLength(member: MemberInfo): number {
  * Statuses whose members are still shown by name when the board draws other members as dots, most
  * urgent first.
  */
-export const labelledStatuses: readonly DisplayStatus[] = [
+export const highlightedStatuses: readonly DisplayStatus[] = [
   "failed",
   "suspected",
   "draining",
@@ -125,16 +125,16 @@ export const labelledStatuses: readonly DisplayStatus[] = [
  * Moves the members whose status is in `highlightedStatuses` to the front, so that their names do
  * not interrupt the rows of dots that represent the other members.
  */
-export function sortLabelledFirst(members: readonly MemberInfo[]): readonly MemberInfo[] {
+export function sortHighlightedFirst(members: readonly MemberInfo[]): readonly MemberInfo[] {
   const getRank = (member: MemberInfo) => {
-    const index = labelledStatuses.indexOf(getDisplayStatus(member));
-    return index < 0 ? labelledStatuses.length : index;
+    const index = highlightedStatuses.indexOf(getDisplayStatus(member));
+    return index < 0 ? highlightedStatuses.length : index;
   };
   return members.toSorted((a, b) => getRank(a) - getRank(b));
 }
 
 /** Counts the members of a group for every status other than alive, most urgent first. */
-export function countLaneStatuses(
+export function countNonAliveStatuses(
   members: readonly MemberInfo[],
 ): readonly { status: DisplayStatus; count: number }[] {
   const counts = countByDisplayStatus(members);

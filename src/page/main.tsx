@@ -1,7 +1,7 @@
 import { type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BalancerCard } from "./balancer-card.js";
-import { toPlainText } from "./descriptions.js";
+import { sentenceToPlainText } from "./descriptions.js";
 import { sanitizeText } from "./format.js";
 import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
 import { LegendDialog } from "./legend.js";
@@ -9,7 +9,7 @@ import { MemberDetails } from "./member-details.js";
 import { emptyMemberSearch, getDisplayStatus, type MemberSearch } from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, ClusterOverview } from "./overview.js";
-import { PageFeed } from "./page-feed.js";
+import { AgentEventStreamClient } from "./page-feed.js";
 import { markDrainedMembers } from "./server-state.js";
 import type { PageState } from "./state.js";
 import { EventTimeline } from "./timeline.js";
@@ -32,7 +32,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
     [watched, lb],
   );
   const [first] = buildHeadlines(state, members);
-  const headline = sanitizeText(toPlainText(first?.parts ?? []));
+  const headline = sanitizeText(sentenceToPlainText(first?.parts ?? []));
   const member = selected === undefined ? undefined : watched.get(selected);
   const displayed = members.find(({ name }) => name === selected);
   const status = displayed === undefined ? undefined : getDisplayStatus(displayed);
@@ -126,7 +126,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
 const root = document.getElementById("page");
 if (root !== null) {
   root.replaceChildren();
-  const feed = new PageFeed((state) => {
+  const feed = new AgentEventStreamClient((state) => {
     const app = <App state={state} onRetry={feed.retry} />;
     render(<ClockSkewContext value={state.clockSkew}>{app}</ClockSkewContext>, root);
   });

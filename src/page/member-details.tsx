@@ -11,7 +11,7 @@ import {
   sanitizeText,
 } from "./format.js";
 import { ClockSkewContext, useNow, usePageActions } from "./hooks.js";
-import { LinkedSentence, StatusIcon, TagButtons } from "./inline.js";
+import { StatusIcon, TagButtons, TextWithMemberLinks } from "./inline.js";
 import type { DisplayStatus } from "./members.js";
 import type { TrackedMember } from "./state.js";
 
@@ -57,7 +57,7 @@ export function MemberDetails(props: {
           {suspectedBy.length > 0 && (
             <>
               {" by "}
-              <LinkedSentence parts={toCommaList(suspectedBy)} />
+              <TextWithMemberLinks parts={toCommaList(suspectedBy)} />
               {suspectedSince !== null &&
                 ` for ${formatCoarseDuration(agentNow - Date.parse(suspectedSince))}`}
             </>

@@ -1,4 +1,4 @@
-import { getMemberState, stateTag } from "../base/member.js";
+import { getMemberServiceState, stateTagName } from "../base/member.js";
 import type { MemberInfo } from "../observe/member-info.js";
 
 /** The displayed statuses, in display order. */
@@ -25,9 +25,9 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
   if (status === "leaving") return status;
-  const tag = getMemberTag(member, stateTag);
+  const tag = getMemberTag(member, stateTagName);
   if (tag === undefined) return "alive";
-  const state = getMemberState(new Map([[stateTag, tag]]));
+  const state = getMemberServiceState(new Map([[stateTagName, tag]]));
   if (state === "ready") return "alive";
   return state === "draining" && isDrained === true ? "drained" : state;
 }

@@ -17,7 +17,7 @@ import {
   truncateMiddle,
 } from "./format.js";
 import { useAgentNow } from "./hooks.js";
-import { LinkedSentence } from "./inline.js";
+import { TextWithMemberLinks } from "./inline.js";
 import { type DisplayStatus, getDisplayStatus } from "./members.js";
 import { findDriftedServers } from "./server-state.js";
 import type { PageState } from "./state.js";
@@ -49,7 +49,7 @@ export function ClusterOverview({ state, self, members }: OverviewProps): JSX.El
         const Line = index === 0 ? "h2" : "p";
         return (
           <Line class={`headline ${tone}`}>
-            <LinkedSentence parts={parts} />
+            <TextWithMemberLinks parts={parts} />
           </Line>
         );
       })}

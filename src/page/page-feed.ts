@@ -49,7 +49,7 @@ interface StreamEvent {
  * Keeps the page state in sync with one agent. It opens the event stream, loads a snapshot, and
  * reconnects with backoff whenever the stream ends.
  */
-export class PageFeed {
+export class AgentEventStreamClient {
   readonly #render: (state: PageState) => void;
   #state = initialPageState;
   #renderScheduled = false;

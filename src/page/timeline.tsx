@@ -6,7 +6,7 @@ import {
   type EventDescription,
   type SentencePart,
   type TimelineCategory,
-  type TimelineTone,
+  type TimelineSeverity,
   timelineCategories,
 } from "./descriptions.js";
 import {
@@ -19,7 +19,7 @@ import {
   truncateMiddle,
 } from "./format.js";
 import { ClockSkewContext, memo, useNow, usePageActions } from "./hooks.js";
-import { LinkedSentence, ToggleButton } from "./inline.js";
+import { TextWithMemberLinks, ToggleButton } from "./inline.js";
 import type { PageState } from "./state.js";
 
 interface TimelineProps {
@@ -165,10 +165,10 @@ const TimelineItem = memo(function TimelineItem(props: TimelineItemProps): JSX.E
           {formatClockTime(entry.at)}
         </time>
         <p>
-          <LinkedSentence parts={summary} />
+          <TextWithMemberLinks parts={summary} />
           {causeParts.length > 0 && (
             <small>
-              <LinkedSentence parts={causeParts} />
+              <TextWithMemberLinks parts={causeParts} />
             </small>
           )}
         </p>
@@ -216,7 +216,7 @@ export function bucketByTime(
 
 const slotCount = 60;
 const height = 34;
-const tones: readonly TimelineTone[] = ["bad", "warn", "good", "info", "quiet"];
+const tones: readonly TimelineSeverity[] = ["bad", "warn", "good", "info", "quiet"];
 
 /** A histogram of event activity, newest on the right. `now` is on the agent's clock. */
 const ActivityStrip = memo((props: { history: readonly EventHistoryEntry[]; now: number }) => {

@@ -4,8 +4,8 @@ import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../observe/introspection-topics.js";
 import type {
   MemberFilter,
@@ -38,7 +38,7 @@ export interface RemoteQuery {
  * Thrown by `RpcClient.ask` when the agent does not support the introspection method, because it is
  * a Serf agent or an older gossipd.
  */
-export class UnknownTopicError extends OperatorError {
+export class UnknownIntrospectionMethodError extends OperatorError {
   constructor(topic: string) {
     super(`the agent does not support the "${topic}" request (it is Serf or an older gossipd)`, {
       code: "GOSSIPD_ERR_UNSUPPORTED",
@@ -192,25 +192,25 @@ export class RpcClient {
    * UnknownTopicError} for a Serf agent without sending the request, because Serf would close the
    * connection.
    */
-  async ask<Name extends IntrospectionTopicName>(
+  async ask<Name extends IntrospectionMethodName>(
     topic: Name,
-    request: IntrospectionTopics[Name]["ask"],
+    request: IntrospectionMethods[Name]["ask"],
     timeout: Millis = this.#connection.timeouts.answer,
-  ): Promise<IntrospectionTopics[Name]["answer"]> {
+  ): Promise<IntrospectionMethods[Name]["answer"]> {
     this.#isSerf ??= isSerf(await this.stats());
-    if (this.#isSerf) throw new UnknownTopicError(topic);
+    if (this.#isSerf) throw new UnknownIntrospectionMethodError(topic);
     const body = { body: JSON.stringify(request), topic };
     const { body: response, error } = await this.#connection.sendRequest("ask", body, timeout);
-    if (error === rpcErrorMessages.command) throw new UnknownTopicError(topic);
+    if (error === rpcErrorMessages.command) throw new UnknownIntrospectionMethodError(topic);
     if (error !== "" || response === undefined) throw toRpcError(error);
-    return JSON.parse(response) as IntrospectionTopics[Name]["answer"];
+    return JSON.parse(response) as IntrospectionMethods[Name]["answer"];
   }
 
   /** Like {@link ask}, but resolves with undefined if the agent does not support the topic. */
-  async askIfSupported<Name extends IntrospectionTopicName>(
+  async askIfSupported<Name extends IntrospectionMethodName>(
     topic: Name,
-    request: IntrospectionTopics[Name]["ask"],
-  ): Promise<IntrospectionTopics[Name]["answer"] | undefined> {
+    request: IntrospectionMethods[Name]["ask"],
+  ): Promise<IntrospectionMethods[Name]["answer"] | undefined> {
     try {
       return await this.ask(topic, request);
     } catch (error) {

@@ -133,7 +133,7 @@ export const booleanCodec: RpcCodec<boolean> = {
 export type RpcSequenceNumber = number | bigint;
 
 /** An integer codec that round-trips values of any size exactly. */
-export const sequenceCodec: RpcCodec<RpcSequenceNumber> = {
+export const sequenceNumberCodec: RpcCodec<RpcSequenceNumber> = {
   // msgpackr encodes a number that needs 8 bytes as a float, which Serf rejects for an integer
   // field.
   encode: (value) => (value < 2 ** 32 && value >= -(2 ** 31) ? value : BigInt(value)),
@@ -142,7 +142,7 @@ export const sequenceCodec: RpcCodec<RpcSequenceNumber> = {
 
 /** An integer codec that decodes to `number`, so values above 2^53 lose precision. */
 export const integerCodec: RpcCodec<number> = {
-  encode: sequenceCodec.encode,
+  encode: sequenceNumberCodec.encode,
   decode: (value, field) => Number(asInteger(value ?? 0, field)),
 };
 

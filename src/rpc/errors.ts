@@ -43,7 +43,7 @@ export function toRpcError(text: string): OperatorError {
 }
 
 /** Returns the error that an agent sends for an introspection method that it does not implement. */
-export function createUnsupportedTopicError(topic: string): OperatorError {
+export function createUnsupportedMethodError(topic: string): OperatorError {
   return toRpcError(`${unknownTopicPrefix}${topic}`);
 }
 

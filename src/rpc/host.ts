@@ -3,7 +3,7 @@ import { seconds } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 
 /** State and services shared by all sessions of an RPC server. */
-export interface RpcSessionHost {
+export interface RpcServerContext {
   readonly api: RpcApi;
   readonly log: StructuredLogger;
   readonly limits: RpcLimits;

@@ -13,7 +13,7 @@ import {
   mapCodec,
   type RpcCodec,
   type RpcSequenceNumber,
-  sequenceCodec,
+  sequenceNumberCodec,
   singleFieldCodec,
   stringCodec,
   stringListCodec,
@@ -65,8 +65,8 @@ export const rpcErrorMessages = {
   query: "No pending queries matching ID",
 } as const;
 
-export const requestHeaderCodec = structCodec({ command: stringCodec, seq: sequenceCodec });
-export const responseHeaderCodec = structCodec({ error: stringCodec, seq: sequenceCodec });
+export const requestHeaderCodec = structCodec({ command: stringCodec, seq: sequenceNumberCodec });
+export const responseHeaderCodec = structCodec({ error: stringCodec, seq: sequenceNumberCodec });
 
 /**
  * Encodes a response or stream record, with a header that carries the request's sequence number.
@@ -268,7 +268,7 @@ const commandCodecs = {
     response: emptyBodyCodec,
   },
   stats: { request: emptyBodyCodec, response: stats },
-  stop: { request: singleFieldCodec("Stop", sequenceCodec), response: emptyBodyCodec },
+  stop: { request: singleFieldCodec("Stop", sequenceNumberCodec), response: emptyBodyCodec },
   stream: { request: singleFieldCodec("Type", stringCodec), response: emptyBodyCodec },
   tags: {
     request: structCodec({ deleteTags: stringListCodec, tags: stringMapCodec }),

@@ -4,7 +4,7 @@ import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { getErrorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
-import { type RpcCounters, type RpcLimits, type RpcSessionHost, rpcLimits } from "./host.js";
+import { type RpcCounters, type RpcLimits, type RpcServerContext, rpcLimits } from "./host.js";
 import { bindServer, createTokenVerifier, getClientIp } from "./listener.js";
 import { rpcSocketOptions } from "./messages.js";
 import { RpcSession } from "./session.js";
@@ -16,7 +16,7 @@ import { RpcSession } from "./session.js";
 const logBurst = 20;
 const logRefillInterval: Millis = 60_000;
 
-export interface RpcServerOptions extends Pick<RpcSessionHost, "log" | "onLeft"> {
+export interface RpcServerOptions extends Pick<RpcServerContext, "log" | "onLeft"> {
   /** The token that clients must send. An empty string disables authentication. */
   readonly authKey: string;
   readonly limits?: Partial<RpcLimits>;
@@ -25,7 +25,7 @@ export interface RpcServerOptions extends Pick<RpcSessionHost, "log" | "onLeft">
 /** Serves {@link RpcApi} over Serf's RPC protocol. */
 export class RpcServer {
   readonly counters: RpcCounters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
-  readonly #host: RpcSessionHost;
+  readonly #host: RpcServerContext;
   readonly #server: Server;
   /** Holds at most `limits.connections` sessions. */
   readonly #sessions = new Map<Socket, RpcSession>();

@@ -4,7 +4,7 @@ import { tryParseJsonObject } from "../base/json-object.js";
 import type { KeyReport } from "../base/key-report.js";
 import type { RpcSequenceNumber } from "./codecs.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";
-import type { RpcSessionHost } from "./host.js";
+import type { RpcServerContext } from "./host.js";
 import {
   emptyBodyCodec,
   isRpcCommand,
@@ -40,7 +40,7 @@ type CommandHandlers = {
  */
 export class RpcSession {
   readonly #socket: Socket;
-  readonly #host: RpcSessionHost;
+  readonly #host: RpcServerContext;
   readonly #client: string;
   readonly #reader: MsgpackStreamReader;
   readonly #writer: ResponseWriter;
@@ -56,7 +56,7 @@ export class RpcSession {
    */
   #deadline: NodeJS.Timeout | undefined;
 
-  constructor(socket: Socket, client: string, host: RpcSessionHost) {
+  constructor(socket: Socket, client: string, host: RpcServerContext) {
     this.#socket = socket;
     this.#client = client;
     this.#host = host;
@@ -203,7 +203,7 @@ export class RpcSession {
     }
   }
 
-  #createHandlers({ api, verifyToken, limits, onLeft }: RpcSessionHost): CommandHandlers {
+  #createHandlers({ api, verifyToken, limits, onLeft }: RpcServerContext): CommandHandlers {
     const subscriptions = this.#subscriptions;
     const openAfterResponse = (queue: RecordQueue) => ({ after: () => queue.open() });
     const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });

@@ -2,7 +2,7 @@ import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { AgentStreamEvent, RpcEvent, RpcQueryParams, Unsubscribe } from "./api.js";
 import type { RpcSequenceNumber } from "./codecs.js";
-import type { RpcSessionHost } from "./host.js";
+import type { RpcServerContext } from "./host.js";
 import {
   eventRecordCodec,
   logRecordCodec,
@@ -26,7 +26,7 @@ type SubscriptionMap = Map<
 export class RpcSubscriptions {
   readonly #writer: ResponseWriter;
   readonly #client: string;
-  readonly #host: RpcSessionHost;
+  readonly #host: RpcServerContext;
   /** Holds at most `limits.streams` entries. */
   readonly #streams: SubscriptionMap = new Map();
   /** Holds at most one entry. */
@@ -40,7 +40,7 @@ export class RpcSubscriptions {
   readonly #pendingQueries = new Map<number, { readonly id: number; readonly until: Instant }>();
   #lastId = 0;
 
-  constructor(writer: ResponseWriter, client: string, host: RpcSessionHost) {
+  constructor(writer: ResponseWriter, client: string, host: RpcServerContext) {
     this.#writer = writer;
     this.#client = client;
     this.#host = host;

@@ -1,7 +1,7 @@
 import type { StructuredLogger } from "../base/log.js";
-import { type Meter, noopMeter } from "../base/meter.js";
+import { type MetricsRecorder, noopMetricsRecorder } from "../base/meter.js";
 import type { RandomSource } from "../base/random.js";
-import { TimerQueue, type Timers } from "../base/timers.js";
+import { TimerQueue, type TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimHost } from "../swim/host.js";
 import type { Swim } from "../swim/swim.js";
@@ -33,12 +33,12 @@ export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "random">
    */
   readonly onMembersChanged?: () => void;
   /** Receives metrics. If omitted, they are discarded. */
-  readonly meter?: Meter;
+  readonly meter?: MetricsRecorder;
   /**
    * Returns the timers to use for callbacks that send packets. A simulation provides it in order to
    * delay those callbacks.
    */
-  readonly sendTimers?: (timers: Timers) => Timers;
+  readonly sendTimers?: (timers: TimerScheduler) => TimerScheduler;
 }
 
 /** The lifecycle state of the local node. */
@@ -76,7 +76,7 @@ export interface SerfBaseContext {
   /** The Lamport clocks for join and leave intents, user events and queries. */
   readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
   /** The sink for Serf's telemetry. */
-  readonly meter: Meter;
+  readonly meter: MetricsRecorder;
   readonly random: RandomSource;
   readonly log: StructuredLogger;
   /** The timer queue shared by Serf and SWIM. The driver waits for its earliest deadline. */
@@ -111,7 +111,7 @@ export function createSerfBaseContext(
   host: SerfHost,
 ): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
-  const { meter = noopMeter, random } = host;
+  const { meter = noopMetricsRecorder, random } = host;
   const localState = new LocalNodeState(config.tags);
   const clocks = {
     member: new LamportClock(),

@@ -1,4 +1,4 @@
-import type { RecordMap } from "../base/record-map.js";
+import type { MemberRecordTable } from "../base/record-map.js";
 import { hours, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
 import type { MemberStore } from "../swim/member-store.js";
@@ -29,10 +29,10 @@ export interface SerfConfig
 /** Backing storage for a node's membership state. See {@link MemberStore}. */
 export interface SerfStores {
   readonly swim: MemberStore;
-  readonly membership: RecordMap<MembershipRecord>;
+  readonly membership: MemberRecordTable<MembershipRecord>;
   readonly codec: SerfStateCodec;
   /** The last state emitted to event consumers for each member. */
-  readonly lastEmitted: RecordMap<EmittedMemberState>;
+  readonly lastEmitted: MemberRecordTable<EmittedMemberState>;
   /** The Lamport time that the member clock is advanced past at startup. */
   readonly time: LamportTime;
 }

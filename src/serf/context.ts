@@ -1,4 +1,4 @@
-import type { SwimHost, SwimLayerDelegate } from "../swim/host.js";
+import type { SwimDelegate, SwimHost } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
 import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./base-context.js";
 import { BroadcastQueues } from "./broadcast-queues.js";
@@ -40,7 +40,7 @@ export interface SerfContext extends SerfBaseContext {
 export function createSerfContext(
   config: SerfConfig,
   host: SerfHost,
-  createDelegate: (ctx: SerfContext) => SwimLayerDelegate,
+  createDelegate: (ctx: SerfContext) => SwimDelegate,
 ): SerfContext {
   // Do not copy the object with a spread. V8 would give each node's object its own hidden class,
   // which slows the simulator by about 20%.

@@ -46,10 +46,10 @@ export type SerfOutput =
   | { readonly kind: "stop"; readonly reason: string };
 
 /** A member's status as a handler would infer it from events. */
-export type MemberPresence = "here" | "left" | "failed";
+export type EmittedMemberStatus = "here" | "left" | "failed";
 
 /** The last member state that was emitted to event consumers. */
 export interface EmittedMemberState {
-  readonly presence: MemberPresence;
+  readonly presence: EmittedMemberStatus;
   readonly member: Member;
 }

@@ -5,7 +5,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { probeNameAtAddresses } from "../swim/name-probe.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
+import type { ConflictResponseMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
 import { handleKeyChange, handleListKeys, keyChangeOperations } from "./key-query-handler.js";
 import { encodeQueryReply, type QueryReplyDeps, sendQueryResponse } from "./query-replies.js";
@@ -125,7 +125,7 @@ export class InternalQueryHandler {
   }
 }
 
-function toConflictMember(member: Member, { ip, port }: Address): ConflictMember {
+function toConflictMember(member: Member, { ip, port }: Address): ConflictResponseMember {
   return {
     name: member.name,
     ip,

@@ -124,7 +124,7 @@ export function broadcastLeave(
  * and we missed it. Unlike Serf, we refute that leave. The refutation is delayed because a join in
  * progress may make it unnecessary.
  */
-export function handleLocalStatusLtime(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
+export function refuteMissedLeaveIntent(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
   const { config, log, membership, isActive, timers } = ctx;
   const localLtime = (): LamportTime => membership.statusLtime(config.name) ?? 0;
   if (ltime <= Math.max(localLtime(), config.snapshot?.clock ?? 0)) return;

@@ -1,4 +1,4 @@
-import { asOperatorError, OperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
@@ -99,7 +99,7 @@ function runKeyQuery(
       handleDone: (time) => done(time, { ...tally, error: summarizeErrors(tally) }),
     });
   } catch (error) {
-    done(now, { ...tally, numNodes: 0, error: asOperatorError(error).message });
+    done(now, { ...tally, numNodes: 0, error: asOperatorErrorOrRethrow(error).message });
   }
 }
 

@@ -1,5 +1,5 @@
 import { encodeBase64 } from "../base/base64.js";
-import { asOperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
@@ -56,7 +56,7 @@ export function handleKeyChange(
     keyring[change](decoded.key ?? emptyBytes);
     ctx.saveKeyring(keyring.keys());
   } catch (error) {
-    const { message } = asOperatorError(error);
+    const { message } = asOperatorErrorOrRethrow(error);
     keyring.restore(previousKeys);
     return failureResponse(log, message, `${failureMessages[change]}: ${message}`);
   }

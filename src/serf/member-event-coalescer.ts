@@ -1,11 +1,11 @@
 import { formatIp, isSameAddress } from "../base/address.js";
 import { compareByName } from "../base/compare-strings.js";
 import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
-import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
-import type { Timers } from "../base/timers.js";
+import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
+import type { TimerScheduler } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { EmittedMemberState, MemberPresence } from "./events.js";
+import type { EmittedMemberState, EmittedMemberStatus } from "./events.js";
 import { tagsEqual } from "./tags.js";
 
 /** A change to one member, as reported by {@link Membership}. */
@@ -31,13 +31,13 @@ export interface CoalescePeriods {
 
 /** The accumulated changes of one member in the current window. */
 interface PendingChange {
-  readonly presence: MemberPresence | "reaped";
+  readonly presence: EmittedMemberStatus | "reaped";
   /** The member's latest state. */
   readonly member: Member;
   /** Whether the member joined during the window, even if it has since departed. */
   readonly hasJoined: boolean;
   /** How the member departed before it rejoined, if it did. */
-  readonly departedAs: Exclude<MemberPresence, "here"> | undefined;
+  readonly departedAs: Exclude<EmittedMemberStatus, "here"> | undefined;
 }
 
 /**
@@ -75,14 +75,14 @@ export class MemberEventCoalescer {
   readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
   /** The last emitted state of each member. An entry is removed when its reap event is emitted. */
-  readonly #lastEmitted: RecordMap<EmittedMemberState>;
+  readonly #lastEmitted: MemberRecordTable<EmittedMemberState>;
   /** Changes in the current window, one entry per member. */
   readonly #pending = new Map<string, PendingChange>();
 
   constructor(ctx: SerfBaseContext) {
     this.#ctx = ctx;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
-    this.#lastEmitted = stores?.lastEmitted ?? new OwnedRecordMap();
+    this.#lastEmitted = stores?.lastEmitted ?? new UnsharedMemberRecordTable();
     this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () =>
       this.#flushPending(),
     );
@@ -153,7 +153,7 @@ export class MemberEventCoalescer {
  * events and user events.
  */
 export class CoalesceWindow {
-  readonly #timers: Timers;
+  readonly #timers: TimerScheduler;
   readonly #periods: CoalescePeriods;
   readonly #flush: (now: Instant) => void;
   /** Deadline of the open window, or undefined if no window is open. */
@@ -165,7 +165,7 @@ export class CoalesceWindow {
    */
   #armed = false;
 
-  constructor(timers: Timers, periods: CoalescePeriods, flush: (now: Instant) => void) {
+  constructor(timers: TimerScheduler, periods: CoalescePeriods, flush: (now: Instant) => void) {
     this.#timers = timers;
     this.#periods = periods;
     this.#flush = flush;

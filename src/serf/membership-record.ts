@@ -9,7 +9,7 @@ import type { LamportTime } from "../wire/serf-messages.js";
  * An unconfirmed report that a member left. It takes effect if the member dies at this incarnation,
  * and a higher incarnation refutes it.
  */
-export interface PendingLeave {
+export interface UnconfirmedLeave {
   readonly ltime: LamportTime;
   readonly incarnation: number;
 }
@@ -23,7 +23,7 @@ export interface MembershipRecord {
   /** Time at which the member failed or left. Undefined while it is active. */
   departedAt: Instant | undefined;
   /** A leave reported by a peer that SWIM has yet to confirm or refute. */
-  pendingLeave: PendingLeave | undefined;
+  pendingLeave: UnconfirmedLeave | undefined;
   /** Whether a prune is scheduled for this member. */
   pruning: boolean;
 }

@@ -1,12 +1,12 @@
 import type { Member, MemberStatus } from "../base/member.js";
-import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
+import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intent-buffer.js";
 import type { MemberEventCoalescer } from "./member-event-coalescer.js";
-import { type MembershipRecord, type PendingLeave, toSerfMember } from "./membership-record.js";
+import { type MembershipRecord, toSerfMember, type UnconfirmedLeave } from "./membership-record.js";
 
 type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };
 
@@ -14,7 +14,7 @@ type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoal
  * How to handle a leave intent: rebroadcast it (`rebroadcast`), `ignore` it, or `refute` it because it
  * is about the local node, which is not leaving.
  */
-export type LeaveIntentVerdict = "rebroadcast" | "ignore" | "refute";
+export type LeaveIntentAction = "rebroadcast" | "ignore" | "refute";
 
 /**
  * Default maximum number of members in any status. A push/pull lists all of them, so this stays at
@@ -38,7 +38,7 @@ export class Membership {
    * Bounded by {@link #capacity}. Records may be shared, so modify them only through {@link
    * #getMutable}.
    */
-  readonly #records: RecordMap<MembershipRecord>;
+  readonly #records: MemberRecordTable<MembershipRecord>;
   /** Index of the members that are not alive, by status, in order of entering that status. */
   readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
@@ -46,7 +46,7 @@ export class Membership {
     const { recentIntentTimeout, stores } = ctx.config;
     this.#ctx = ctx;
     this.#capacity = capacity;
-    this.#records = stores?.membership ?? new OwnedRecordMap();
+    this.#records = stores?.membership ?? new UnsharedMemberRecordTable();
     this.intents = new IntentBuffer(recentIntentTimeout);
     const createIndex = (): Map<string, MembershipRecord> => new Map();
     const byStatus = { failed: createIndex(), left: createIndex(), leaving: createIndex() };
@@ -139,7 +139,7 @@ export class Membership {
   }
 
   /** Applies a leave intent. `isActive` is true unless the local node is leaving. */
-  handleLeaveIntent(now: Instant, intent: LeaveIntent, isActive: boolean): LeaveIntentVerdict {
+  handleLeaveIntent(now: Instant, intent: LeaveIntent, isActive: boolean): LeaveIntentAction {
     this.#ctx.clocks.member.witness(intent.ltime);
     const existing = this.#records.get(intent.node);
     if (existing === undefined) {
@@ -168,7 +168,7 @@ export class Membership {
    * SWIM. If the member is declared dead at this incarnation, it is marked as left. If it refutes
    * the suspicion, it has rejoined and the report is stale.
    */
-  setPendingLeave(name: string, pendingLeave: PendingLeave): void {
+  setPendingLeave(name: string, pendingLeave: UnconfirmedLeave): void {
     const record = this.#getMutable(name);
     if (record !== undefined) record.pendingLeave = pendingLeave;
   }

@@ -2,7 +2,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { isDeadOrLeft } from "../swim/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import { handleLeaveIntent, handleLocalStatusLtime } from "./join-leave.js";
+import { handleLeaveIntent, refuteMissedLeaveIntent } from "./join-leave.js";
 import { nextLamportTime } from "./lamport-clock.js";
 
 /* Serf's user state in a push/pull: Lamport clocks, member statuses and recent user events. */
@@ -74,7 +74,7 @@ function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): voi
   }
   for (const [node, ltime] of remote.statusLtimes) {
     if (left.has(node)) continue;
-    if (node === self) handleLocalStatusLtime(ctx, now, ltime);
+    if (node === self) refuteMissedLeaveIntent(ctx, now, ltime);
     else restorePrunedMember(ctx, now, node);
     membership.handleJoinIntent(now, { kind: "join", ltime, node });
   }

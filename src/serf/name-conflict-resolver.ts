@@ -1,5 +1,5 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
-import { asOperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -232,7 +232,7 @@ export function queryNameConflict(
     });
   } catch (error) {
     log.error(
-      { reason: asOperatorError(error).message },
+      { reason: asOperatorErrorOrRethrow(error).message },
       "failed to query members for this node's address",
     );
     done(now, []);

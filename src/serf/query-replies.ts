@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { randomIntBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import { hasIpLength } from "../wire/bytes.js";
+import { isValidIpLength } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { type QueryMessage, queryFlagAck, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -100,7 +100,7 @@ function pickRelays({ config, membership, random }: QueryReplyDeps, count: numbe
 
 /** Sends `message` to `to`. Returns false without sending if the address is invalid. */
 function sendIfValidAddress({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
-  const valid = hasIpLength(to.ip) && to.port > 0;
+  const valid = isValidIpLength(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else
     log.debug(

@@ -19,7 +19,7 @@ export interface SeedSource {
 }
 
 /** The seeds to join, the retry policy and the callbacks that report progress. */
-export interface SeedOptions {
+export interface SeedJoinerOptions {
   /** Sources of which at least one must be reached. */
   readonly required: readonly SeedSource[];
   /** Sources that are also tried but need not be reached. */
@@ -109,7 +109,7 @@ const costPerSecond = 25;
  * The extension is always enabled.
  */
 export class SeedJoiner {
-  readonly #options: SeedOptions;
+  readonly #options: SeedJoinerOptions;
   readonly #ctx: SerfContext;
   /** Sources being resolved and addresses being joined. */
   readonly #inFlight = new Set<string>();
@@ -139,7 +139,7 @@ export class SeedJoiner {
   #attempts = 0;
   #cost = 0;
 
-  constructor(options: SeedOptions, ctx: SerfContext) {
+  constructor(options: SeedJoinerOptions, ctx: SerfContext) {
     this.#options = options;
     this.#ctx = ctx;
     this.#reached = options.required.length === 0 ? undefined : new Set();

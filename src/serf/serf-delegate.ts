@@ -1,7 +1,7 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { estimateRttNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { LocalNameConflict, SwimLayerDelegate } from "../swim/host.js";
+import type { LocalNameConflict, SwimDelegate } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { internBytes } from "../wire/intern.js";
@@ -21,7 +21,7 @@ import { encodeLocalTags } from "./tags.js";
  * Serf's implementation of the SWIM delegate. It dispatches each message to the component that
  * handles it.
  */
-export class SerfDelegate implements SwimLayerDelegate {
+export class SerfDelegate implements SwimDelegate {
   readonly membership: Membership;
   readonly broadcasts: BroadcastQueues;
   readonly #ctx: SerfContext;

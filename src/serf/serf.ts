@@ -23,7 +23,7 @@ import { KeyManager } from "./key-manager.js";
 import type { QueryListener, QueryParams, RunningQuery } from "./query-manager.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
-import { SeedJoiner, type SeedOptions } from "./seed-joiner.js";
+import { SeedJoiner, type SeedJoinerOptions } from "./seed-joiner.js";
 import { SerfDelegate } from "./serf-delegate.js";
 import {
   collectSerfStats,
@@ -156,7 +156,7 @@ export class Serf {
   }
 
   /** Joins the seeds and keeps rejoining any that go missing. Call it at most once. */
-  joinSeeds(now: Instant, options: SeedOptions): void {
+  joinSeeds(now: Instant, options: SeedJoinerOptions): void {
     const seeds = new SeedJoiner(options, this.#enter(now));
     this.#localState.seeds = seeds;
     seeds.start(now);

@@ -1,5 +1,5 @@
 import type { Member, MemberEventKind } from "../base/member.js";
-import { scheduleRepeating, type Timers } from "../base/timers.js";
+import { scheduleRepeating, type TimerScheduler } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport-clock.js";
@@ -31,7 +31,7 @@ export class SnapshotRecorder {
     this.#times = { clock: recovered.clock, "event-clock": eventClock, "query-clock": queryClock };
   }
 
-  start(timers: Timers, now: Instant): void {
+  start(timers: TimerScheduler, now: Instant): void {
     scheduleRepeating(timers, now, clockInterval, () => this.#recordClock());
   }
 

@@ -1,9 +1,9 @@
 import { OperatorError } from "../base/errors.js";
-import type { Timers } from "../base/timers.js";
+import type { TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
+import type { UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
@@ -43,7 +43,7 @@ const maxPending = 4_096;
 /** Sends and receives user events. Each event is delivered and rebroadcast at most once. */
 export class UserEventManager {
   readonly #ctx: UserEventDeps;
-  readonly recent: DedupBuffer<EventSlot["events"][number]>;
+  readonly recent: DedupBuffer<UserEventSlot["events"][number]>;
   readonly coalescer: UserEventCoalescer;
 
   constructor(ctx: UserEventDeps) {
@@ -106,7 +106,7 @@ export class UserEventManager {
   }
 
   /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
-  slots(): (EventSlot | undefined)[] {
+  slots(): (UserEventSlot | undefined)[] {
     return this.recent
       .latest(this.#ctx.config.eventBuffer)
       .map((slot) => slot && { ltime: slot.ltime, events: [...slot.entries.values()] });
@@ -127,7 +127,7 @@ export class UserEventCoalescer {
   readonly #pending = new Map<string, UserEvent[]>();
   #count = 0;
 
-  constructor(timers: Timers, periods: CoalescePeriods, emit: (event: UserEvent) => void) {
+  constructor(timers: TimerScheduler, periods: CoalescePeriods, emit: (event: UserEvent) => void) {
     this.#window = new CoalesceWindow(timers, periods, () => this.#flushPending());
     this.#emit = emit;
   }

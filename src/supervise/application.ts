@@ -30,7 +30,7 @@ export type ApplicationExit =
   | { readonly kind: "not started"; readonly status: 126 | 127; readonly reason: string };
 
 /** The application interface that the supervisor depends on. */
-export type SupervisedApplication = Pick<ProcessApplication, keyof ProcessApplication>;
+export type SupervisedApplication = Pick<ApplicationProcess, keyof ApplicationProcess>;
 
 /** Grace period for processes that remain in the group after the application has exited. */
 const orphanGrace: Millis = seconds(2);
@@ -73,7 +73,7 @@ const interruptedStatus = 130;
  * the foreground of a terminal, the application takes over the foreground. Otherwise it runs in its
  * own session.
  */
-export class ProcessApplication {
+export class ApplicationProcess {
   readonly #started = createDeferred();
   readonly #orphaned = createDeferred();
   readonly #ended = createDeferred<ApplicationExit>();

@@ -6,7 +6,7 @@ import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 
 /** The supervisor's dependencies and callbacks. */
-export interface SupervisorHost {
+export interface SupervisorDeps {
   readonly log: StructuredLogger;
   now(): Instant;
   /** Calls `run` after `delay`. Returns a function that cancels the timer. */
@@ -64,7 +64,7 @@ const minReadyUptime: Millis = seconds(1);
  * Starts the application, restarts it according to the restart policy, and tracks its readiness.
  */
 export class Supervisor {
-  readonly #host: SupervisorHost;
+  readonly #host: SupervisorDeps;
   readonly #config: SupervisorConfig;
   readonly #backoff: RestartBackoff;
   #application: SupervisedApplication | undefined;
@@ -83,7 +83,7 @@ export class Supervisor {
   #nextStart: Instant | undefined;
   #status: number | undefined;
 
-  constructor(config: SupervisorConfig, host: SupervisorHost) {
+  constructor(config: SupervisorConfig, host: SupervisorDeps) {
     this.#host = host;
     this.#config = config;
     this.#backoff = new RestartBackoff(config.restart);

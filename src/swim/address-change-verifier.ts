@@ -4,7 +4,7 @@ import { type Instant, minutes } from "../base/units.js";
 import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import { type NameProbe, probeNameAtAddresses } from "./name-probe.js";
+import { type NodeIdentityProbe, probeNameAtAddresses } from "./name-probe.js";
 
 /**
  * Maximum number of concurrent address verifications. Further alive messages that change an address
@@ -69,8 +69,8 @@ interface VerificationResult {
  */
 export class AddressChangeVerifier {
   readonly #ctx: SwimBaseContext;
-  readonly #nameProbe: NameProbe;
-  readonly #conflictLimiter = new ConflictRateLimiter();
+  readonly #nameProbe: NodeIdentityProbe;
+  readonly #conflictLimiter = new NameConflictRateLimiter();
   /**
    * The alive message with the highest incarnation for each name being verified. Bounded by {@link
    * maxVerifications}.
@@ -79,7 +79,7 @@ export class AddressChangeVerifier {
   /** Cached probe results by name, oldest first. Bounded by {@link maxCachedResults}. */
   readonly #results = new Map<string, VerificationResult>();
 
-  constructor(ctx: SwimBaseContext, nameProbe: NameProbe) {
+  constructor(ctx: SwimBaseContext, nameProbe: NodeIdentityProbe) {
     this.#ctx = ctx;
     this.#nameProbe = nameProbe;
   }
@@ -208,7 +208,7 @@ export class AddressChangeVerifier {
 }
 
 /** Rate-limits reports of name conflicts, in which two addresses use the same name. */
-export class ConflictRateLimiter {
+export class NameConflictRateLimiter {
   /**
    * Time at which each conflict was last reported, oldest first. Bounded by {@link
    * maxReportedConflicts}.

@@ -1,6 +1,6 @@
 import { bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { emptyBytes, hasIpLength } from "../wire/bytes.js";
+import { emptyBytes, isValidIpLength } from "../wire/bytes.js";
 import type { AliveMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import type { SwimHost } from "./host.js";
@@ -64,7 +64,7 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: AliveMessa
  */
 export function isValidAliveMessage({ node, ip, meta, versions }: AliveMessage): boolean {
   const [min = 0, max = 0] = versions;
-  if (versions.length !== 6 || min < 1 || max < min || !hasIpLength(ip)) return false;
+  if (versions.length !== 6 || min < 1 || max < min || !isValidIpLength(ip)) return false;
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxNameAndMetaBytes;
 }
 

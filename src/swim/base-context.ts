@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import type { Meter } from "../base/meter.js";
+import type { MetricsRecorder } from "../base/meter.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
@@ -13,7 +13,7 @@ import {
   type SwimConfig,
 } from "./config.js";
 import { SwimCounters } from "./counters.js";
-import type { SwimHost, SwimLayerDelegate } from "./host.js";
+import type { SwimDelegate, SwimHost } from "./host.js";
 import { IsolationTracker } from "./isolation.js";
 import { createMemberRecord, type MemberRecord } from "./member.js";
 import { createMemberStore } from "./member-store.js";
@@ -44,9 +44,9 @@ export interface SwimBaseContext {
   /** Timers, randomness, log and output queue, provided by the agent or the simulator. */
   readonly host: SwimHost;
   /** The sink for memberlist's telemetry. */
-  readonly meter: Meter;
+  readonly meter: MetricsRecorder;
   /** Callbacks into Serf. */
-  readonly delegate: SwimLayerDelegate;
+  readonly delegate: SwimDelegate;
   /** This node's own entry in `members`. */
   readonly local: MemberRecord;
   /** The member table, which also determines the probe order. */
@@ -68,7 +68,7 @@ export interface SwimBaseContext {
 export function createSwimBaseContext(
   config: SwimConfig,
   host: SwimHost,
-  delegate: SwimLayerDelegate,
+  delegate: SwimDelegate,
 ): SwimBaseContext {
   const { advertise: address, name, store = createMemberStore(), versions } = config;
   const { lifeguard = defaultLifeguardOptions, gossipExtensions = allGossipExtensions } = config;

@@ -2,10 +2,10 @@ import type { Instant } from "../base/units.js";
 import { AddressChangeVerifier } from "./address-change-verifier.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
-import type { SwimHost, SwimLayerDelegate } from "./host.js";
+import type { SwimDelegate, SwimHost } from "./host.js";
 import { JoinStormSync } from "./join-storm-sync.js";
-import { LocalMember } from "./local-member.js";
-import { NameProbe } from "./name-probe.js";
+import { LocalStateBroadcaster } from "./local-member.js";
+import { NodeIdentityProbe } from "./name-probe.js";
 import { PacketSender } from "./packet-sender.js";
 import { StreamManager } from "./stream-manager.js";
 
@@ -16,9 +16,9 @@ export interface SwimContext extends SwimBaseContext {
   /** The open TCP connections. */
   readonly streams: StreamManager;
   /** Checks whether a node responds to a given name at a given address. */
-  readonly nameProbe: NameProbe;
+  readonly nameProbe: NodeIdentityProbe;
   /** Announces this node and refutes suspicions about it. */
-  readonly self: LocalMember;
+  readonly self: LocalStateBroadcaster;
   /** Verifies a member's new address before it is accepted. */
   readonly addressVerifier: AddressChangeVerifier;
   /** Runs extra push/pulls after a join storm. Undefined if that extension is disabled. */
@@ -33,7 +33,7 @@ export interface SwimContext extends SwimBaseContext {
 export function createSwimContext(
   config: SwimConfig,
   host: SwimHost,
-  delegate: SwimLayerDelegate,
+  delegate: SwimDelegate,
   pushPullWithRandomPeer: (now: Instant) => void,
 ): SwimContext {
   // The base object is extended in place, so all components of a node share one context object.
@@ -42,10 +42,10 @@ export function createSwimContext(
     sender: new PacketSender(base),
     streams: new StreamManager(base),
   });
-  const nameProbe = new NameProbe(ctx);
+  const nameProbe = new NodeIdentityProbe(ctx);
   return Object.assign(ctx, {
     nameProbe,
-    self: new LocalMember(ctx),
+    self: new LocalStateBroadcaster(ctx),
     addressVerifier: new AddressChangeVerifier(ctx, nameProbe),
     joinStormSync: ctx.gossipExtensions.joinStormSync
       ? new JoinStormSync(ctx, pushPullWithRandomPeer)

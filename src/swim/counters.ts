@@ -1,4 +1,4 @@
-import { zeroDecodeErrorCounts } from "../wire/errors.js";
+import { initialDecodeErrorCounts } from "../wire/errors.js";
 import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
 
 /** Monotonic counters of SWIM activity since startup. */
@@ -49,7 +49,7 @@ export class SwimCounters {
   pushPullsFailed = 0;
 
   /** Decode errors by reason. */
-  readonly decodeErrors = { ...zeroDecodeErrorCounts };
+  readonly decodeErrors = { ...initialDecodeErrorCounts };
 }
 
 /** A number of packets or messages and their total size. */

@@ -1,8 +1,8 @@
 import type { Address } from "../base/address.js";
 import type { StructuredLogger } from "../base/log.js";
-import type { Meter } from "../base/meter.js";
+import type { MetricsRecorder } from "../base/meter.js";
 import type { RandomSource } from "../base/random.js";
-import type { Timers } from "../base/timers.js";
+import type { TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./member.js";
 import type { SwimObservation } from "./observation.js";
@@ -25,12 +25,12 @@ export type SwimOutput =
 
 /** The environment of the SWIM core, provided by the agent or the simulator. */
 export interface SwimHost {
-  readonly timers: Timers;
+  readonly timers: TimerScheduler;
   /**
    * Timers whose callbacks send packets. Normally the same as {@link timers}. A simulation can
    * delay them separately, to model memberlist's goroutines blocking on a full send buffer.
    */
-  readonly sendTimers: Timers;
+  readonly sendTimers: TimerScheduler;
   readonly random: RandomSource;
   readonly log: StructuredLogger;
   emit(output: SwimOutput): void;
@@ -44,7 +44,7 @@ export interface SwimHost {
    * the driver must not call back into the core until that input has been handled.
    */
   readonly onSuspicionChange?: () => void;
-  readonly meter: Meter;
+  readonly meter: MetricsRecorder;
   /** Receives failure detector events. Called synchronously while an input is being handled. */
   readonly observe?: ((observation: SwimObservation) => void) | undefined;
 }
@@ -90,7 +90,7 @@ interface UserBroadcasts {
 }
 
 /** Callbacks from SWIM into Serf. They are called synchronously while an input is being handled. */
-export interface SwimLayerDelegate {
+export interface SwimDelegate {
   readonly membership: MemberListener;
   readonly broadcasts: UserBroadcasts;
   /** Returns the encoded tags to advertise. Called at startup and by {@link Swim.updateMeta}. */

@@ -1,6 +1,6 @@
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { isolationThresholdIntervals, type PrivateVerdict } from "./isolation.js";
+import { isolationThresholdIntervals, type UnconfirmedFailure } from "./isolation.js";
 import { pushPullWithRandomPeer } from "./push-pull.js";
 import { createDeadMessage } from "./suspect-dead.js";
 
@@ -58,7 +58,7 @@ export class IsolationRecovery {
     // Stop if the node is isolated again. The members that it declared dead are checked by the next
     // recovery, and are not reported to peers until then.
     if (isolation.isSilentSince(now - isolationThresholdIntervals * probeInterval)) return;
-    const pending: PrivateVerdict[] = [];
+    const pending: UnconfirmedFailure[] = [];
     for (const verdict of this.#getVerdicts()) {
       if (verdict.attempts < maxAttempts) pending.push(verdict);
       else isolation.confirmVerdict(verdict);
@@ -78,7 +78,7 @@ export class IsolationRecovery {
    * first, because another node may have taken over the address and would accept and gossip the
    * message.
    */
-  #challenge(now: Instant, verdict: PrivateVerdict): void {
+  #challenge(now: Instant, verdict: UnconfirmedFailure): void {
     const { acks, config, host, isolation, sender } = this.#ctx;
     const { member } = verdict;
     verdict.attempts += 1;
@@ -99,7 +99,7 @@ export class IsolationRecovery {
     host.timers.at(now + config.timing.probeInterval, () => acks.unregister(seq));
   }
 
-  #getVerdicts(): PrivateVerdict[] {
+  #getVerdicts(): UnconfirmedFailure[] {
     const { isolation, members } = this.#ctx;
     return isolation.getPrivateVerdicts((name) => members.get(name));
   }

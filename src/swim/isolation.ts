@@ -43,7 +43,7 @@ export const isolationThresholdIntervals = 2;
  * A member that was declared dead while the local node was isolated. The failure is not gossiped to
  * peers until it has been confirmed.
  */
-export interface PrivateVerdict {
+export interface UnconfirmedFailure {
   readonly member: MemberRecord;
   readonly declaredAt: Instant;
   /** Number of pings sent to the member since contact resumed. */
@@ -62,7 +62,7 @@ export class IsolationTracker {
    * Verdicts reached while isolated, by member name. The map is bounded by the member table, which
    * does not grow during an isolation, and each recovery prunes it.
    */
-  readonly #verdicts = new Map<string, PrivateVerdict>();
+  readonly #verdicts = new Map<string, UnconfirmedFailure>();
 
   /** Time of the last contact with any peer, or negative infinity if there has been none. */
   get lastContact(): Instant {
@@ -95,7 +95,9 @@ export class IsolationTracker {
   }
 
   /** Returns the private verdicts, after dropping those whose member has returned or been purged. */
-  getPrivateVerdicts(lookup: (name: string) => ReadonlyMemberRecord | undefined): PrivateVerdict[] {
+  getPrivateVerdicts(
+    lookup: (name: string) => ReadonlyMemberRecord | undefined,
+  ): UnconfirmedFailure[] {
     for (const [name, verdict] of this.#verdicts) {
       if (!isCurrent(verdict, lookup(name))) this.#verdicts.delete(name);
     }
@@ -106,7 +108,7 @@ export class IsolationTracker {
    * Marks a verdict reached in isolation as confirmed, so that push/pulls report the member as
    * dead.
    */
-  confirmVerdict({ member }: PrivateVerdict): void {
+  confirmVerdict({ member }: UnconfirmedFailure): void {
     this.#verdicts.delete(member.name);
   }
 
@@ -122,7 +124,7 @@ export class IsolationTracker {
   }
 }
 
-function isCurrent(verdict: PrivateVerdict, member: ReadonlyMemberRecord | undefined): boolean {
+function isCurrent(verdict: UnconfirmedFailure, member: ReadonlyMemberRecord | undefined): boolean {
   if (member !== verdict.member) return false;
   return member.state === "dead" && member.changedAt === verdict.declaredAt;
 }

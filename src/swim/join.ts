@@ -18,7 +18,7 @@ interface JoinFailure {
  * Runs a push/pull with each of `targets` in sequence. Like Serf, it continues after the first
  * success.
  */
-export function joinEachAddress(
+export function joinSequentially(
   ctx: SwimContext,
   now: Instant,
   targets: readonly Address[],

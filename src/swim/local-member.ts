@@ -29,7 +29,7 @@ const maxDirectRecipients = 256;
 const maxIncarnation = 0xffff_ffff;
 
 /** Broadcasts the local node's own state. Only the local node may increment its incarnation. */
-export class LocalMember {
+export class LocalStateBroadcaster {
   /** Whether the node has started to leave. This is irreversible. */
   leaving = false;
   /**

@@ -1,4 +1,4 @@
-import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
+import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import type { MemberRecord } from "./member.js";
 import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
 
@@ -7,14 +7,14 @@ import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
  * share records with other nodes in the same process.
  */
 export interface MemberStore {
-  readonly records: RecordMap<MemberRecord>;
+  readonly records: MemberRecordTable<MemberRecord>;
   /** The same members as in `records`, in probe order. */
-  readonly ring: ProbeRing;
+  readonly ring: ProbeOrderList;
   readonly codec: PushPullCodec;
 }
 
 /** An indexable list of members that can be shuffled in place to produce the probe order. */
-export interface ProbeRing {
+export interface ProbeOrderList {
   readonly length: number;
   at(index: number): MemberRecord;
   swap(a: number, b: number): void;
@@ -25,7 +25,7 @@ export interface ProbeRing {
 }
 
 /** A {@link ProbeRing} backed by a plain array. */
-class ArrayRing implements ProbeRing {
+class ArrayRing implements ProbeOrderList {
   #records: MemberRecord[] = [];
 
   get length(): number {
@@ -53,5 +53,9 @@ class ArrayRing implements ProbeRing {
 
 /** Creates an empty, unshared store. */
 export function createMemberStore(): MemberStore {
-  return { records: new OwnedRecordMap(), ring: new ArrayRing(), codec: defaultPushPullCodec };
+  return {
+    records: new UnsharedMemberRecordTable(),
+    ring: new ArrayRing(),
+    codec: defaultPushPullCodec,
+  };
 }

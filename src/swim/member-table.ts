@@ -1,5 +1,5 @@
 import { type RandomSource, randomIntBelow } from "../base/random.js";
-import type { RecordMap } from "../base/record-map.js";
+import type { MemberRecordTable } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { NodeState } from "../wire/swim-messages.js";
 import {
@@ -8,7 +8,7 @@ import {
   type ReadonlyMemberRecord,
   type SwimMember,
 } from "./member.js";
-import { createMemberStore, type ProbeRing } from "./member-store.js";
+import { createMemberStore, type ProbeOrderList } from "./member-store.js";
 
 /**
  * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. It is
@@ -28,8 +28,8 @@ const retentionMult = 10;
  */
 export class MemberTable {
   /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
-  readonly #records: RecordMap<MemberRecord>;
-  readonly #ring: ProbeRing;
+  readonly #records: MemberRecordTable<MemberRecord>;
+  readonly #ring: ProbeOrderList;
   /**
    * The protocol versions of the first member. They are common to all members unless
    * `#versionsDiffer` is set.

@@ -24,7 +24,7 @@ type NameProbeDeps = SwimBaseContext & {
  * The ping is sent over UDP and TCP at the same time. Halfway to the timeout it is repeated over
  * UDP and through `indirectChecks` relays, in case only our own route to the address is broken.
  */
-export class NameProbe {
+export class NodeIdentityProbe {
   readonly #ctx: NameProbeDeps;
   /**
    * Completion callbacks of the probes in flight, keyed by sequence number. There are at most two
@@ -86,7 +86,7 @@ export class NameProbe {
  * order.
  */
 export function probeNameAtAddresses(
-  nameProbe: Pick<NameProbe, "probe">,
+  nameProbe: Pick<NodeIdentityProbe, "probe">,
   now: Instant,
   name: string,
   addresses: readonly Address[],

@@ -7,7 +7,7 @@ import type { Millis } from "../base/units.js";
  */
 export type SwimObservation =
   | ProbeAckedObservation
-  | ProbeReportObservation
+  | ProbeTimeoutObservation
   | MemberSuspected
   | SuspicionConfirmed
   | SuspicionCleared
@@ -42,7 +42,7 @@ export interface ProbeAckedObservation extends ObservationBase {
  * - `tcp`: only the TCP fallback was acked, which suggests that UDP is blocked.
  * - `lost`: nothing was acked, and the member is now suspected.
  */
-export interface ProbeReportObservation extends ObservationBase {
+export interface ProbeTimeoutObservation extends ObservationBase {
   readonly kind: "probe";
   readonly outcome: "late" | "helped" | "tcp" | "lost";
   /** Time from the first ping to the outcome. */

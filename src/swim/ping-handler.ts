@@ -1,8 +1,8 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
-import { hasIpLength } from "../wire/bytes.js";
+import { isValidIpLength } from "../wire/bytes.js";
 import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";
-import { ConflictRateLimiter } from "./address-change-verifier.js";
+import { NameConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
 import { startPushPull } from "./push-pull.js";
@@ -20,7 +20,7 @@ const maxRelays = 1_024;
 /** Acks pings, relays indirect pings, and uses incoming pings to detect stale membership state. */
 export class PingHandler {
   readonly #ctx: SwimContext;
-  readonly #mismatchLimiter = new ConflictRateLimiter();
+  readonly #mismatchLimiter = new NameConflictRateLimiter();
   #activeRelays = 0;
   /**
    * Whether a push/pull with an unknown sender of a ping is pending. One at a time is enough,
@@ -52,7 +52,7 @@ export class PingHandler {
   /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
   handleIndirectPing(now: Instant, request: IndirectPingMessage, from: Address): void {
     const { acks, config, counters, host, sender } = this.#ctx;
-    if (this.#activeRelays >= maxRelays || !hasIpLength(request.targetIp)) {
+    if (this.#activeRelays >= maxRelays || !isValidIpLength(request.targetIp)) {
       counters.relaysRefused += 1;
       return;
     }
@@ -150,7 +150,7 @@ function replyAddress(
   { sourceIp, sourcePort }: PingMessage | IndirectPingMessage,
   from: Address,
 ): Address {
-  return hasIpLength(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
+  return isValidIpLength(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { ProbeReportObservation } from "./observation.js";
+import type { ProbeTimeoutObservation } from "./observation.js";
 import type { Probe } from "./probe.js";
 
 /*
@@ -22,7 +22,7 @@ export function reportProbe(
   { host, isolation }: SwimBaseContext,
   now: Instant,
   probe: Probe,
-  outcome: ProbeReportObservation["outcome"],
+  outcome: ProbeTimeoutObservation["outcome"],
 ): void {
   const { diagnostics } = probe;
   if (host.observe === undefined || diagnostics.isReported) return;
@@ -56,7 +56,7 @@ export function recordTimerLag(
  * Classifies the result of the TCP fallback. Past the deadline, a connection that is still pending
  * counts as unreachable.
  */
-function classifyTcpResult(probe: Probe, isPastDeadline: boolean): ProbeReportObservation["tcp"] {
+function classifyTcpResult(probe: Probe, isPastDeadline: boolean): ProbeTimeoutObservation["tcp"] {
   const { tcpAcked, diagnostics, tcpStream, refusalState } = probe;
   if (tcpAcked) return "acked";
   if (refusalState.refusals > 0) return "refused";

@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { ReadonlyMemberRecord } from "./member.js";
-import type { OutboundStream } from "./stream-manager.js";
+import type { OutboundStreamStatus } from "./stream-manager.js";
 
 /** The state of one probe in flight: direct ping, indirect pings and TCP fallback (SWIM section 3.1). */
 export class Probe {
@@ -25,7 +25,7 @@ export class Probe {
   /** Whether the target acked the TCP ping. */
   tcpAcked = false;
   /** The most recent TCP connection to the target. */
-  tcpStream: OutboundStream | undefined;
+  tcpStream: OutboundStreamStatus | undefined;
   /** Deadline of the retry, if the probe was retried (see {@link Prober.handleContact}). */
   retryDeadline: Instant | undefined;
   readonly refusalState = new ProbeRefusalState();

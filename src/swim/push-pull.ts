@@ -34,7 +34,7 @@ type PushPullCallback = (now: Instant, failure: string | undefined) => void;
 /**
  * The protocol versions of a local or remote member. Missing or truncated versions count as zeros.
  */
-export type NodeVersions = Pick<SwimMember, "name" | "state" | "versions">;
+export type NodeProtocolVersions = Pick<SwimMember, "name" | "state" | "versions">;
 
 /**
  * The offset of each protocol's min, max and current values in the version vector, and its name in
@@ -216,7 +216,7 @@ function localState(
   };
 }
 
-function toNodeVersions({ node, state, versions }: PushNodeState): NodeVersions {
+function toNodeVersions({ node, state, versions }: PushNodeState): NodeProtocolVersions {
   return { name: node, state, versions };
 }
 
@@ -226,8 +226,8 @@ function toNodeVersions({ node, state, versions }: PushNodeState): NodeVersions 
  * compatible.
  */
 export function findVersionMismatch(
-  local: readonly NodeVersions[],
-  remote: readonly NodeVersions[],
+  local: readonly NodeProtocolVersions[],
+  remote: readonly NodeProtocolVersions[],
 ): string | undefined {
   const all = [...remote, ...local];
   const alive = all.filter(({ state, versions }) => state === "alive" && versions.length >= 6);
@@ -254,11 +254,11 @@ export function findVersionMismatch(
  */
 function haveSameVersions(common: Bytes | undefined, remote: readonly PushNodeState[]): boolean {
   if (common === undefined) return false;
-  const sample: NodeVersions = { name: "", state: "alive", versions: common };
+  const sample: NodeProtocolVersions = { name: "", state: "alive", versions: common };
   if (findVersionMismatch([sample], []) !== undefined) return false;
   return remote.every(({ versions }) => bytesEqual(versions, common));
 }
 
-function versionAt({ versions }: NodeVersions, index: number): number {
+function versionAt({ versions }: NodeProtocolVersions, index: number): number {
   return versions.length < 6 ? 0 : (versions[index] as number);
 }

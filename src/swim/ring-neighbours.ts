@@ -1,4 +1,4 @@
-import { type Address, toUnmappedIp } from "../base/address.js";
+import { type Address, unmapIpv4 } from "../base/address.js";
 import { hash32 } from "../base/random.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
@@ -117,5 +117,5 @@ const ringSize = 2 ** 32;
  * be adjacent.
  */
 function ringPosition({ ip, port }: Address): number {
-  return hash32(toUnmappedIp(ip), port);
+  return hash32(unmapIpv4(ip), port);
 }

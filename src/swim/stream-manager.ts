@@ -40,7 +40,7 @@ type OutgoingStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingP
 export type StreamReplyCallback = (message: OutgoingStreamMessage) => void;
 
 /** The status of an outbound connection. */
-export type OutboundStream = Readonly<Pick<OpenStream, "connected" | "ended">>;
+export type OutboundStreamStatus = Readonly<Pick<OpenStream, "connected" | "ended">>;
 
 interface OpenStream {
   readonly stream: StreamId;
@@ -88,7 +88,7 @@ export class StreamManager {
     message: OutgoingStreamMessage,
     deadline: Instant,
     done: (now: Instant, outcome: StreamOutcome) => void,
-  ): OutboundStream {
+  ): OutboundStreamStatus {
     const connection = this.#register(to, deadline, done);
     this.#ctx.counters.streamsDialled += 1;
     this.#ctx.host.emit({ kind: "dial", stream: connection.stream, to });

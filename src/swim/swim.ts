@@ -14,13 +14,13 @@ import {
   type SwimCounters,
 } from "./counters.js";
 import { Gossiper } from "./gossiper.js";
-import type { StreamId, SwimHost, SwimLayerDelegate } from "./host.js";
+import type { StreamId, SwimDelegate, SwimHost } from "./host.js";
 import { IsolationRecovery } from "./isolation-recovery.js";
-import { type JoinResult, joinEachAddress } from "./join.js";
-import type { LocalMember } from "./local-member.js";
+import { type JoinResult, joinSequentially } from "./join.js";
+import type { LocalStateBroadcaster } from "./local-member.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
-import type { NameProbe } from "./name-probe.js";
+import type { NodeIdentityProbe } from "./name-probe.js";
 import { PingHandler } from "./ping-handler.js";
 import { Prober } from "./prober.js";
 import {
@@ -59,8 +59,8 @@ export class Swim {
   readonly local: SwimMember;
   readonly members: Pick<MemberTable, "all" | "get" | "activeCount" | "totalCount">;
   /** Broadcasts the local node's own state. */
-  readonly self: LocalMember;
-  readonly nameProbe: Pick<NameProbe, "probe">;
+  readonly self: LocalStateBroadcaster;
+  readonly nameProbe: Pick<NodeIdentityProbe, "probe">;
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
   readonly streams: Pick<StreamManager, "accept" | "handleClose" | "handleConnect">;
   readonly #ctx: SwimContext;
@@ -70,7 +70,7 @@ export class Swim {
   readonly #prober: Prober;
   readonly #recovery: IsolationRecovery;
 
-  constructor(config: SwimConfig, host: SwimHost, delegate: SwimLayerDelegate) {
+  constructor(config: SwimConfig, host: SwimHost, delegate: SwimDelegate) {
     const ctx = createSwimContext(config, host, delegate, (now) =>
       pushPullWithRandomPeer(this.#ctx, now),
     );
@@ -193,7 +193,7 @@ export class Swim {
 
   /** Joins the cluster through the nodes at `targets`. */
   join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
-    joinEachAddress(this.#ctx, now, targets, done);
+    joinSequentially(this.#ctx, now, targets, done);
   }
 
   /**

@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import { readStatusMask } from "./processes.js";
+import { readProcStatusBitmask } from "./processes.js";
 
 /**
  * Signals every process in a process group. Returns false if none remains that the agent is
@@ -28,7 +28,7 @@ export function signalProcess(pid: number, signal: NodeJS.Signals | 0): boolean 
  * unavailable.
  */
 export function ignoresSignal(pid: number, signal: NodeJS.Signals): boolean {
-  const ignored = readStatusMask(pid, "SigIgn") ?? 0n;
+  const ignored = readProcStatusBitmask(pid, "SigIgn") ?? 0n;
   return ((ignored >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 

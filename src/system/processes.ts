@@ -138,7 +138,7 @@ export async function readProcessStartTime(pid: number): Promise<Millis | undefi
  * Reads a signal or capability bit mask from /proc/PID/status. Returns undefined if it is
  * unavailable.
  */
-export function readStatusMask(pid: number, field: "CapEff" | "SigIgn"): bigint | undefined {
+export function readProcStatusBitmask(pid: number, field: "CapEff" | "SigIgn"): bigint | undefined {
   const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(
     readProcFileSync(pid, "status") ?? "",
   )?.[1];
@@ -165,7 +165,7 @@ export function countOpenFiles(): number | undefined {
  * Returns the boot ID and start time of a process, which identify it across PID reuse and reboots.
  * Returns undefined if the process has exited or /proc is unavailable.
  */
-export async function readProcessStartId(pid: number): Promise<string | undefined> {
+export async function readProcessIdentity(pid: number): Promise<string | undefined> {
   const entry = await readProcessEntry(pid);
   const bootId = (await readProcFile("sys/kernel/random/boot_id")) ?? "";
   return entry && `${bootId.trim()} ${entry.startTicks}`;

@@ -7,7 +7,7 @@ const maxQuarantinedFiles = 16;
  * Returns the first unused path of the form `PATH.unreadable-N`, under which a corrupt file can be
  * preserved. Throws {@link OperatorError} if there are too many such files already.
  */
-export function findQuarantinePath(path: string, isFree: (name: string) => boolean): string {
+export function findCorruptFileBackupPath(path: string, isFree: (name: string) => boolean): string {
   for (let suffix = 1; suffix <= maxQuarantinedFiles; suffix += 1) {
     const name = `${path}.unreadable-${suffix}`;
     if (isFree(name)) return name;

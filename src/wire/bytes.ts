@@ -12,7 +12,7 @@ export function toUint8Array(bytes: Bytes): Bytes {
 }
 
 /** Returns true if `bytes` has the length of an IPv4 or IPv6 address. Peers can send any length. */
-export function hasIpLength({ length }: Bytes): boolean {
+export function isValidIpLength({ length }: Bytes): boolean {
   return length === 4 || length === 16;
 }
 

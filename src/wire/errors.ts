@@ -4,7 +4,7 @@ import type { Bytes } from "../base/units.js";
  * Initial values of the decode error counters, keyed by reason. The set of reasons is fixed, which
  * bounds the number of counters.
  */
-export const zeroDecodeErrorCounts = {
+export const initialDecodeErrorCounts = {
   truncated: 0,
   malformed: 0,
   type: 0,
@@ -15,7 +15,7 @@ export const zeroDecodeErrorCounts = {
   encryption: 0,
 };
 
-type DecodeReason = keyof typeof zeroDecodeErrorCounts;
+type DecodeReason = keyof typeof initialDecodeErrorCounts;
 
 /**
  * Thrown when a peer sends bytes that are not a valid message. Decoders throw no other error. It is

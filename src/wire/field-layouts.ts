@@ -32,7 +32,7 @@ export const stringLayout: FieldLayout<string> = {
 };
 
 /** A byte string that decodes to a view into the receive buffer. Copy it to retain it. */
-export const payloadLayout: FieldLayout<Bytes | undefined> = {
+export const zeroCopyBytesLayout: FieldLayout<Bytes | undefined> = {
   zeroValue: undefined,
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.bytes(),
@@ -43,7 +43,7 @@ export const payloadLayout: FieldLayout<Bytes | undefined> = {
  * mutated.
  */
 export const internedBytesLayout: FieldLayout<Bytes | undefined> = {
-  ...payloadLayout,
+  ...zeroCopyBytesLayout,
   read: (reader) => reader.internedBytes(),
 };
 

@@ -2,7 +2,7 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { emptyBytes } from "./bytes.js";
 import { DecodeError } from "./errors.js";
-import { payloadLayout, uint8Layout } from "./field-layouts.js";
+import { uint8Layout, zeroCopyBytesLayout } from "./field-layouts.js";
 import { MsgpackReader } from "./msgpack-reader.js";
 import { encodeWithLayout, StructLayout } from "./struct.js";
 import { messageTypes } from "./swim-messages.js";
@@ -37,7 +37,7 @@ const sizes = new Uint16Array(maxCode + 1);
 
 const compressed = new StructLayout({
   algorithm: ["Algo", uint8Layout],
-  lzw: ["Buf", payloadLayout],
+  lzw: ["Buf", zeroCopyBytesLayout],
 });
 
 /**

@@ -15,7 +15,7 @@ import {
   type AliveMessage,
   messageTypes,
   type PacketMessage,
-  packetMessageTable,
+  packetMessageCodecs,
 } from "./swim-messages.js";
 
 /** State for decoding one packet. All nested frames share the same limits. */
@@ -58,7 +58,7 @@ export function encodePacketMessage(message: PacketMessage): Bytes {
     sharedMsgpackWriter.begin(messageTypes.user).raw(message.payload);
     return sharedMsgpackWriter.finish();
   }
-  const frame = packetMessageTable.encode(message);
+  const frame = packetMessageCodecs.encode(message);
   // Reuse the cached frame, so that all nodes that rebroadcast an alive message share one copy.
   return findCachedAlive(frame, 0, frame.length)?.frame ?? frame;
 }
@@ -123,7 +123,7 @@ function readPacketMessage(frame: Bytes): PacketMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
   if (type === messageTypes.user) return { kind: "user", payload: frame.subarray(1) };
-  const message = packetMessageTable.read(type, new MsgpackReader(frame, 1));
+  const message = packetMessageCodecs.read(type, new MsgpackReader(frame, 1));
   if (message === undefined) throw new DecodeError("type", `UDP msg type (${type}) not supported`);
   if (message.kind === "alive") cacheAlive(frame, message);
   return message;

@@ -4,37 +4,37 @@ import { tagMapLayout } from "./field-layouts.js";
 import { defineStructFields, getStructFieldCount, MsgpackReader } from "./msgpack-reader.js";
 import {
   type QueryFilter,
-  queryFilterTable,
+  queryFilterCodecs,
   type SerfMessage,
-  serfMessageTable,
+  serfMessageCodecs,
 } from "./serf-messages.js";
-import { encodeWithLayout, type MessageTable, type MsgpackLayout } from "./struct.js";
+import { encodeWithLayout, type MessageCodecRegistry, type MsgpackLayout } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 
 /** Encodes a Serf message, including its type byte. The caller owns the result. */
 export function encodeSerfMessage(message: SerfMessage): Bytes {
-  return serfMessageTable.encode(message);
+  return serfMessageCodecs.encode(message);
 }
 
 /** Decodes the payload of a user message or the user state of a push/pull. Throws {@link DecodeError}. */
 export function decodeSerfMessage(payload: Bytes): SerfMessage {
-  return decodeFrom(serfMessageTable, payload, "Serf message");
+  return decodeFrom(serfMessageCodecs, payload, "Serf message");
 }
 
 /** Encodes one query filter. The result is never empty. */
 export function encodeQueryFilter(filter: QueryFilter): Bytes {
-  return queryFilterTable.encode(filter);
+  return queryFilterCodecs.encode(filter);
 }
 
 /**
  * Decodes one query filter. Throws {@link DecodeError} if it is malformed or of an unknown type.
  */
 export function decodeQueryFilter(bytes: Bytes): QueryFilter {
-  return decodeFrom(queryFilterTable, bytes, "filter");
+  return decodeFrom(queryFilterCodecs, bytes, "filter");
 }
 
 function decodeFrom<Message extends { readonly kind: string }>(
-  table: MessageTable<Message>,
+  table: MessageCodecRegistry<Message>,
   bytes: Bytes,
   description: string,
 ): Message {

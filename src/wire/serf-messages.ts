@@ -10,19 +10,19 @@ import {
   enforceCountLimit,
   ipLayout,
   lamportTimeLayout,
-  payloadLayout,
   stringLayout,
   tagMapLayout,
   uint8Layout,
   uint16Layout,
   uint32Layout,
+  zeroCopyBytesLayout,
 } from "./field-layouts.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
 import { maxLamportTime } from "./msgpack-reader.js";
 import {
   type DecodedValue,
   type FieldLayout,
-  MessageTable,
+  MessageCodecRegistry,
   type MsgpackLayout,
   StructLayout,
 } from "./struct.js";
@@ -67,7 +67,7 @@ const userEvent = new StructLayout({
   kind: "user-event",
   ltime: ["LTime", lamportTimeLayout],
   name: ["Name", stringLayout],
-  payload: ["Payload", payloadLayout],
+  payload: ["Payload", zeroCopyBytesLayout],
   /** Whether receivers may coalesce this event with others of the same name. */
   coalesce: ["CC", boolLayout],
 });
@@ -119,7 +119,7 @@ const query = new StructLayout({
   relayFactor: ["RelayFactor", uint8Layout],
   timeout: ["Timeout", durationLayout],
   name: ["Name", stringLayout],
-  payload: ["Payload", payloadLayout],
+  payload: ["Payload", zeroCopyBytesLayout],
 });
 
 export type QueryResponse = DecodedValue<typeof queryResponse>;
@@ -129,11 +129,11 @@ const queryResponse = new StructLayout({
   id: ["ID", uint32Layout],
   from: ["From", stringLayout],
   flags: ["Flags", uint32Layout],
-  payload: ["Payload", payloadLayout],
+  payload: ["Payload", zeroCopyBytesLayout],
 });
 
 /** The member record in a response to the `_serf_conflict` query. */
-export type ConflictMember = DecodedValue<typeof conflictMember>;
+export type ConflictResponseMember = DecodedValue<typeof conflictMember>;
 const conflictMember = new StructLayout({
   name: ["Name", stringLayout],
   ip: ["Addr", ipLayout],
@@ -152,7 +152,7 @@ const conflictMember = new StructLayout({
 interface ConflictResponse {
   readonly kind: "conflict-response";
   /** Undefined if the responder has no member with that name. */
-  readonly member: ConflictMember | undefined;
+  readonly member: ConflictResponseMember | undefined;
 }
 
 const optionalMember = createNullableLayout(conflictMember);
@@ -163,7 +163,7 @@ const conflictResponse: MsgpackLayout<ConflictResponse> = {
 };
 
 type KeyRequest = DecodedValue<typeof keyRequest>;
-const keyRequest = new StructLayout({ kind: "key-request", key: ["Key", payloadLayout] });
+const keyRequest = new StructLayout({ kind: "key-request", key: ["Key", zeroCopyBytesLayout] });
 
 const stringArray = createArrayLayout(stringLayout);
 
@@ -233,11 +233,11 @@ const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
 
 const bufferedEvent = new StructLayout({
   name: ["Name", stringLayout],
-  payload: ["Payload", payloadLayout],
+  payload: ["Payload", zeroCopyBytesLayout],
 });
 
 /** All user events with the same Lamport time, as sent in a push/pull. */
-export type EventSlot = DecodedValue<typeof eventSlot>;
+export type UserEventSlot = DecodedValue<typeof eventSlot>;
 const eventSlot = new StructLayout({
   ltime: ["LTime", lamportTimeLayout],
   events: ["Events", createArrayLayout(bufferedEvent, maxBufferedEvents)],
@@ -246,12 +246,12 @@ const eventSlot = new StructLayout({
 const slot = createNullableLayout(eventSlot);
 
 /** The event buffer. A stock agent sends 512 slots. */
-const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
+const slots: FieldLayout<readonly (UserEventSlot | undefined)[]> = {
   ...createArrayLayout(slot),
   /** Reads the slots, and enforces the limit on the total number of events across all of them. */
   read(reader) {
     const count = enforceCountLimit(reader.array() ?? 0, maxEventSlots);
-    const result: (EventSlot | undefined)[] = [];
+    const result: (UserEventSlot | undefined)[] = [];
     let events = 0;
     for (let index = 0; index < count; index += 1) {
       const entry = slot.read(reader);
@@ -293,7 +293,7 @@ export type SerfMessage =
   | KeyResponse
   | RelayMessage;
 
-export const serfMessageTable = new MessageTable<SerfMessage>({
+export const serfMessageCodecs = new MessageCodecRegistry<SerfMessage>({
   leave: [0, leave],
   join: [1, join],
   "push-pull": [serfPushPullType, pushPull],
@@ -315,7 +315,7 @@ const nodesFilter: MsgpackLayout<Extract<QueryFilter, { kind: "nodes" }>> = {
   read: (reader) => ({ kind: "nodes", nodes: stringArray.read(reader) }),
 };
 
-export const queryFilterTable = new MessageTable<QueryFilter>({
+export const queryFilterCodecs = new MessageCodecRegistry<QueryFilter>({
   nodes: [0, nodesFilter],
   tag: [
     1,

@@ -14,7 +14,7 @@ export type StreamParser<Value> = Generator<undefined, Value, Bytes>;
  * Buffers the bytes received on a stream. Total work is linear in the number of bytes, regardless
  * of chunk size.
  */
-export class StreamInput {
+export class StreamReadBuffer {
   /**
    * The bytes received so far, at most `maxStreamBytes`. This is a view of {@link #buffer}, which
    * is at most twice as large.

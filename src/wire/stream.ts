@@ -28,7 +28,7 @@ import {
 import { compressFrame, decompressFrame } from "./lzw.js";
 import { MsgpackScanner } from "./msgpack-scanner.js";
 import { sharedMsgpackWriter } from "./msgpack-writer.js";
-import { createDecodeLimitError, StreamInput, type StreamParser } from "./stream-input.js";
+import { createDecodeLimitError, type StreamParser, StreamReadBuffer } from "./stream-input.js";
 import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
 import {
   ackLayout,
@@ -53,7 +53,10 @@ export interface StreamSecurityConfig extends PacketSecurityConfig {
 export type StreamSealOptions = StreamSecurityConfig & Omit<PacketSealOptions, "checksum">;
 
 /** Reads the member list of a push/pull, which has `count` entries. */
-export type MemberListReader = (input: StreamInput, count: number) => StreamParser<PushNodeState[]>;
+export type MemberListReader = (
+  input: StreamReadBuffer,
+  count: number,
+) => StreamParser<PushNodeState[]>;
 
 const error = new StructLayout({ kind: "error", error: ["Error", stringLayout] });
 
@@ -121,7 +124,7 @@ function* readStream(
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
   const { isInitiator, keyring, label } = secrets;
-  const input = new StreamInput(emptyBytes);
+  const input = new StreamReadBuffer(emptyBytes);
   let start: number | undefined;
   while (start === undefined) {
     yield* input.readChunk();
@@ -141,7 +144,7 @@ function* readStream(
 }
 
 function* readEncrypted(
-  input: StreamInput,
+  input: StreamReadBuffer,
   keyring: Keyring,
   label: string,
   readMembers: MemberListReader,
@@ -159,7 +162,7 @@ function* readEncrypted(
 
 /** Reads a compressed frame whose type byte is at offset `start`. */
 function* readCompressed(
-  input: StreamInput,
+  input: StreamReadBuffer,
   start: number,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
@@ -189,7 +192,7 @@ function decompressStreamFrame(frame: Bytes): Bytes {
 function decodeCompleteFrame(frame: Bytes, readMembers: MemberListReader): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
-  const message = readStreamBody(new StreamInput(frame.subarray(1)), type, readMembers).next()
+  const message = readStreamBody(new StreamReadBuffer(frame.subarray(1)), type, readMembers).next()
     .value;
   if (message === undefined)
     throw new DecodeError("truncated", "frame contains a truncated message");
@@ -198,7 +201,7 @@ function decodeCompleteFrame(frame: Bytes, readMembers: MemberListReader): Strea
 
 /** Decodes the message that follows the `type` byte. The result contains views into the input. */
 function* readStreamBody(
-  input: StreamInput,
+  input: StreamReadBuffer,
   type: number,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
@@ -232,7 +235,7 @@ function* readStreamBody(
 
 /** Reads `count` entries and drops those whose state is unknown, as memberlist does. */
 export function* readPushNodeStates(
-  input: StreamInput,
+  input: StreamReadBuffer,
   count: number,
 ): StreamParser<PushNodeState[]> {
   const members: PushNodeState[] = [];

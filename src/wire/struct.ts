@@ -107,7 +107,7 @@ export class StructLayout<const Schema extends StructSchema>
 type MessageEntry<Message> = readonly [type: number, layout: MsgpackLayout<Message>];
 
 /** Encodes and decodes a family of messages that are distinguished by their type byte. */
-export class MessageTable<Message extends { readonly kind: string }> {
+export class MessageCodecRegistry<Message extends { readonly kind: string }> {
   readonly #byKind: ReadonlyMap<string, MessageEntry<Message>>;
   readonly #byType: (MsgpackLayout<Message> | undefined)[] = [];
 

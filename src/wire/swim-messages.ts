@@ -10,7 +10,12 @@ import {
   versionVectorLayout,
 } from "./field-layouts.js";
 import { defineStructFields, getStructFieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
-import { type DecodedValue, MessageTable, type MsgpackLayout, StructLayout } from "./struct.js";
+import {
+  type DecodedValue,
+  MessageCodecRegistry,
+  type MsgpackLayout,
+  StructLayout,
+} from "./struct.js";
 
 /*
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in
@@ -245,7 +250,9 @@ export type PacketMessage =
   | UserMessage;
 
 /** Codecs for all packet messages except user messages, which are opaque. */
-export const packetMessageTable = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
+export const packetMessageCodecs = new MessageCodecRegistry<
+  Exclude<PacketMessage, { kind: "user" }>
+>({
   ping: [messageTypes.ping, pingLayout],
   "indirect-ping": [messageTypes.indirectPing, indirectPing],
   ack: [messageTypes.ack, ackLayout],

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import type { IntrospectionTopics } from "../../src/observe/introspection-topics.js";
+import type { IntrospectionMethods } from "../../src/observe/introspection-topics.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, waitForOutput } from "./agent-process.js";
 
@@ -36,7 +36,7 @@ test("replays a member-leave event that was interrupted when the agent was kille
   const second = await start(args, { ip });
   const runHandlersCommand = (...commandArgs: string[]) =>
     runCli("gossipd", ["handlers", ...commandArgs], { env: { SERF_RPC_ADDR: second.rpc } });
-  const log = async (): Promise<IntrospectionTopics["handlers-log"]["answer"]["runs"]> =>
+  const log = async (): Promise<IntrospectionMethods["handlers-log"]["answer"]["runs"]> =>
     JSON.parse((await runHandlersCommand("log", "-format", "json")).stdout).runs;
   const runs = await eventually("the event is replayed", async () => {
     const all = await log();

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../src/agent/component.js";
-import { LiveSettings } from "../../src/agent/config/live-settings.js";
+import { ReloadableSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
 import { MetricsAggregator } from "../../src/agent/metrics/metrics.js";
 import { MetricsPoller } from "../../src/agent/metrics/metrics-poller.js";
@@ -12,7 +12,7 @@ import { runAgent } from "../../src/agent/run-agent.js";
 import { DrainCoordinator } from "../../src/agent/services/drain.js";
 import { LbComponent } from "../../src/agent/services/lb-component.js";
 import { AgentStatusReporter } from "../../src/agent/status/self-status.js";
-import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
+import { ClusterEventDispatcher } from "../../src/handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
 import { RpcServer } from "../../src/rpc/server.js";
@@ -29,14 +29,14 @@ const components: Readonly<
   poll: { of: MetricsPoller.prototype, calls: ["stop"] },
   snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
   standing: { of: AgentStatusReporter.prototype, calls: ["start", "stop"] },
-  hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
+  hub: { of: ClusterEventDispatcher.prototype, calls: ["setHandlers", "stop"] },
   journal: { of: HandlerJournal.prototype, calls: ["close"] },
   balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
   address: { of: AddressMonitor.prototype, calls: ["start", "stop"] },
   rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
   http: { of: HttpServer.prototype, calls: ["listen", "close"] },
   drain: { of: DrainCoordinator.prototype, calls: ["start", "stop"] },
-  settings: { of: LiveSettings.prototype, calls: ["reload"] },
+  settings: { of: ReloadableSettings.prototype, calls: ["reload"] },
 };
 
 let calls: string[] = [];

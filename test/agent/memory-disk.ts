@@ -1,4 +1,4 @@
-import type { FileDescriptor, SnapshotDisk } from "../../src/agent/disk/snapshot-disk.js";
+import type { FileDescriptor, SnapshotFileSystem } from "../../src/agent/disk/snapshot-disk.js";
 import type { Bytes } from "../../src/base/units.js";
 
 /** Thrown to simulate a process crash during a disk call. */
@@ -30,7 +30,7 @@ interface Inode {
 }
 
 /** An in-memory disk that can inject errors and simulate crashes. */
-export class MemoryDisk implements SnapshotDisk {
+export class MemoryDisk implements SnapshotFileSystem {
   readonly files = new Map<string, Inode>();
   readonly directories = new Set<string>();
   /** The number of calls and written bytes remaining until a simulated crash. */
@@ -38,7 +38,7 @@ export class MemoryDisk implements SnapshotDisk {
   /** Free space in bytes. */
   freeBytes = Number.POSITIVE_INFINITY;
   /** Maps each method that should fail to its error code. */
-  readonly failures = new Map<keyof SnapshotDisk, string>();
+  readonly failures = new Map<keyof SnapshotFileSystem, string>();
   readonly #handles = new Map<FileDescriptor, Inode>();
   #lastHandle = 2;
   readonly #syncs: (() => void)[] = [];
@@ -184,7 +184,7 @@ export class MemoryDisk implements SnapshotDisk {
     if (![...this.files.values()].includes(inode)) this.freeBytes += inode.content.length;
   }
 
-  #call(name: keyof SnapshotDisk): void {
+  #call(name: keyof SnapshotFileSystem): void {
     if (this.crashAfter <= 0) throw new SimulatedCrash();
     this.crashAfter -= 1;
     const code = this.failures.get(name);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { computeStopTimeout } from "../../src/agent/services/supervised-app.js";
+import { computeShutdownGracePeriod } from "../../src/agent/services/supervised-app.js";
 
 test.for([
   { spent: 0, given: 0, time: 7_000 },
@@ -10,6 +10,6 @@ test.for([
 ])(
   "after a drain of $spent ms with a stop_timeout of $given ms, gives the application $time ms to stop",
   ({ given, spent, time }) => {
-    expect(computeStopTimeout({ stopTimeout: given }, spent)).toBe(time);
+    expect(computeShutdownGracePeriod({ stopTimeout: given }, spent)).toBe(time);
   },
 );

@@ -7,8 +7,8 @@ import {
   formatIp,
   isSameAddress,
   parseIp,
-  toMappedIp,
-  toUnmappedIp,
+  toIpv4MappedIp,
+  unmapIpv4,
 } from "../../src/base/address.js";
 import "../support/seed.js";
 
@@ -93,7 +93,7 @@ describe("formatIp and parseIp", () => {
         const ipBytes = Uint8Array.from(input);
         const text = formatIp(ipBytes);
         expect(isIP(text)).not.toBe(0);
-        expect(parseIp(text)).toEqual(toUnmappedIp(ipBytes));
+        expect(parseIp(text)).toEqual(unmapIpv4(ipBytes));
       }),
       { numRuns: 500 },
     );
@@ -168,6 +168,6 @@ test.for([
 test("converts IPv4 to and from the mapped form and leaves IPv6 unchanged", () => {
   const [short, long] = [bytes("0a000001"), bytes("00000000000000000000ffff0a000001")];
   const ipv6 = bytes("fd000000000000000000000000000001");
-  expect([short, long, ipv6].map(toMappedIp)).toEqual([long, long, ipv6]);
-  expect([short, long, ipv6].map(toUnmappedIp)).toEqual([short, short, ipv6]);
+  expect([short, long, ipv6].map(toIpv4MappedIp)).toEqual([long, long, ipv6]);
+  expect([short, long, ipv6].map(unmapIpv4)).toEqual([short, short, ipv6]);
 });

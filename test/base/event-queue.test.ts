@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { EventQueue } from "../../src/base/event-queue.js";
+import { DeadlineQueue } from "../../src/base/event-queue.js";
 import "../support/seed.js";
 
 test("pops items in time order, and in insertion order for equal times", () => {
   const times = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 3_000 });
   fc.assert(
     fc.property(times, (instants) => {
-      const queue = new EventQueue<string>();
+      const queue = new DeadlineQueue<string>();
       const items = instants.map((at, order) => ({ at, text: `${at} ${order}` }));
       for (const { at, text } of items) queue.add(at, text);
       const expected = items.toSorted((a, b) => a.at - b.at).map(({ text }) => text);
@@ -19,7 +19,7 @@ test("pops items in time order, and in insertion order for equal times", () => {
 });
 
 test("pops items in time order when adds and pops are interleaved", () => {
-  const queue = new EventQueue<number>();
+  const queue = new DeadlineQueue<number>();
   queue.add(5, 5);
   queue.add(1, 1);
   expect(queue.nextAt).toBe(1);

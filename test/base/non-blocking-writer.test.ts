@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { NonBlockingWriter, type TextStream } from "../../src/base/non-blocking-writer.js";
+import { type NonBlockingSink, NonBlockingWriter } from "../../src/base/non-blocking-writer.js";
 
 /** A fake stream that can stall or fail on demand. */
-class FakeStream implements TextStream {
+class FakeStream implements NonBlockingSink {
   output = "";
   /** If set, writes fail with this error. */
   error: Error | undefined;

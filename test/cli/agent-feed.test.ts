@@ -2,8 +2,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
 import {
-  type AgentFeedOptions,
-  type AgentFeedState,
+  type AgentWatchOptions,
+  type AgentWatchState,
   watchAgent,
 } from "../../src/cli/live/agent-feed.js";
 import { RpcClient } from "../../src/rpc/client.js";
@@ -14,8 +14,8 @@ const hour = 3_600_000;
 
 /** Starts a feed of the member count and records every state. */
 function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = false) {
-  const states: AgentFeedState<number>[] = [];
-  const feed: AgentFeedOptions<number> = {
+  const states: AgentWatchState<number>[] = [];
+  const feed: AgentWatchOptions<number> = {
     connect: () => RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" }),
     read: async (agent) => (await agent.members()).length,
     interval,
@@ -30,7 +30,7 @@ function startFeed(fakeAgent: TestRpcServer, interval: number, waitForAgent = fa
   return { stop, states, ran: watchAgent(feed, stopped) };
 }
 
-const values = (states: readonly AgentFeedState<number>[]) => states.map(({ value }) => value);
+const values = (states: readonly AgentWatchState<number>[]) => states.map(({ value }) => value);
 
 test("re-reads the agent's state immediately after a member event", async () => {
   const fakeAgent = await TestRpcServer.start();

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { handleViewRequest, viewQueryName } from "../../src/observe/view/view-query.js";
+import { MemberListDigest } from "../../src/observe/view/view-digest.js";
+import { handleMemberListRequest, memberListQueryName } from "../../src/observe/view/view-query.js";
 import type { RpcQueryParams, RpcQueryRecord } from "../../src/rpc/api.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
 import { member } from "../rpc/scripted-api.js";
@@ -26,11 +26,11 @@ function createReplies(
   { filterNodes, name, payload }: RpcQueryParams,
 ): RpcQueryRecord[] {
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
-  if (view === "serf" || name !== viewQueryName) return [{ kind: "ack", from }];
-  const digest = new ViewDigest(
+  if (view === "serf" || name !== memberListQueryName) return [{ kind: "ack", from }];
+  const digest = new MemberListDigest(
     view.map((entry) => ({ ...entry, address: formatAddress(entry.address) })),
   );
-  const response = handleViewRequest(Buffer.from(payload).toString(), digest, 300) ?? "";
+  const response = handleMemberListRequest(Buffer.from(payload).toString(), digest, 300) ?? "";
   return [
     { kind: "ack", from },
     { kind: "response", from, payload: Buffer.from(response) },

@@ -1,4 +1,4 @@
-import type { ScreenListener, Terminal, TerminalScreen } from "../../src/cli/command.js";
+import type { Terminal, TerminalScreen, TerminalScreenListener } from "../../src/cli/command.js";
 
 /** A `Terminal` that records its output. */
 export class FakeTerminal implements Terminal {
@@ -47,9 +47,9 @@ export class FakeScreen implements TerminalScreen {
   columns = 80;
   rows = 10;
   /** Undefined while the screen is not open. */
-  listener: ScreenListener | undefined;
+  listener: TerminalScreenListener | undefined;
 
-  open(listener: ScreenListener): () => void {
+  open(listener: TerminalScreenListener): () => void {
     this.listener = listener;
     return () => {
       this.listener = undefined;

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LbSidecar, type LbSidecarDeps } from "../../src/cli/lb/watch.js";
 import type { LbCommand } from "../../src/lb/host.js";
-import type { ClusterView } from "../../src/lb/model.js";
+import type { MembershipView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -26,7 +26,7 @@ async function startFakeAgent(
 
 /** Runs a sidecar with a stub load balancer that records its views and commands. */
 class SidecarHarness {
-  readonly views: ClusterView[] = [];
+  readonly views: MembershipView[] = [];
   readonly commands: LbCommand[] = [];
   readonly log = new RecordedLog();
   /** The agent that the sidecar reaches on its next connection attempt. */
@@ -84,7 +84,7 @@ class SidecarHarness {
     });
   }
 
-  get lastView(): ClusterView | undefined {
+  get lastView(): MembershipView | undefined {
     return this.views.at(-1);
   }
 
@@ -96,8 +96,8 @@ class SidecarHarness {
   /** Waits until the latest view satisfies `predicate`. */
   async waitForView(
     description: string,
-    predicate: (view: ClusterView) => boolean,
-  ): Promise<ClusterView> {
+    predicate: (view: MembershipView) => boolean,
+  ): Promise<MembershipView> {
     return await eventually(
       description,
       () => (this.lastView !== undefined && predicate(this.lastView) ? this.lastView : undefined),

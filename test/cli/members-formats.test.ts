@@ -5,9 +5,9 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, onTestFinished, test } from "vitest";
 import {
+  formatMembersAsHostsFile,
+  formatMembersAsShellVariables,
   formatMembersCsv,
-  formatMembersEnv,
-  formatMembersHosts,
   renderMembersTemplate,
 } from "../../src/cli/members/formats.js";
 import { member } from "../rpc/scripted-api.js";
@@ -98,7 +98,7 @@ describe("members -format=hosts", () => {
     "a\u001b[2J",
     "x".repeat(64),
   ])("omits the name %j with a warning", (name) => {
-    const { text, warnings } = formatMembersHosts([member(name), member("web")]);
+    const { text, warnings } = formatMembersAsHostsFile([member(name), member("web")]);
     expect(text).toBe("127.0.0.1\tweb\n");
     expect(warnings).toEqual([expect.stringMatching(/^skipping member "[\x20-\x7eé]*": /)]);
   });
@@ -110,7 +110,7 @@ describe("members -format=hosts", () => {
   ])(
     "for the names $names, omits any name with upper-case letters that collides case-insensitively with another",
     ({ names, expected }) => {
-      const { text, warnings } = formatMembersHosts(names.map((name) => member(name)));
+      const { text, warnings } = formatMembersAsHostsFile(names.map((name) => member(name)));
       expect(text).toBe(expected);
       expect(warnings).toHaveLength(names.length - (expected === "" ? 0 : 1));
     },
@@ -186,7 +186,9 @@ describe("members -format=env", () => {
   });
 
   test("keeps the first of two tags that map to the same variable", () => {
-    const { text, warnings } = formatMembersEnv([member("a", { tags: { "x-y": "1", x_y: "2" } })]);
+    const { text, warnings } = formatMembersAsShellVariables([
+      member("a", { tags: { "x-y": "1", x_y: "2" } }),
+    ]);
     expect(text).toContain("TAG_X_Y='1'\n");
     expect(text).not.toContain("'2'");
     expect(warnings).toEqual([
@@ -205,7 +207,7 @@ describe("members -format=env", () => {
       "",
     ];
     const members = hostile.map((text) => member(`n${text}`, { tags: { "k;$(x)": text } }));
-    const { text } = formatMembersEnv(members);
+    const { text } = formatMembersAsShellVariables(members);
     const prints = hostile.map(
       (_, index) =>
         `printf '%s\\0%s\\0' "$GOSSIPD_MEMBER_${index + 1}_NAME" "$GOSSIPD_MEMBER_${index + 1}_TAG_K___X_"`,

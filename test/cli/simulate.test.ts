@@ -10,7 +10,7 @@ import type { Plot } from "../../src/sim/report/plots.js";
 import { runSimulationJob as simulation } from "../../src/sim/report/simulation.js";
 import {
   formatCount,
-  formatMedianRange,
+  formatMedianWithRange,
   formatMemory,
   formatSimTime,
   formatTrafficBytes,
@@ -277,13 +277,16 @@ describe("progress bar", () => {
 });
 
 test.for([
-  [formatMedianRange({ least: 108, median: 168, most: 258 }, formatSimTime), "168 ms (108–258 ms)"],
   [
-    formatMedianRange({ least: 900, median: 1_234, most: undefined }, formatSimTime),
+    formatMedianWithRange({ least: 108, median: 168, most: 258 }, formatSimTime),
+    "168 ms (108–258 ms)",
+  ],
+  [
+    formatMedianWithRange({ least: 900, median: 1_234, most: undefined }, formatSimTime),
     "1.23 s (900 ms–never)",
   ],
-  [formatMedianRange({ least: 2, median: 2, most: 2 }, String), "2"],
-  [formatMedianRange({ least: 7, median: 7, most: 7 }, formatSimTime), "7 ms"],
+  [formatMedianWithRange({ least: 2, median: 2, most: 2 }, String), "2"],
+  [formatMedianWithRange({ least: 7, median: 7, most: 7 }, formatSimTime), "7 ms"],
   [formatSimTime(undefined), "never"],
   [formatSimTime(0), "0 ms"],
   [formatSimTime(999.4), "999 ms"],

@@ -8,8 +8,8 @@ import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { createMembershipSettledCondition } from "../../src/cli/wait-conditions.js";
 import type { LocalAgentInfo } from "../../src/observe/member-info.js";
-import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { handleViewRequest } from "../../src/observe/view/view-query.js";
+import { MemberListDigest } from "../../src/observe/view/view-digest.js";
+import { handleMemberListRequest } from "../../src/observe/view/view-query.js";
 import type { RpcQueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { getGossipAddress, startEmbeddedAgent } from "../lib/embedded-agent.js";
@@ -234,7 +234,11 @@ function createResponder(
         return { ...entry, address: formatAddress(entry.address) };
       });
       const text =
-        handleViewRequest(Buffer.from(payload).toString(), new ViewDigest(entries), 800) ?? "";
+        handleMemberListRequest(
+          Buffer.from(payload).toString(),
+          new MemberListDigest(entries),
+          800,
+        ) ?? "";
       return { kind: "response", from, payload: Buffer.from(text) };
     });
   };

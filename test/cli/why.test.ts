@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { handleWhyQuery } from "../../src/agent/queries/why-query.js";
+import { handleMemberHistoryQuery } from "../../src/agent/queries/why-query.js";
 import type { MemberStatus } from "../../src/base/member.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { EventHistory } from "../../src/observe/event-history.js";
@@ -26,7 +26,7 @@ class FakeCluster {
         if (query.filterNodes.length > 0 && !query.filterNodes.includes(name)) continue;
         sink({ kind: "ack", from: name });
         const deps = { history, wallClock: Date.now, self: name, responseLimit: 1_024 };
-        const payload = handleWhyQuery(deps, query.payload, "asker");
+        const payload = handleMemberHistoryQuery(deps, query.payload, "asker");
         if (payload !== undefined) sink({ kind: "response", from: name, payload });
       }
       setTimeout(() => sink({ kind: "done" }), 50);

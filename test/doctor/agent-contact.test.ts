@@ -1,6 +1,6 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { asOperatorError } from "../../src/base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../src/base/errors.js";
 import { checkAgent, openAgentConnection } from "../../src/doctor/agent-connection.js";
 import type { DoctorOptions } from "../../src/doctor/options.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -16,7 +16,10 @@ function refuseConnections(): void {
 async function diagnose(target: DoctorOptions["target"]) {
   const options = { target, agentConfig: { isConfigured: false }, proxyConfigs: [], services: [] };
   const examination = options as unknown as DoctorOptions;
-  return checkAgent(examination, await openAgentConnection(examination).catch(asOperatorError));
+  return checkAgent(
+    examination,
+    await openAgentConnection(examination).catch(asOperatorErrorOrRethrow),
+  );
 }
 
 test('reports a stopped agent as not running even if its host name contains "auth"', async () => {

@@ -4,7 +4,7 @@ import type { MemberStatus } from "../../src/base/member.js";
 import { checkCluster } from "../../src/doctor/cluster.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
 import { checkReadableFile } from "../../src/doctor/paths.js";
-import { PeerClient } from "../../src/doctor/peer-client.js";
+import { PeerDiagnosticsClient } from "../../src/doctor/peer-client.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { Reachability } from "../../src/observe/reachability.js";
 import { RpcClient } from "../../src/rpc/client.js";
@@ -84,7 +84,7 @@ async function runCheck(scenario: Scenario = {}) {
   try {
     const { encrypted = false, seeds = [] } = scenario;
     const members = await agent.members();
-    const peers = new PeerClient(agent, "self", connect);
+    const peers = new PeerDiagnosticsClient(agent, "self", connect);
     return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds });
   } finally {
     agent.close();

@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { checkService } from "../../src/doctor/service.js";
+import { checkServiceCanStart } from "../../src/doctor/service.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
 async function runCheck(command: string, dir: TestDirectory, shouldStart = false) {
   const path = "/usr/bin:/bin";
-  return await checkService(command, { path, cwd: dir.path }, shouldStart);
+  return await checkServiceCanStart(command, { path, cwd: dir.path }, shouldStart);
 }
 
 async function listen(port = 0): Promise<number> {

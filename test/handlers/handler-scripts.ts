@@ -17,7 +17,10 @@ import { eventually } from "#harness/waiting.js";
 import { getErrnoCode } from "../../src/base/system-errors.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
-import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
+import {
+  ClusterEventDispatcher,
+  type ClusterEventDispatcherOptions,
+} from "../../src/handlers/dispatch/event-hub.js";
 import { parseAnyHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { scheduleTimeout } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
@@ -27,7 +30,10 @@ import { createRecordingLog, member } from "./handler-events.js";
  * Creates an `EventHub` that runs real scripts, with a temporary directory available to them as
  * `$DIR`. Timeouts, grace periods and backoff use virtual time, so scripts never race with them.
  */
-export function createTestHub(handlers: readonly string[], options: Partial<EventHubOptions> = {}) {
+export function createTestHub(
+  handlers: readonly string[],
+  options: Partial<ClusterEventDispatcherOptions> = {},
+) {
   const dir = mkdtempSync(join(tmpdir(), "gossipd-handlers-"));
   const log = createRecordingLog();
   const responses: string[] = [];
@@ -38,7 +44,7 @@ export function createTestHub(handlers: readonly string[], options: Partial<Even
     timers.runDue(elapsed);
     await setImmediate();
   };
-  const hub = new EventHub({
+  const hub = new ClusterEventDispatcher({
     log,
     now: () => performance.now(),
     self: () => member("me", { tags: { role: "lb" } }),

@@ -2,15 +2,15 @@ import { onTestFinished } from "vitest";
 import { toBasicMemberInfo } from "../../src/agent/status/member-info.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
-import type { HttpHost, HttpLimits } from "../../src/http/host.js";
+import type { HttpLimits, HttpServerDeps } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { createBalancerCounters, type LbStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../../src/observe/introspection-topics.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -41,7 +41,7 @@ const run: HandlerRun = {
   output: "no\n",
 };
 
-const handler: IntrospectionTopics["handlers"]["answer"]["handlers"][number] = {
+const handler: IntrospectionMethods["handlers"]["answer"]["handlers"][number] = {
   script,
   filters: ["member-join"],
   kind: "event",
@@ -69,7 +69,7 @@ const suspected: MemberInfo = {
 const target = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.gossipd" };
 
 const topicResponses: {
-  readonly [Name in IntrospectionTopicName]?: IntrospectionTopics[Name]["answer"];
+  readonly [Name in IntrospectionMethodName]?: IntrospectionMethods[Name]["answer"];
 } = {
   members: { members: [toBasicMemberInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
   self: {
@@ -200,14 +200,14 @@ class TopicApi extends ScriptedApi {
     this.lastRequests.set(topic, body);
     if (this.error !== undefined) return Promise.reject(this.error);
     if (topic === "chronicle") return Promise.resolve({ entries: this.history });
-    const response: unknown = topicResponses[topic as IntrospectionTopicName];
+    const response: unknown = topicResponses[topic as IntrospectionMethodName];
     if (response === undefined) return Promise.reject(new OperatorError(`no topic ${topic}`));
     return Promise.resolve(response);
   }
 }
 
 /** A fake {@link HttpHost} whose state the tests control. */
-export class ScriptedHost implements HttpHost {
+export class ScriptedHost implements HttpServerDeps {
   readonly log = new RecordedLog();
   readonly api = new TopicApi();
   allowedHosts: readonly string[] = [];

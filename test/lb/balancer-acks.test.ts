@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
 import {
-  type BalancerAck,
-  type BalancerAckDeps,
+  type BalancerDrainAck,
+  type BalancerDrainAckDeps,
   type DrainTargetState,
-  waitForBalancerAcks,
+  waitForBalancerDrainAcks,
 } from "../../src/lb/balancer-acks.js";
 
 type State = "out" | "draining" | "serving" | "unknown";
@@ -27,7 +27,7 @@ async function runScenario({ members, respond, wanted = "out" }: Scenario) {
   const queryTimes: Instant[] = [];
   const updates: string[] = [];
   const present = () => Object.entries(members(now - 1_000));
-  const cluster: BalancerAckDeps = {
+  const cluster: BalancerDrainAckDeps = {
     now: () => now,
     sleep: async (delay) => {
       now += delay;
@@ -45,13 +45,13 @@ async function runScenario({ members, respond, wanted = "out" }: Scenario) {
       }
     },
   };
-  const acks = await waitForBalancerAcks("web1", wanted, 10_000, cluster, (state) =>
+  const acks = await waitForBalancerDrainAcks("web1", wanted, 10_000, cluster, (state) =>
     updates.push(state.map(formatAck).join(" ")),
   );
   return { took: now - 1_000, asked: queryTimes, news: updates, answers: acks.map(formatAck) };
 }
 
-const formatAck = ({ balancer, done, inUse, member, state }: BalancerAck): string =>
+const formatAck = ({ balancer, done, inUse, member, state }: BalancerDrainAck): string =>
   `${balancer}@${member}:${state}${inUse > 0 ? `(${inUse})` : ""}${done ? "!" : ""}`;
 
 const singleBalancer = () => ({ lb1: "edge" });

@@ -1,9 +1,9 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createCommandProxy } from "../../src/lb/command-proxy.js";
-import type { CommandProxyConfig } from "../../src/lb/config/config.js";
-import { applyTakeoverHolds } from "../../src/lb/machine/managed-file.js";
+import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
+import type { GenericProxyConfig } from "../../src/lb/config/config.js";
+import { preserveHandWrittenServers } from "../../src/lb/machine/managed-file.js";
 import type { DesiredServer, DesiredState } from "../../src/lb/model.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -28,10 +28,10 @@ const configWithMarkers = "# by hand\n  # gossipd begin web\n  # gossipd end web
 
 function createDriver(
   directory: string,
-  changes: Partial<CommandProxyConfig>,
+  changes: Partial<GenericProxyConfig>,
   stateStore: StateStore = createMemoryStore(),
 ): ProxyDriver {
-  const proxy: CommandProxyConfig = {
+  const proxy: GenericProxyConfig = {
     kind: "command",
     check: undefined,
     reload: ["cp", "%f", join(directory, "loaded")],
@@ -41,7 +41,11 @@ function createDriver(
     ...changes,
   };
   const config = sampleBalancer({ file: join(directory, "some.conf"), proxy });
-  return createCommandProxy(config, proxy, { log: new RecordedLog(), now: () => 0, stateStore });
+  return createGenericProxyDriver(config, proxy, {
+    log: new RecordedLog(),
+    now: () => 0,
+    stateStore,
+  });
 }
 
 const web1 = createServer("web1", "10.0.0.1");
@@ -134,7 +138,9 @@ test("passes the staged file name to the check command without shell expansion",
 test("reports a file without markers as a render error instead of preserving its hand-written servers", async () => {
   const proxy = createDriver(tempDir(), {});
   const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [], awaited: true }] };
-  expect(applyTakeoverHolds(desired, "# by hand\n", proxy, createMemoryStore())).toBe(desired);
+  expect(preserveHandWrittenServers(desired, "# by hand\n", proxy, createMemoryStore())).toBe(
+    desired,
+  );
   await expect(proxy.render("# by hand\n", desired, await proxy.observe())).rejects.toThrow(
     /has no managed block for web/,
   );

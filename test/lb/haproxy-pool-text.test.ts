@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import {
-  buildPoolLines,
+  buildPoolServerLines,
   rejectSharedBackends,
   type ServerLineMode,
 } from "../../src/lb/haproxy/pool-lines.js";
@@ -49,7 +49,7 @@ function renderFirstLine(
     stateStore,
   };
   const all = sampleDesiredState({ web1: "ready" }).pools.flatMap((pool) =>
-    buildPoolLines(pool, request),
+    buildPoolServerLines(pool, request),
   );
   const [line = ""] = all.map(renderServerLine);
   return line.replace(/^server \S+ \S+ weight \d+ ?/, "");

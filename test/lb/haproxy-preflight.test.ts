@@ -3,10 +3,10 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import {
   computeEffectiveBinds,
+  excludeBindDirectives,
   formatBindKey,
   parseBindAddresses,
   rejectBindChanges,
-  subtractBinds,
   verifyNewBindsAvailable,
 } from "../../src/lb/haproxy/binds.js";
 import {
@@ -46,7 +46,7 @@ describe("bind directives", () => {
 
   test("subtractBinds removes only one occurrence of a duplicated bind directive per match", () => {
     const { binds } = withBinds(":80", ":80", ":81");
-    expect(subtractBinds(binds, withBinds(":80").binds).map(formatBindKey)).toEqual([
+    expect(excludeBindDirectives(binds, withBinds(":80").binds).map(formatBindKey)).toEqual([
       "bind :80",
       "bind :81",
     ]);

@@ -2,12 +2,12 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   buildNamedServerLines,
-  computeServerLineShape,
   generatedServerNamePattern,
   parseServerLine,
   parseServerLines,
   renderServerLine,
   type ServerLine,
+  stripRuntimeSettingsFromServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { type DesiredServer, getServerKey } from "../../src/lb/model.js";
 import "../support/seed.js";
@@ -91,9 +91,11 @@ test("parseServerLine never throws on arbitrary input", () => {
 
 test("computeServerLineShape changes with a server's options but not with its address, weight, state or member", () => {
   const changed = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
-  expect(computeServerLineShape(changed)).toBe(computeServerLineShape(web1));
-  expect(computeServerLineShape({ ...web1, options: "check" })).not.toBe(
-    computeServerLineShape(web1),
+  expect(stripRuntimeSettingsFromServerLine(changed)).toBe(
+    stripRuntimeSettingsFromServerLine(web1),
+  );
+  expect(stripRuntimeSettingsFromServerLine({ ...web1, options: "check" })).not.toBe(
+    stripRuntimeSettingsFromServerLine(web1),
   );
 });
 

@@ -1,6 +1,6 @@
 import { afterAll, expect, test, vi } from "vitest";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
-import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
+import { InterfaceAddressManager } from "../../src/lb/vip/interface-address.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Test files share a module cache, so reset it before and after mocking.
@@ -26,7 +26,7 @@ test.for([
 ] as const)(
   'rejects with "$error" when the ip command has no effect',
   async ({ address, step, error }) => {
-    const interfaceAddress = new InterfaceAddress(
+    const interfaceAddress = new InterfaceAddressManager(
       { address } as VirtualIpConfig,
       new RecordedLog(),
     );

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
-import { createExecutor, ReloadQueue } from "../../src/lb/executor.js";
+import { createBalancerTaskExecutor, ReloadQueue } from "../../src/lb/executor.js";
 import { type Coroutine, startCoroutine } from "../../src/lb/machine/coroutine.js";
 import {
+  ReconcileRecorder,
   type ReconcileResult,
-  ReconcileRun,
   type ReconcilerContext,
 } from "../../src/lb/machine/reconcile-run.js";
 import { Reconciler } from "../../src/lb/machine/reconciler.js";
@@ -51,7 +51,7 @@ class ReconcilerHarness {
       after: (delay: number, run: () => void) => this.host.after(delay, run),
     };
     const writeAccess = { store: this.file, directory: "/state", reloads: new ReloadQueue(host) };
-    const execute = createExecutor(config, this.proxy, writeAccess, host);
+    const execute = createBalancerTaskExecutor(config, this.proxy, writeAccess, host);
     this.#run = (coroutine) =>
       new Promise((resolve) => {
         startCoroutine(
@@ -87,7 +87,7 @@ class ReconcilerHarness {
   /** Starts a reconciliation, which proceeds as virtual time advances. */
   start(state: DesiredState): Promise<ReconcileResult> {
     this.desiredState = state;
-    return this.#run(this.#reconciler.reconcile(new ReconcileRun("test")));
+    return this.#run(this.#reconciler.reconcile(new ReconcileRecorder("test")));
   }
 
   /** Runs one reconciliation to completion, advancing virtual time as needed. */

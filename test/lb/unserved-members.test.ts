@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { AdminStateCause } from "../../src/lb/model.js";
-import { findUnservedMembers } from "../../src/lb/report/unserved-members.js";
+import { findMembersWithoutTraffic } from "../../src/lb/report/unserved-members.js";
 import { serverStatus } from "../support/balancer-status.js";
 
 test.for<[cause: AdminStateCause, reason: string | undefined]>([
@@ -13,7 +13,7 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
   "a member that is out of rotation as %s is reported as receiving no traffic with the reason %s",
   ([cause, reason]) => {
     const server = serverStatus("web2", { desired: { admission: "drain", cause } });
-    const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
+    const unserved = findMembersWithoutTraffic([{ name: "web", servers: [server], free: 0 }]);
     expect(unserved.map((member) => member.reason)).toEqual(reason === undefined ? [] : [reason]);
   },
 );
@@ -21,7 +21,7 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
 test("reports that a ready member receives no traffic when it fails the proxy's own health checks", () => {
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
-  expect(findUnservedMembers([{ name: "web", servers, free: 0 }])).toMatchObject([
+  expect(findMembersWithoutTraffic([{ name: "web", servers, free: 0 }])).toMatchObject([
     { pool: "web", node: "web2", reason: "the proxy's health check of 10.0.0.1:80 is failing" },
   ]);
 });

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  filterTemplateTags,
+  filterSafeMemberTags,
   sanitizeLine,
   validateIp,
   validateNodeName,
@@ -127,7 +127,7 @@ test("accepts only single printable tokens as template tag values", () => {
     ["note", "server evil 1.2.3.4:80"],
     ["__proto__; x", "a"],
   ]);
-  expect([...filterTemplateTags(tags)]).toEqual([["zone", "a"]]);
+  expect([...filterSafeMemberTags(tags)]).toEqual([["zone", "a"]]);
 });
 
 test("sanitizeLine turns arbitrary text into one printable line of bounded length", () => {

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
 import {
-  asOperatorError,
+  asOperatorErrorOrRethrow,
+  withDefaultErrorCode,
   withErrorPrefixAsync,
-  withFallbackCode,
   wrapOperatorError,
 } from "../../src/base/errors.js";
 import { getErrnoCode } from "../../src/base/system-errors.js";
@@ -27,7 +27,7 @@ async function codeOf(operation: () => unknown): Promise<string> {
     await operation();
     return "no error";
   } catch (thrown) {
-    return asOperatorError(thrown).code;
+    return asOperatorErrorOrRethrow(thrown).code;
   }
 }
 
@@ -41,7 +41,7 @@ test("wrapping an OperatorError preserves its code", async () => {
   const code = "GOSSIPD_ERR_TIMEOUT";
   const error = new OperatorError("x", { code });
   expect(wrapOperatorError("outer", wrapOperatorError("inner", error)).code).toBe(code);
-  expect(withFallbackCode(error, "GOSSIPD_ERR_INVALID_CONFIG").code).toBe(code);
+  expect(withDefaultErrorCode(error, "GOSSIPD_ERR_INVALID_CONFIG").code).toBe(code);
   expect(await codeOf(() => withErrorPrefixAsync("outer", () => Promise.reject(error)))).toBe(code);
 });
 

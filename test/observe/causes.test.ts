@@ -3,7 +3,7 @@ import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { Diagnosis } from "../../src/observe/why/diagnosis.js";
 import { explainMemberHistory } from "../../src/observe/why/explain.js";
 import type { MemberReport, PeerFailure } from "../../src/observe/why/member-report.js";
-import type { ProbeReportObservation } from "../../src/swim/observation.js";
+import type { ProbeTimeoutObservation } from "../../src/swim/observation.js";
 import { plainFormatter } from "./reporting-cluster.js";
 
 /**
@@ -32,7 +32,7 @@ function diagnose(...reports: readonly MemberReport[]): Diagnosis | undefined {
   return explainMemberHistory("web", reports, plainFormatter).incidents[0]?.diagnosis;
 }
 
-const probe = (overrides: Partial<ProbeReportObservation>): AgentEvent => ({
+const probe = (overrides: Partial<ProbeTimeoutObservation>): AgentEvent => ({
   kind: "probe",
   node: "web",
   outcome: "lost",

@@ -1,4 +1,4 @@
-import { handleWhyQuery } from "../../src/agent/queries/why-query.js";
+import { handleMemberHistoryQuery } from "../../src/agent/queries/why-query.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
@@ -95,7 +95,7 @@ export class ReportingCluster {
       let reach = 0;
       for (let page = 0; ; page += 1) {
         const request = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
-        const bytes = handleWhyQuery(deps, request, "asker") ?? new Uint8Array(0);
+        const bytes = handleMemberHistoryQuery(deps, request, "asker") ?? new Uint8Array(0);
         const response = parseWhyResponse(
           decompressJson(bytes, dictionary),
           node,

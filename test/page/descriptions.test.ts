@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import { describeAgentEvent, toPlainText } from "../../src/page/descriptions.js";
+import { describeAgentEvent, sentenceToPlainText } from "../../src/page/descriptions.js";
 
 const lost = {
   kind: "probe",
@@ -137,12 +137,14 @@ test.for(cases)(
   "formats an agent event as a summary and a cause (case %#: %o)",
   ([event, expected]) => {
     const { summary, cause } = describeAgentEvent(event, "edge");
-    expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(expected);
+    expect(
+      [sentenceToPlainText(summary), sentenceToPlainText(cause)].filter(Boolean).join(": "),
+    ).toBe(expected);
   },
 );
 
 test("describes an unknown event by its kind", () => {
-  expect(toPlainText(describeAgentEvent({ kind: "teleported" } as never, "edge").summary)).toBe(
-    "teleported",
-  );
+  expect(
+    sentenceToPlainText(describeAgentEvent({ kind: "teleported" } as never, "edge").summary),
+  ).toBe("teleported");
 });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
-import { toPlainText } from "../../src/page/descriptions.js";
+import { sentenceToPlainText } from "../../src/page/descriptions.js";
 import { buildHeadlines } from "../../src/page/overview.js";
 import { initialPageState, type PageState } from "../../src/page/state.js";
 import { balancerStatus, serverStatus } from "../support/balancer-status.js";
@@ -31,7 +31,7 @@ function headlines(
 ): readonly string[] {
   const history = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
   const lines = buildHeadlines({ ...initialPageState, self, history, ...state }, members, now);
-  return lines.map(({ parts, tone }) => `${tone}: ${toPlainText(parts)}`);
+  return lines.map(({ parts, tone }) => `${tone}: ${sentenceToPlainText(parts)}`);
 }
 
 function withBalancer(overrides: Partial<BalancerStatus>): Partial<PageState> {
@@ -120,7 +120,7 @@ test("shows a headline for a failed handler until it succeeds or an hour has pas
 test("omits relative times from headlines when the current time is not given", () => {
   const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
   const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
-  expect(toPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
+  expect(sentenceToPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
 });
 
 test('lists drained members and members in maintenance below the "All members are alive" headline', () => {

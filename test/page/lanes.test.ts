@@ -1,17 +1,17 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
+  type CellDetailLevel,
   chooseCellLayout,
-  type DetailLevel,
   findGroupingTags,
-  groupIntoLanes,
+  groupMembersByTag,
 } from "../../src/page/lanes.js";
 import { manyMembers } from "../support/page-fixtures.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 test("sorts members by name in natural order", () => {
   const members = ["web-10", "web-2", "db-1"].map((name) => memberInfo(name));
-  const [lane] = groupIntoLanes(members, undefined);
+  const [lane] = groupMembersByTag(members, undefined);
   expect(lane?.members.map(({ name }) => name)).toEqual(["db-1", "web-2", "web-10"]);
 });
 
@@ -22,7 +22,7 @@ test("groups members by tag value, with untagged members last", () => {
     memberInfo("c", { tags: { role: "db" } }),
     memberInfo("d", { tags: { role: "web" } }),
   ];
-  const lanes = groupIntoLanes(members, "role").map(
+  const lanes = groupMembersByTag(members, "role").map(
     (lane) => [lane.value, lane.members.map(({ name }) => name).join()] as const,
   );
   expect(lanes).toEqual([
@@ -34,7 +34,7 @@ test("groups members by tag value, with untagged members last", () => {
 
 test("does not treat the inherited constructor property as a tag", () => {
   const members = [memberInfo("a", { tags: { constructor: "x" } }), memberInfo("b")];
-  expect(groupIntoLanes(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
+  expect(groupMembersByTag(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
 });
 
 test("offers a tag as a group-by option only if it has a small number of distinct values", () => {
@@ -44,7 +44,7 @@ test("offers a tag as a group-by option only if it has a small number of distinc
   expect(findGroupingTags(members)).toEqual(["role"]);
 });
 
-test.for<[number, number, DetailLevel]>([
+test.for<[number, number, CellDetailLevel]>([
   [1, 640, "full"],
   [12, 640, "full"],
   [60, 640, "name"],
@@ -55,7 +55,9 @@ test.for<[number, number, DetailLevel]>([
 ])(
   "the grid for %i members at a width of %i pixels uses detail level %s",
   ([count, width, detail]) => {
-    expect(chooseCellLayout(groupIntoLanes(manyMembers(count), "role"), width).detail).toBe(detail);
+    expect(chooseCellLayout(groupMembersByTag(manyMembers(count), "role"), width).detail).toBe(
+      detail,
+    );
   },
 );
 
@@ -65,7 +67,7 @@ test("cells fit the available width and are wide enough for the names", () => {
       fc.integer({ min: 160, max: 2_000 }),
       fc.array(fc.string({ minLength: 1, maxLength: 128 }), { minLength: 1, maxLength: 300 }),
       (width, names) => {
-        const lanes = groupIntoLanes(
+        const lanes = groupMembersByTag(
           names.map((name) => memberInfo(name)),
           undefined,
         );

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
-import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
+import { RpcClient, UnknownIntrospectionMethodError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
 import { packMsgpackValues } from "../../src/rpc/framing.js";
 import { member } from "./scripted-api.js";
@@ -359,7 +359,7 @@ test("rejects an introspection request without sending it when connected to a Se
   const fixture = await TestRpcServer.start();
   fixture.api.topics = undefined;
   const client = await connect(fixture.port);
-  await expect(client.ask("self", {})).rejects.toThrow(UnknownTopicError);
+  await expect(client.ask("self", {})).rejects.toThrow(UnknownIntrospectionMethodError);
   expect(fixture.api.calls).toEqual([]);
   expect(await client.members()).toEqual([]);
 });
@@ -372,7 +372,7 @@ test("rejects an introspection request if the agent responds with 'Unsupported c
     );
   });
   const client = await connect(port);
-  await expect(client.ask("self", {})).rejects.toThrow(UnknownTopicError);
+  await expect(client.ask("self", {})).rejects.toThrow(UnknownIntrospectionMethodError);
 });
 
 test("closes the connection if the agent stalls in the middle of a record", async () => {

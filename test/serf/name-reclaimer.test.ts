@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress, isSameAddress, toMappedIp } from "../../src/base/address.js";
+import { formatAddress, isSameAddress, toIpv4MappedIp } from "../../src/base/address.js";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -252,7 +252,7 @@ describe("a node that rejoins", () => {
     const tags = new Map([["life", "second"]]);
     const restarted = cluster.add("n", {
       host: 3,
-      advertise: { ip: toMappedIp(ip), port: 7946 },
+      advertise: { ip: toIpv4MappedIp(ip), port: 7946 },
       tags,
     });
     cluster.join(restarted, a);

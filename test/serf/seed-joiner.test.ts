@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
-import type { SeedOptions, SeedSource } from "../../src/serf/seed-joiner.js";
+import type { SeedJoinerOptions, SeedSource } from "../../src/serf/seed-joiner.js";
 import { computeSeedRetryDelay, type SeedRetryState } from "../../src/serf/seed-joiner.js";
 import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -34,7 +34,7 @@ class SeedFixture {
     };
   }
 
-  start(node: SimNode, options: Partial<SeedOptions>): void {
+  start(node: SimNode, options: Partial<SeedJoinerOptions>): void {
     const process = this.world.start(node);
     process.dispatch((at) =>
       process.serf.joinSeeds(at, {

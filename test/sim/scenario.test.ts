@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
 import {
-  computeDistribution,
-  computeMedianRange,
+  computeMedianMinMax,
+  computePercentiles,
   computeQuantile,
   toPercentileCurve,
 } from "../../src/sim/engine/scenario/quantiles.js";
@@ -158,8 +158,12 @@ describe("quantiles", () => {
   test("sorts missing samples last when computing a quantile", () => {
     expect(computeQuantile([1, 2], 0.5, 4)).toBe(2);
     expect(computeQuantile([1, 2], 0.75, 4)).toBeUndefined();
-    expect(computeMedianRange([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });
-    expect(computeDistribution([3, undefined])).toMatchObject({ count: 2, missing: 1, median: 3 });
+    expect(computeMedianMinMax([3, undefined, 1])).toEqual({
+      least: 1,
+      median: 3,
+      most: undefined,
+    });
+    expect(computePercentiles([3, undefined])).toMatchObject({ count: 2, missing: 1, median: 3 });
     expect(toPercentileCurve([5], 2).filter((value) => value !== undefined)).toHaveLength(51);
   });
 });

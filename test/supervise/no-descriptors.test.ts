@@ -1,11 +1,11 @@
 import { EventEmitter, once } from "node:events";
 import { afterAll, expect, test, vi } from "vitest";
 import { getHostAddresses } from "../../src/agent/net/interfaces.js";
-import { LookupProcess } from "../../src/agent/net/lookup.js";
+import { DnsLookupSubprocess } from "../../src/agent/net/lookup.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
-import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
+import { InterfaceAddressManager } from "../../src/lb/vip/interface-address.js";
 import { spawnInForeground } from "../../src/supervise/application.js";
 import { runReadinessChecks } from "../../src/supervise/run-checks.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -57,14 +57,14 @@ test("reports a spawn failure from runProgram when file descriptors are exhauste
 });
 
 test("fails each host lookup with EAI_AGAIN when file descriptors are exhausted", async () => {
-  const lookupProcess = new LookupProcess();
+  const lookupProcess = new DnsLookupSubprocess();
   expect(await lookupProcess.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
   expect(await lookupProcess.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
 });
 
 test("keeps the last known virtual IP state when file descriptors are exhausted", () => {
   const config = { address: "127.0.0.1/8", interface: undefined };
-  const address = new InterfaceAddress(config as VirtualIpConfig, new RecordedLog());
+  const address = new InterfaceAddressManager(config as VirtualIpConfig, new RecordedLog());
   expect([address.isAssigned(), address.isAssigned()]).toEqual([true, true]);
 });
 

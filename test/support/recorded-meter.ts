@@ -1,7 +1,7 @@
-import type { Meter } from "../../src/base/meter.js";
+import type { MetricsRecorder } from "../../src/base/meter.js";
 
 /** A `Meter` that records every value for assertions. */
-export class RecordedMeter implements Meter {
+export class RecordedMeter implements MetricsRecorder {
   readonly #values = new Map<string, number[]>();
 
   count(name: string, by = 1): void {

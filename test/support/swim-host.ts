@@ -7,8 +7,8 @@ import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type {
   LocalNameConflict,
   StreamId,
+  SwimDelegate,
   SwimHost,
-  SwimLayerDelegate,
   SwimOutput,
 } from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
@@ -95,7 +95,7 @@ export class TestHost implements SwimHost {
 }
 
 /** A `Delegate` that records every callback and returns the values that the test has configured. */
-export class TestDelegate implements SwimLayerDelegate {
+export class TestDelegate implements SwimDelegate {
   readonly membership = this;
   readonly broadcasts = this;
   readonly events: string[] = [];

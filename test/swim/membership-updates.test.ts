@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toMappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/address.js";
 import { handleAlive } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
 import { MemberTable } from "../../src/swim/member-table.js";
@@ -52,7 +52,7 @@ function takePiggybacked(bench: SwimHarness): PacketMessage[] {
 describe("alive messages", () => {
   test("does not treat the IPv4-mapped form of an address as an address change, and rebroadcasts it unchanged", () => {
     const bench = startWithPeers(1);
-    const ip = toMappedIp(makeAliveMessage("m2").ip);
+    const ip = toIpv4MappedIp(makeAliveMessage("m2").ip);
     bench.receive(from, makeAliveMessage("m2", { incarnation: 2, ip }));
     expect(bench.delegate.events).toEqual([]);
     expect(bench.swim.members.get("m2")).toMatchObject({ incarnation: 2, address: { ip } });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseIp } from "../../src/base/address.js";
 import { timingProfiles } from "../../src/swim/config.js";
-import type { ProbeReportObservation, SwimObservation } from "../../src/swim/observation.js";
+import type { ProbeTimeoutObservation, SwimObservation } from "../../src/swim/observation.js";
 import type { AliveMessage, DeadMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
 import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
@@ -53,10 +53,10 @@ function takeObservations({ host }: SwimHarness, health = false): SwimObservatio
   return observations.filter(({ kind }) => health || kind !== "health");
 }
 
-function takeProbeReport(bench: SwimHarness): ProbeReportObservation {
+function takeProbeReport(bench: SwimHarness): ProbeTimeoutObservation {
   const probes = takeObservations(bench).filter((observation) => observation.kind === "probe");
   expect(probes).toHaveLength(1);
-  return probes[0] as ProbeReportObservation;
+  return probes[0] as ProbeTimeoutObservation;
 }
 
 describe("probe observations", () => {
@@ -160,7 +160,7 @@ describe("probe observations", () => {
 
   const connections: [
     string,
-    ProbeReportObservation["tcp"],
+    ProbeTimeoutObservation["tcp"],
     (bench: SwimHarness, stream: number) => void,
   ][] = [
     [

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toMappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/address.js";
 import { evaluateAliveMessage, isValidAliveMessage } from "../../src/swim/alive.js";
 import { getRefutationIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
@@ -59,7 +59,7 @@ describe("evaluateAliveMessage for a remote member", () => {
   );
 
   test("treats the IPv4-mapped form as the same address", () => {
-    const ip = toMappedIp(Uint8Array.of(10, 0, 0, 5));
+    const ip = toIpv4MappedIp(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
       evaluateAliveMessage(
         { ...alive, ip, incarnation },

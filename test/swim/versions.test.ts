@@ -1,15 +1,19 @@
 import { expect, test } from "vitest";
-import { findVersionMismatch, type NodeVersions } from "../../src/swim/push-pull.js";
+import { findVersionMismatch, type NodeProtocolVersions } from "../../src/swim/push-pull.js";
 import type { NodeState } from "../../src/wire/swim-messages.js";
 
-function member(name: string, versions: number[], state: NodeState = "alive"): NodeVersions {
+function member(
+  name: string,
+  versions: number[],
+  state: NodeState = "alive",
+): NodeProtocolVersions {
   return { name, state, versions: Uint8Array.from(versions) };
 }
 
 const stock = [1, 5, 2, 2, 5, 5];
 const localMembers = [member("us", stock)];
 
-test.for<{ why: string; remote: NodeVersions[]; found: string | undefined }>([
+test.for<{ why: string; remote: NodeProtocolVersions[]; found: string | undefined }>([
   { why: "Serf agents", remote: [member("a", stock), member("b", stock)], found: undefined },
   { why: "an older agent", remote: [member("a", [1, 5, 2, 2, 5, 4])], found: undefined },
   {

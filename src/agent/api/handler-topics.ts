@@ -1,30 +1,30 @@
 import { OperatorError } from "../../base/errors.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
-import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
+import type { HandlerDeps } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
 import {
   type RunRecord,
   rebuildEventForRerun,
   toHandlerRun,
 } from "../../handlers/journal/run-record.js";
-import { maxListedNodes } from "../../observe/agent-event.js";
+import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import { formatIsoTime } from "../../observe/event-history.js";
 import type {
   HandlerRerunResult,
   HandlerRunResult,
   HandlerStatus,
 } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
+import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { monotonicNow } from "../net/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
 
-type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
-type LogParams = Partial<IntrospectionTopics["handlers-log"]["ask"]>;
-type RerunParams = Partial<IntrospectionTopics["handlers-rerun"]["ask"]>;
+type HandlerTopicDeps = { readonly hub: ClusterEventDispatcher } & Pick<HandlerDeps, "members">;
+type LogParams = Partial<IntrospectionMethods["handlers-log"]["ask"]>;
+type RerunParams = Partial<IntrospectionMethods["handlers-rerun"]["ask"]>;
 
 /** Maximum time for which a rerun request waits for the run to finish. */
 const maxRerunWait: Millis = 60_000;
@@ -33,7 +33,7 @@ const maxRerunWait: Millis = 60_000;
  * Registers the `handlers`, `handlers-log` and `handlers-rerun` introspection methods. Returns a
  * function that reports the state of each handler in configuration order.
  */
-export function registerHandlerTopics(
+export function registerHandlerIntrospectionMethods(
   topics: IntrospectionRouter,
   deps: HandlerTopicDeps,
 ): () => HandlerStatus[] {
@@ -136,10 +136,10 @@ async function rerun(
   return {
     script: record.script,
     event: record.event,
-    nodes: [...delivered].slice(0, maxListedNodes),
+    nodes: [...delivered].slice(0, maxMemberNamesPerEvent),
     count: delivered.size,
     leftOut: event
-      ? record.names.filter((name) => !delivered.has(name)).slice(0, maxListedNodes)
+      ? record.names.filter((name) => !delivered.has(name)).slice(0, maxMemberNamesPerEvent)
       : [],
     run: finished === undefined ? null : toHandlerRun(finished),
   };
@@ -149,7 +149,7 @@ async function rerun(
  * Finds the run to repeat: the one with the given ID, or else the last failed run, or else the last
  * run of the named script.
  */
-function findRunToRepeat(hub: EventHub, { id, script }: RerunParams): RunRecord {
+function findRunToRepeat(hub: ClusterEventDispatcher, { id, script }: RerunParams): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
     ensure(typeof id === "number", '"id" must be a number');

@@ -1,13 +1,13 @@
 import { withErrorPrefixAsync } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { HttpHost } from "../../http/host.js";
+import type { HttpServerDeps } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
-import type { Component } from "../component.js";
-import type { LiveSettings } from "../config/live-settings.js";
+import type { AgentComponent } from "../component.js";
+import type { ReloadableSettings } from "../config/live-settings.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
-import type { AgentPlan } from "../preflight/agent-plan.js";
+import type { AgentStartupConfig } from "../preflight/agent-plan.js";
 import type { MetricSource } from "../prometheus/metric-family.js";
 import type { LbComponent } from "../services/lb-component.js";
 import type { AgentStatusReporter } from "../status/self-status.js";
@@ -18,12 +18,12 @@ import type { AgentStatusReporter } from "../status/self-status.js";
  */
 interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
   readonly logs: Pick<LogRouter, "forComponent">;
-  readonly plan: Pick<AgentPlan, "connections" | "http">;
-  readonly liveSettings: Pick<LiveSettings, "settings">;
+  readonly plan: Pick<AgentStartupConfig, "connections" | "http">;
+  readonly liveSettings: Pick<ReloadableSettings, "settings">;
   /** The list to which each HTTP address is added once the server is listening on it. */
   readonly listeners: Pick<ListenAddresses, "http">;
   readonly lbComponent: Pick<LbComponent, "runCommand" | "status">;
-  readonly api: HttpHost["api"];
+  readonly api: HttpServerDeps["api"];
   readonly selfStatus: Pick<AgentStatusReporter, "memberInfo" | "loop">;
   readonly isLeaving: () => boolean;
 }
@@ -32,17 +32,17 @@ interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
  * Creates the HTTP server component. The server is loaded only if an address is configured, and the
  * Prometheus code only on the first scrape.
  */
-export function createHttpService(context: ServiceContext): Component {
+export function createHttpComponent(context: ServiceContext): AgentComponent {
   const { api, joinState, lbComponent, history, liveSettings, logs, plan, listeners, selfStatus } =
     context;
   let server: HttpServer | undefined;
-  let scrape: HttpHost["metrics"] | undefined;
+  let scrape: HttpServerDeps["metrics"] | undefined;
   return { listen, stop: () => server?.close() };
 
   async function listen(): Promise<void> {
     if (plan.http.length === 0) return;
     const { HttpServer } = await import("../../http/server.js");
-    const host: HttpHost = {
+    const host: HttpServerDeps = {
       log: logs.forComponent("agent.http"),
       token: liveSettings.settings.httpToken,
       allowedHosts: liveSettings.settings.httpHosts,
@@ -70,7 +70,7 @@ export function createHttpService(context: ServiceContext): Component {
    * Serves a scrape. The lazy import can fail while an upgrade replaces the program's files, in
    * which case the next scrape retries it.
    */
-  async function metrics(): ReturnType<HttpHost["metrics"]> {
+  async function metrics(): ReturnType<HttpServerDeps["metrics"]> {
     if (scrape === undefined) {
       const { createPrometheusExporter } = await lazyImport(
         () => import("../prometheus/exporter.js"),

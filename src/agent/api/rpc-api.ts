@@ -1,8 +1,8 @@
 import { arch, availableParallelism } from "node:os";
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import {
   type AgentStreamEvent,
   createRejectedKeyReport,
@@ -13,7 +13,7 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeEncryptionKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/log-router.js";
-import type { LocalTags } from "../member/local-tags.js";
+import type { LocalTagStore } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
 import { monotonicNow, type SerfDriver } from "../net/driver.js";
 import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
@@ -28,8 +28,8 @@ interface ApiContext {
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
-  readonly tags: Pick<LocalTags, "update">;
-  readonly hub: Pick<EventHub, "handlers" | "subscribe">;
+  readonly tags: Pick<LocalTagStore, "update">;
+  readonly hub: Pick<ClusterEventDispatcher, "handlers" | "subscribe">;
   readonly topics: Pick<IntrospectionRouter, "dispatch">;
   readonly lbComponent: Pick<LbComponent, "statusFile">;
 }
@@ -92,7 +92,7 @@ export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>)
           driver.dispatch((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (error) {
-        return createRejectedKeyReport(asOperatorError(error).message);
+        return createRejectedKeyReport(asOperatorErrorOrRethrow(error).message);
       }
     },
   };

@@ -1,23 +1,23 @@
 import {
-  asOperatorError,
+  asOperatorErrorOrRethrow,
   ignoreOperatorError,
   OperatorError,
   withErrorPrefix,
 } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
-import type { Component } from "../component.js";
-import type { LiveSettings } from "../config/live-settings.js";
-import { isRpcExposed } from "../config/rpc-exposure.js";
+import type { AgentComponent } from "../component.js";
+import type { ReloadableSettings } from "../config/live-settings.js";
+import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import {
   type ListenAddresses,
   splitHostAndRequiredPort,
-  toLocalClientAddress,
+  toLocalDialAddress,
 } from "../net/addresses.js";
 
 export interface RpcListenerDeps {
   readonly log: StructuredLogger;
-  readonly liveSettings: Pick<LiveSettings, "settings">;
+  readonly liveSettings: Pick<ReloadableSettings, "settings">;
   /** Holds the RPC address, which is set once the server is listening. */
   readonly listeners: Pick<ListenAddresses, "rpc">;
 }
@@ -26,22 +26,22 @@ export interface RpcListenerDeps {
 export function createRpcListener(
   { liveSettings, log, listeners }: RpcListenerDeps,
   server: RpcServer,
-): Component {
+): AgentComponent {
   const listen = async (): Promise<void> => {
     const { rpcAddr: address } = liveSettings.settings;
     try {
       const { host, port } = withErrorPrefix("listen tcp", () => splitHostAndRequiredPort(address));
       const listening =
         host === "" ? listenOnAllAddresses(server, port) : server.listen(host, port);
-      listeners.rpc = toLocalClientAddress(host, await listening);
+      listeners.rpc = toLocalDialAddress(host, await listening);
     } catch (error) {
-      const { code, message: reason } = asOperatorError(error);
+      const { code, message: reason } = asOperatorErrorOrRethrow(error);
       throw new OperatorError(`Error starting RPC listener: ${reason}`, {
         cause: error,
         code: code === "GOSSIPD_ERR_ADDRESS_IN_USE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : code,
       });
     }
-    if (isRpcExposed(liveSettings.settings)) {
+    if (isRpcExposedWithoutAuth(liveSettings.settings)) {
       log.warn(
         { address },
         "RPC is reachable from other hosts without authentication; set rpc_auth",

@@ -1,4 +1,4 @@
-import { asOperatorError, type OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, type OperatorError } from "../../base/errors.js";
 import type { ConfigSource } from "./merge.js";
 
 /**
@@ -24,7 +24,7 @@ export function tryOrReportError<T>(
   try {
     return fn();
   } catch (error) {
-    onError(asOperatorError(error), from);
+    onError(asOperatorErrorOrRethrow(error), from);
     return undefined;
   }
 }

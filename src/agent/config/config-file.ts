@@ -12,11 +12,11 @@ import { wrapSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
-  findOptionByFlag,
+  findSettingByFlag,
   type PartialSettings,
-  type SettingOption,
+  type SettingDefinition,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "./settings.js";
 
 /**
@@ -91,7 +91,7 @@ export function decodeConfigObject(value: unknown): {
       unused.delete(key);
       if (object[key] === null) continue;
       const fullKey = path === "" ? name : `${path}.${name}`;
-      const option = settingOptions.find((candidate) => candidate.key === fullKey);
+      const option = settingDefinitions.find((candidate) => candidate.key === fullKey);
       if (option === undefined) decodeObject(fullKey, object[key]);
       else {
         const errorCount = errors.length;
@@ -128,7 +128,7 @@ function formatInvalidKeys(path: string, keys: readonly string[]): string {
  * flag's config key. Otherwise it is the most similar known key.
  */
 function suggestKey(path: string, key: string, known: ReadonlySet<string>): string | undefined {
-  const option = findOptionByFlag(`${path}${key}`);
+  const option = findSettingByFlag(`${path}${key}`);
   if (option === undefined) {
     const similar = findClosestMatch(key, known);
     return similar && `"${similar}"`;
@@ -142,7 +142,7 @@ function suggestKey(path: string, key: string, known: ReadonlySet<string>): stri
 /** Returns the keys allowed in the object at `path`, including those of nested objects. */
 function getKnownKeys(path: string): Set<string> {
   const prefix = path === "" ? "" : `${path}.`;
-  const keys = settingOptions.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
+  const keys = settingDefinitions.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
   return new Set(keys.map((key) => key.slice(prefix.length).split(".")[0] as string));
 }
 
@@ -152,7 +152,7 @@ function findIgnoringCase(keys: Iterable<string>, name: string): string | undefi
 
 /** Decodes one option value. The result is only valid if nothing was added to `errors`. */
 function decodeValue(
-  option: SettingOption,
+  option: SettingDefinition,
   key: string,
   value: unknown,
   errors: string[],

@@ -21,11 +21,11 @@ import {
   mergeConfigLayers,
 } from "./merge.js";
 import {
-  isCommandOption,
+  isShellCommandSetting,
   type PartialSettings,
-  type SettingOption,
+  type SettingDefinition,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "./settings.js";
 
 /** The flags and environment variables that the agent was started with. */
@@ -106,7 +106,7 @@ function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): Ag
   };
   settings.retryInterval = clampInterval("RetryInterval", settings.retryInterval);
   settings.broadcastTimeout = clampInterval("BroadcastTimeout", settings.broadcastTimeout);
-  for (const option of settingOptions.filter(({ field }) => Number(settings[field]) < 0)) {
+  for (const option of settingDefinitions.filter(({ field }) => Number(settings[field]) < 0)) {
     const { field, kind } = option;
     if (kind === "limit" || option.runOnly === true) {
       const error = new OperatorError(`${formatOptionName(option)}: must not be negative`);
@@ -136,8 +136,8 @@ function formatTooLowWarning(name: string, value: string): string {
  * their quotes may be intentional.
  */
 function findQuotedValues({ settings, origins }: MergedSettings): string[] {
-  return settingOptions.flatMap((option) => {
-    if (isCommandOption(option)) return [];
+  return settingDefinitions.flatMap((option) => {
+    if (isShellCommandSetting(option)) return [];
     const value = settings[option.field];
     const items = value instanceof Map ? [...value.values()] : [value].flat();
     if (!items.some((item) => typeof item === "string" && stripQuotes(item) !== item)) return [];
@@ -169,7 +169,7 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
 }
 
 /** Formats an option with its flag and its config key, for example `-snapshot (snapshot_path)`. */
-function formatOptionName({ flag, key }: SettingOption): string {
+function formatOptionName({ flag, key }: SettingDefinition): string {
   if (flag === undefined) return `${key}`;
   return key === undefined ? `-${flag}` : `-${flag} (${key})`;
 }
@@ -185,7 +185,7 @@ export function readFlagLayer(
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const { flag, value } of flags) {
     tryOrReportError(onError, () => {
-      const option = settingOptions.find(
+      const option = settingDefinitions.find(
         (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
       );
       if (option === undefined) throw new OperatorError(`flag provided but not defined: -${flag}`);
@@ -199,7 +199,7 @@ export function readFlagLayer(
 }
 
 function parseFlagValue(
-  option: SettingOption,
+  option: SettingDefinition,
   flag: string,
   value: string,
   previous: unknown,

@@ -7,7 +7,7 @@ import { type IpRange, parseIpRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */
-export interface DnsPlan extends DnsNamingConfig {
+export interface DnsServerConfig extends DnsNamingConfig {
   readonly addresses: readonly { readonly host: string; readonly port: number }[];
   /** TTL of DNS records in whole seconds. */
   readonly ttl: number;
@@ -34,7 +34,9 @@ const reservedLabels = ["node", "service", "addr", "tag", "balancer", "one", "ns
  * Parses the DNS settings. Returns undefined if DNS is disabled. Rejects with {@link
  * OperatorError}.
  */
-export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefined> {
+export async function parseDnsServerConfig(
+  settings: Settings,
+): Promise<DnsServerConfig | undefined> {
   if (settings.dnsAddr.length === 0) return undefined;
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
   return {

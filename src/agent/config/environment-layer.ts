@@ -8,12 +8,12 @@ import type { Environment } from "../../system/process-group.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
-  findOptionByFlag,
-  isCommandOption,
+  findSettingByFlag,
+  isShellCommandSetting,
   type PartialSettings,
-  type SettingOption,
+  type SettingDefinition,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "./settings.js";
 
 const prefix = "GOSSIPD_";
@@ -25,7 +25,7 @@ const prefix = "GOSSIPD_";
 export const healthFileEnvVariable = "GOSSIPD_HEALTH_FILE";
 
 /** All environment variables that the agent reads. */
-const knownVariables = settingOptions.map(({ variable }) => variable);
+const knownVariables = settingDefinitions.map(({ variable }) => variable);
 
 /**
  * Builds the configuration layer for environment variables, which are more convenient than flags in
@@ -40,7 +40,7 @@ export function readEnvironmentLayer(
   onError: ConfigErrorHandler,
 ): ConfigLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
-  for (const option of settingOptions) {
+  for (const option of settingDefinitions) {
     const raw = environment[option.variable] ?? "";
     const text = shouldKeepQuotes(option, raw) ? raw : stripQuotes(raw);
     if (text === "") continue;
@@ -63,7 +63,7 @@ export function getUnknownVariableWarnings(environment: Environment): string[] {
   return unknown.sort().map((name) => {
     const suffix = name.slice(prefix.length);
     const suggestion =
-      findOptionByFlag(suffix)?.variable.slice(prefix.length) ?? findClosestMatch(suffix, known);
+      findSettingByFlag(suffix)?.variable.slice(prefix.length) ?? findClosestMatch(suffix, known);
     const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
     return `Warning: unknown environment variable ${name}${hint}`;
   });
@@ -74,9 +74,9 @@ export function getUnknownVariableWarnings(environment: Environment): string[] {
  * because clients may be configured with the same quoted value, and in commands, unless the quoted
  * text starts with an event filter.
  */
-function shouldKeepQuotes(option: SettingOption, text: string): boolean {
+function shouldKeepQuotes(option: SettingDefinition, text: string): boolean {
   if (option.secret === true) return true;
-  return isCommandOption(option) && !/^\s*["'][^\s/]*=/.test(text);
+  return isShellCommandSetting(option) && !/^\s*["'][^\s/]*=/.test(text);
 }
 
 /**
@@ -85,7 +85,7 @@ function shouldKeepQuotes(option: SettingOption, text: string): boolean {
  */
 type ThrowInvalidValue = (reason: string, invalidPart?: string) => never;
 
-function readVariable(option: SettingOption, text: string): unknown {
+function readVariable(option: SettingDefinition, text: string): unknown {
   const fail: ThrowInvalidValue = (reason, invalidPart = text) => {
     throw new OperatorError(
       `Invalid value ${JSON.stringify(invalidPart)} for ${option.variable}: ${reason}`,
@@ -117,7 +117,7 @@ function readVariable(option: SettingOption, text: string): unknown {
   }
 }
 
-function readList(option: SettingOption, text: string, fail: ThrowInvalidValue): string[] {
+function readList(option: SettingDefinition, text: string, fail: ThrowInvalidValue): string[] {
   const isAddressList = option.value === "address";
   if (isAddressList ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = tryParseJson(text);

@@ -1,16 +1,16 @@
-import { asOperatorError, catchOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, catchOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { parseLogLevel, pickMoreVerboseLevel } from "../log/log-levels.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { AgentConfig } from "./config.js";
-import { type Settings, settingOptions, toDisplayValue } from "./settings.js";
+import { type Settings, settingDefinitions, toRedactedConfigValue } from "./settings.js";
 import { checkTagsFileConflict } from "./tags-file-conflict.js";
 
 /** The components that a configuration reload updates. */
-export interface LiveSettingsDeps {
-  readonly hub: Pick<EventHub, "setHandlers">;
+export interface ReloadableSettingsDeps {
+  readonly hub: Pick<ClusterEventDispatcher, "setHandlers">;
   /** Logger for the `agent` component. */
   readonly log: StructuredLogger;
   readonly logs: Pick<LogRouter, "setLevel">;
@@ -18,11 +18,11 @@ export interface LiveSettingsDeps {
 }
 
 /** Holds the settings of a running agent and applies the reloadable ones on reload. */
-export class LiveSettings {
-  readonly #deps: LiveSettingsDeps;
+export class ReloadableSettings {
+  readonly #deps: ReloadableSettingsDeps;
   #settings: Settings;
 
-  constructor(settings: Settings, deps: LiveSettingsDeps) {
+  constructor(settings: Settings, deps: ReloadableSettingsDeps) {
     this.#settings = settings;
     this.#deps = deps;
   }
@@ -36,7 +36,7 @@ export class LiveSettings {
    * require a restart.
    */
   differsFrom(settings: Settings): boolean {
-    return settingOptions.some(({ field }) => hasChanged(field, this.#settings, settings));
+    return settingDefinitions.some(({ field }) => hasChanged(field, this.#settings, settings));
   }
 
   /**
@@ -71,7 +71,7 @@ export class LiveSettings {
       await tags.reconfigure(after.tags);
       logTagChanges(log, before, after);
     } catch (error) {
-      log.error({ reason: asOperatorError(error).message }, "failed to update tags");
+      log.error({ reason: asOperatorErrorOrRethrow(error).message }, "failed to update tags");
       // Restore the old tags so that the next reload reports the change again, unless a newer
       // reload has already run.
       if (this.#settings.tags === after.tags) {
@@ -83,7 +83,9 @@ export class LiveSettings {
 
 /** Returns `before` with the reloadable settings replaced by those in `after`. */
 export function mergeReloadableSettings(before: Settings, after: Settings): Settings {
-  const reloadable = settingOptions.filter(({ reloadable: isReloadable }) => isReloadable === true);
+  const reloadable = settingDefinitions.filter(
+    ({ reloadable: isReloadable }) => isReloadable === true,
+  );
   const updates = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
   return { ...before, ...updates };
 }
@@ -94,14 +96,14 @@ export function mergeReloadableSettings(before: Settings, after: Settings): Sett
  */
 export function logSettingChanges(log: StructuredLogger, before: Settings, after: Settings): void {
   // A role change is logged as a change of the `role` tag.
-  const changed = settingOptions.filter(
+  const changed = settingDefinitions.filter(
     ({ field }) => field !== "role" && hasChanged(field, before, after),
   );
   for (const option of changed) {
     const { field, kind, reloadable } = option;
     if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
     const [from, to] = [before, after].map((settings) =>
-      String(toDisplayValue(option, settings[field])),
+      String(toRedactedConfigValue(option, settings[field])),
     );
     // Object values are omitted. The component that uses them logs the effect.
     log.info({ setting: option.name, ...(kind !== "object" && { from, to }) }, "setting changed");

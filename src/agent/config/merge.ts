@@ -1,8 +1,8 @@
 import {
   type PartialSettings,
-  type SettingOption,
+  type SettingDefinition,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "./settings.js";
 
 /** The source of a configuration value. */
@@ -19,7 +19,7 @@ type OriginOf<T> = T extends readonly string[]
     : ConfigSource;
 
 /** The source of each setting. Lists have one source per item, and tags have one per key. */
-export type SettingOrigins = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
+export type SettingSources = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
 
 /** Formats a source as `default`, `file PATH`, `environment VARIABLE` or `flag -NAME`. */
 export function formatConfigSource(source: ConfigSource): string {
@@ -27,7 +27,7 @@ export function formatConfigSource(source: ConfigSource): string {
 }
 
 /** Returns the distinct sources of one option in the order in which they were read. */
-export function listConfigSources(origin: SettingOrigins[keyof Settings]): ConfigSource[] {
+export function listConfigSources(origin: SettingSources[keyof Settings]): ConfigSource[] {
   if ("kind" in origin) return [origin];
   const all = [...origin.values()];
   const byDescription = new Map(all.map((source) => [formatConfigSource(source), source]));
@@ -37,17 +37,17 @@ export function listConfigSources(origin: SettingOrigins[keyof Settings]): Confi
 /** The settings from one source: a file, the environment or the flags. */
 export interface ConfigLayer {
   readonly values: PartialSettings;
-  getSource(option: SettingOption): ConfigSource;
+  getSource(option: SettingDefinition): ConfigSource;
 }
 
 /** The merged settings and the source of each value. */
 export interface MergedSettings {
   readonly settings: Settings;
-  readonly origins: SettingOrigins;
+  readonly origins: SettingSources;
 }
 
 export const defaultSettings: Settings = Object.fromEntries(
-  settingOptions.map((option) => [option.field, option.default]),
+  settingDefinitions.map((option) => [option.field, option.default]),
 ) as unknown as Settings;
 
 /**
@@ -57,14 +57,14 @@ export const defaultSettings: Settings = Object.fromEntries(
 export function mergeConfigLayers(layers: readonly ConfigLayer[]): MergedSettings {
   const settings: Record<string, unknown> = {};
   const origins: Record<string, unknown> = {};
-  for (const option of settingOptions) {
+  for (const option of settingDefinitions) {
     [settings[option.field], origins[option.field]] = mergeOption(option, layers);
   }
   return { settings, origins } as MergedSettings;
 }
 
 function mergeOption(
-  option: SettingOption,
+  option: SettingDefinition,
   layers: readonly ConfigLayer[],
 ): [value: unknown, origin: unknown] {
   if (option.kind === "list") {
@@ -88,7 +88,7 @@ function mergeOption(
 }
 
 /** Whether a layer sets a scalar option. For most kinds, the zero value counts as unset. */
-function isSet({ field, kind }: SettingOption, value: unknown): boolean {
+function isSet({ field, kind }: SettingDefinition, value: unknown): boolean {
   if (value === undefined) return false;
   if (kind === "limit" || kind === "toggle") return true;
   // Like Serf, treat a negative protocol version as unset. For all other integer options, a

@@ -3,7 +3,10 @@ import { isLoopbackIp } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */
-export function isRpcExposed({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
+export function isRpcExposedWithoutAuth({
+  rpcAddr,
+  rpcAuth,
+}: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
   if (rpcAddr === "" || rpcAuth !== "") return false;
   const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
   if (host === undefined) return false;

@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
-import type { ValueHint } from "../../base/value-hint.js";
+import type { CompletionHint } from "../../base/value-hint.js";
 import { logFormats } from "../log/log-format.js";
 
 /**
@@ -63,7 +63,7 @@ interface SettingSpec<Kind extends keyof KindValues> {
   /**
    * The kind of value expected, such as an address or a path. Undefined if any string is accepted.
    */
-  readonly value?: ValueHint;
+  readonly value?: CompletionHint;
   /** Marks a secret, which is never displayed and is not inherited by handlers. */
   readonly secret?: true;
   /** The setting is applied on SIGHUP. Changing any other setting requires a restart. */
@@ -320,7 +320,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
  * The full description of a setting, used by the configuration layers, the help and shell
  * completion.
  */
-export type SettingOption = {
+export type SettingDefinition = {
   [Field in keyof Settings]: Omit<SettingSpec<(typeof settingSpecs)[Field]["kind"]>, "flag"> & {
     readonly field: Field;
     /** The config key, or the flag name if the setting has no key. */
@@ -346,7 +346,7 @@ const configDirAlias = {
 };
 
 /** All settings, in the order in which the help lists them. */
-export const settingOptions = Object.entries(settingSpecs).map(([field, spec]) => {
+export const settingDefinitions = Object.entries(settingSpecs).map(([field, spec]) => {
   const { flag: usage, key: explicitKey, variable: explicitVariable }: AnySettingSpec = spec;
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
   const key = explicitVariable === undefined ? (explicitKey ?? toSnakeCase(field)) : undefined;
@@ -354,16 +354,16 @@ export const settingOptions = Object.entries(settingSpecs).map(([field, spec]) =
   const alias = field === "configPaths" ? configDirAlias : undefined;
   const names = { field, name: key ?? flag, key, variable, flag, placeholder, alias };
   return { default: zeroValues[spec.kind], ...spec, ...names, help: help[field as keyof Settings] };
-}) as unknown as readonly SettingOption[];
+}) as unknown as readonly SettingDefinition[];
 
 /**
  * Returns the option whose flag is `name`, ignoring case, leading dashes, and the difference
  * between dashes, underscores and camel case. Users often write a flag's name where a config key,
  * an environment variable or a library option is expected.
  */
-export function findOptionByFlag(name: string): SettingOption | undefined {
+export function findSettingByFlag(name: string): SettingDefinition | undefined {
   const normalise = (text: string): string => text.toLowerCase().replace(/[-_]/g, "");
-  return settingOptions.find(({ alias, flag }) =>
+  return settingDefinitions.find(({ alias, flag }) =>
     [flag, alias?.flag].some(
       (known) => known !== undefined && normalise(known) === normalise(name),
     ),
@@ -371,12 +371,15 @@ export function findOptionByFlag(name: string): SettingOption | undefined {
 }
 
 /** Whether the option's values are shell commands, in which quotes are significant. */
-export function isCommandOption({ field }: SettingOption): boolean {
+export function isShellCommandSetting({ field }: SettingDefinition): boolean {
   return field === "eventHandlers" || field === "checkExec";
 }
 
 /** Converts a value to its configuration file form, with secrets redacted. */
-export function toDisplayValue({ kind, secret }: SettingOption, value: unknown): unknown {
+export function toRedactedConfigValue(
+  { kind, secret }: SettingDefinition,
+  value: unknown,
+): unknown {
   if (secret === true && value !== "") return "(hidden)";
   if (kind === "duration" || kind === "limit") return formatDuration(value as number);
   return value instanceof Map ? Object.fromEntries(value) : (value ?? null);

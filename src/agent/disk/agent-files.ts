@@ -8,7 +8,7 @@ import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { loadKeyring } from "./keyring-file.js";
-import { replaceJsonValue } from "./replace-json.js";
+import { replaceJsonInFile } from "./replace-json.js";
 
 /** The initial tags and keyring, which may be loaded from files. */
 export interface InitialTagsAndKeyring {
@@ -20,7 +20,10 @@ export interface InitialTagsAndKeyring {
  * Reads the tags file and the keyring. Throws {@link OperatorError} if they conflict with the
  * settings.
  */
-export function readAgentFiles(settings: Settings, warn?: WarningCallback): InitialTagsAndKeyring {
+export function loadInitialTagsAndKeyring(
+  settings: Settings,
+  warn?: WarningCallback,
+): InitialTagsAndKeyring {
   checkTagsFileConflict(settings);
   return {
     tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
@@ -63,6 +66,6 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
   const value = Object.fromEntries(sortEntriesByKey(tags));
   wrapSystemError(`Failed to write tags file: open ${path}`, () =>
-    replaceJsonValue(path, value, "owner"),
+    replaceJsonInFile(path, value, "owner"),
   );
 }

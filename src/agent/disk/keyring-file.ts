@@ -8,7 +8,7 @@ import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
-import { replaceJsonValue } from "./replace-json.js";
+import { replaceJsonInFile } from "./replace-json.js";
 
 /**
  * Thrown when both an encryption key and a keyring file are configured. The message matches Serf's.
@@ -46,7 +46,7 @@ export function loadKeyring(
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
   const errorPrefix = `Failed to write keyring file: open ${path}`;
-  wrapSystemError(errorPrefix, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
+  wrapSystemError(errorPrefix, () => replaceJsonInFile(path, keys.map(encodeBase64), "as before"));
 }
 
 /**

@@ -28,9 +28,9 @@ export type FileDescriptor = number;
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an
  * implementation that injects failures.
  */
-export type SnapshotDisk = typeof systemSnapshotDisk;
+export type SnapshotFileSystem = typeof nodeSnapshotFileSystem;
 
-export const systemSnapshotDisk = {
+export const nodeSnapshotFileSystem = {
   /** Returns the type of the file at `path`, following symlinks. */
   kindOf(path: string): "nothing" | "file" | "directory" | "other" {
     const stats = statSync(path, { throwIfNoEntry: false });
@@ -84,7 +84,7 @@ export const systemSnapshotDisk = {
  * Whether a snapshot file exists at `path`. Throws {@link OperatorError} if the path exists but is
  * not a regular file.
  */
-export function snapshotFileExists(disk: SnapshotDisk, path: string): boolean {
+export function snapshotFileExists(disk: SnapshotFileSystem, path: string): boolean {
   const kind = disk.kindOf(path);
   if (kind === "directory") throw new OperatorError("is a directory");
   if (kind === "other") throw new OperatorError("is not a regular file");
@@ -92,7 +92,11 @@ export function snapshotFileExists(disk: SnapshotDisk, path: string): boolean {
 }
 
 /** Writes all of `bytes`, continuing after short writes, and returns their length. */
-export function writeAllBytes(disk: SnapshotDisk, file: FileDescriptor, bytes: Bytes): number {
+export function writeAllBytes(
+  disk: SnapshotFileSystem,
+  file: FileDescriptor,
+  bytes: Bytes,
+): number {
   let written = 0;
   while (written < bytes.length) written += disk.write(file, bytes.subarray(written));
   return bytes.length;

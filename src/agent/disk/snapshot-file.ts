@@ -1,5 +1,5 @@
 import type { StructuredLogger } from "../../base/log.js";
-import type { Meter } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/meter.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {
@@ -14,7 +14,7 @@ import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { encodeText } from "../../wire/text.js";
-import { type FileDescriptor, type SnapshotDisk, writeAllBytes } from "./snapshot-disk.js";
+import { type FileDescriptor, type SnapshotFileSystem, writeAllBytes } from "./snapshot-disk.js";
 
 /** Maximum time for which lines are buffered, so that writes are batched. */
 const flushInterval: Millis = 500;
@@ -29,15 +29,15 @@ const retryInterval: Millis = seconds(5);
 const maxPendingBytes = 1_048_576;
 
 /** Returns the temporary path used during compaction. Serf uses the same name. */
-export function getCompactionPath(path: string): string {
+export function getSnapshotCompactionPath(path: string): string {
   return `${path}.compact`;
 }
 
 export interface SnapshotFileDeps {
-  readonly disk: SnapshotDisk;
+  readonly disk: SnapshotFileSystem;
   readonly log: StructuredLogger;
   /** Records the duration of compactions. */
-  readonly meter?: Meter;
+  readonly meter?: MetricsRecorder;
   readonly now: () => Instant;
   readonly schedule: TimeoutScheduler;
 }
@@ -292,7 +292,7 @@ export class SnapshotFile {
   #writeCompactedFile(): Compaction {
     const { disk, now } = this.#deps;
     const startedAt = now();
-    const file = disk.create(getCompactionPath(this.#open.path), this.#open.mode);
+    const file = disk.create(getSnapshotCompactionPath(this.#open.path), this.#open.mode);
     const compaction = { file, startedAt, length: 0, backlog: [] };
     compaction.length = this.#discardOnError(compaction, () =>
       writeAllBytes(disk, file, this.#encodeCompacted()),
@@ -304,7 +304,7 @@ export class SnapshotFile {
     const { disk, meter, now } = this.#deps;
     this.#discardOnError(compaction, () => {
       compaction.length += writeAllBytes(disk, compaction.file, Buffer.concat(compaction.backlog));
-      disk.rename(getCompactionPath(this.#open.path), this.#open.path);
+      disk.rename(getSnapshotCompactionPath(this.#open.path), this.#open.path);
     });
     const old = this.#open.file;
     this.#open.file = compaction.file;
@@ -343,6 +343,6 @@ export class SnapshotFile {
   #discard({ file }: Compaction): void {
     const { disk } = this.#deps;
     disk.close(file);
-    disk.remove(getCompactionPath(this.#open.path));
+    disk.remove(getSnapshotCompactionPath(this.#open.path));
   }
 }

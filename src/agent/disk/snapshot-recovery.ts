@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { Meter } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/meter.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import {
@@ -10,7 +10,7 @@ import {
   type SnapshotReplay,
   type SnapshotState,
 } from "../../serf/snapshot.js";
-import { findQuarantinePath } from "../../system/quarantine.js";
+import { findCorruptFileBackupPath } from "../../system/quarantine.js";
 import { describeExpectedError } from "../../system/system-errors.js";
 import { stripBom } from "../../system/text-encoding.js";
 import { scheduleTimeout } from "../../system/timers.js";
@@ -19,12 +19,12 @@ import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/driver.js";
 import {
-  type SnapshotDisk,
+  nodeSnapshotFileSystem,
+  type SnapshotFileSystem,
   snapshotFileExists,
-  systemSnapshotDisk,
   writeAllBytes,
 } from "./snapshot-disk.js";
-import { getCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
+import { getSnapshotCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
 
 /** File mode of a new snapshot. As in Serf, the file is world-readable. */
 const defaultMode = 0o644;
@@ -64,12 +64,12 @@ type RecoveryContext = SnapshotFileDeps & { readonly path: string };
 export function recoverSnapshot(
   settings: Settings,
   log: StructuredLogger,
-  meter: Meter,
+  meter: MetricsRecorder,
 ): RecoveredSnapshot | undefined {
   const { rejoinAfterLeave, snapshotPath } = settings;
   if (snapshotPath === "") return undefined;
   const deps = {
-    disk: systemSnapshotDisk,
+    disk: nodeSnapshotFileSystem,
     log,
     meter,
     now: monotonicNow,
@@ -113,7 +113,7 @@ export function openSnapshot(
     const file = disk.open(path, defaultMode);
     const realPath = disk.realPath(path);
     // Remove any temporary file left by an interrupted compaction.
-    disk.remove(getCompactionPath(realPath));
+    disk.remove(getSnapshotCompactionPath(realPath));
     const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
     const open = {
@@ -144,8 +144,8 @@ function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
   try {
     if (snapshotFileExists(disk, path)) return false;
     // Serf may have crashed between removing the old file and renaming the compacted one.
-    if (disk.kindOf(getCompactionPath(path)) !== "file") return true;
-    disk.rename(getCompactionPath(path), path);
+    if (disk.kindOf(getSnapshotCompactionPath(path)) !== "file") return true;
+    disk.rename(getSnapshotCompactionPath(path), path);
     log.warn({ path }, "recovered missing snapshot from an interrupted compaction");
     return false;
   } catch (error) {
@@ -195,11 +195,11 @@ function replaceDamaged(
   const mode = disk.getMode(path);
   disk.duplicate(path, backupPath);
   const bytes = encodeText(formatCompactedSnapshot(replay));
-  writeAndSync(disk, getCompactionPath(path), mode, bytes);
+  writeAndSync(disk, getSnapshotCompactionPath(path), mode, bytes);
   try {
-    disk.rename(getCompactionPath(path), path);
+    disk.rename(getSnapshotCompactionPath(path), path);
   } catch (error) {
-    disk.remove(getCompactionPath(path));
+    disk.remove(getSnapshotCompactionPath(path));
     if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
@@ -210,7 +210,7 @@ function replaceDamaged(
   return bytes.length;
 }
 
-function writeAndSync(disk: SnapshotDisk, path: string, mode: number, bytes: Bytes): void {
+function writeAndSync(disk: SnapshotFileSystem, path: string, mode: number, bytes: Bytes): void {
   const file = disk.create(path, mode);
   try {
     writeAllBytes(disk, file, bytes);
@@ -220,8 +220,8 @@ function writeAndSync(disk: SnapshotDisk, path: string, mode: number, bytes: Byt
   }
 }
 
-function findBackupPath(disk: SnapshotDisk, path: string): string {
-  return findQuarantinePath(path, (name) => disk.kindOf(name) === "nothing");
+function findBackupPath(disk: SnapshotFileSystem, path: string): string {
+  return findCorruptFileBackupPath(path, (name) => disk.kindOf(name) === "nothing");
 }
 
 function createSetupError(path: string, error: unknown): OperatorError {

@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
-import type { DropNoticeFormatter } from "../../base/non-blocking-writer.js";
+import type { DroppedLinesNoticeFormatter } from "../../base/non-blocking-writer.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import type { LogLevel } from "./log-levels.js";
 import { LogRouter } from "./log-router.js";
@@ -17,7 +17,7 @@ export interface AgentTerminal {
    * Sets the formatter for the notice that reports log lines dropped because of a slow reader or a
    * full disk.
    */
-  enableLogMode?(formatDropNotice: DropNoticeFormatter): void;
+  enableLogMode?(formatDropNotice: DroppedLinesNoticeFormatter): void;
 }
 
 /** One entry of the start-up banner. */
@@ -34,7 +34,7 @@ export interface BannerEntry {
  * Prints the agent's status messages in the format selected by `-log-format`. Unlike log records,
  * these messages are printed at every log level and do not go to syslog or `monitor`.
  */
-export interface AgentOutput {
+export interface AgentStatusPrinter {
   /** Creates the router for the agent's log. Throws `OperatorError` if `level` is unknown. */
   createLogRouter(level: string): LogRouter;
   /** Prints a progress message, a warning or an error. */
@@ -47,7 +47,7 @@ export interface AgentOutput {
 }
 
 /** Creates the default output, which matches Serf's. */
-export function createTextOutput(terminal: AgentTerminal): AgentOutput {
+export function createTextStatusPrinter(terminal: AgentTerminal): AgentStatusPrinter {
   const status = (_level: LogLevel, message: string): void => terminal.out(`==> ${message}\n`);
   const detail = (message: string): void =>
     terminal.out(message === "" ? "\n" : `    ${message}\n`);
@@ -69,9 +69,11 @@ export function createTextOutput(terminal: AgentTerminal): AgentOutput {
  * Creates the output for `-log-format json`, in which every line is a JSON object. That includes
  * the report of a crash, so this also installs a handler for uncaught exceptions.
  */
-export async function createJsonOutput(terminal: AgentTerminal): Promise<AgentOutput> {
-  const { createJsonFormatter } = await import("./json-format.js");
-  const formatRecord = createJsonFormatter();
+export async function createJsonStatusPrinter(
+  terminal: AgentTerminal,
+): Promise<AgentStatusPrinter> {
+  const { createJsonLogFormatter } = await import("./json-format.js");
+  const formatRecord = createJsonLogFormatter();
   const format = (level: LogLevel, message: string, fields: LogFields = {}): string =>
     formatRecord({ time: Date.now(), level, component: "agent", fields, message });
   const status = (level: LogLevel, message: string): void =>

@@ -8,7 +8,7 @@ import { escapeForLog, type LogRecordFormatter, writeLogRecord } from "./log-rou
  * pino serialises each record, but the agent writes the line itself, because pino's own
  * destinations either block on a stalled reader or buffer without a bound.
  */
-export function createJsonFormatter(): LogRecordFormatter {
+export function createJsonLogFormatter(): LogRecordFormatter {
   let time = 0;
   let line = "";
   const logger = pino(

@@ -117,7 +117,7 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
     if (error === undefined) return createStreamTransport(path, tag);
     // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
     // listening.
-    if (getErrnoCode(error) === "EPROTOTYPE") return createLoggerTransport(path, tag);
+    if (getErrnoCode(error) === "EPROTOTYPE") return createSyslogCommandTransport(path, tag);
   }
   throw new OperatorError(
     `Unix syslog delivery error: no syslog daemon is listening on ${paths.join(", ")}`,
@@ -150,7 +150,7 @@ function formatTimestamp(date: Date): string {
  * of all lines. Other versions, such as BusyBox, take the priority as an argument and need one
  * process per priority. Throws {@link OperatorError} if `logger` cannot be run.
  */
-export function createLoggerTransport(path: string, tag: string): Transport {
+export function createSyslogCommandTransport(path: string, tag: string): Transport {
   const { error, stdout } = spawnSync("logger", ["--version"], { encoding: "utf8" });
   if (error !== undefined) {
     throw new OperatorError(

@@ -11,7 +11,7 @@ const quietPeriod = seconds(2);
  * The list is incomplete while the agent has seeds, or members from a snapshot, and has not reached
  * any of them. A balancer that acted on such a list would remove all other members.
  */
-export class JoinState {
+export class InitialJoinTracker {
   readonly #serf: Pick<Serf, "countByState" | "local" | "members">;
   readonly #now: () => Instant;
   #changedAt: Instant;

@@ -1,4 +1,4 @@
-import { isOutOfService, stateTag } from "../../base/member.js";
+import { isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeLocalTags, tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
@@ -16,7 +16,7 @@ export interface TagLayers {
   readonly transient: Tags;
 }
 
-export interface LocalTagsDeps {
+export interface LocalTagStoreDeps {
   readonly serf: Serf;
   readonly driver: SerfDriver;
   /** The Serf protocol version, which determines how tags are encoded. */
@@ -32,12 +32,12 @@ export interface LocalTagsDeps {
 }
 
 /** Manages the local member's tags at runtime and keeps the tags file in sync. */
-export class LocalTags {
-  readonly #deps: LocalTagsDeps;
+export class LocalTagStore {
+  readonly #deps: LocalTagStoreDeps;
   #configured: Tags;
   #layers: TagLayers;
 
-  constructor(deps: LocalTagsDeps) {
+  constructor(deps: LocalTagStoreDeps) {
     this.#deps = deps;
     this.#configured = deps.configured;
     const { defaults, initial } = deps;
@@ -131,6 +131,6 @@ export function mergeTagLayers({ defaults, persistent, transient }: TagLayers): 
  * member out of rotation, for example with `maint`.
  */
 function omitManagedState(persistent: Tags, defaults: Tags): Tags {
-  if (!defaults.has(stateTag) || isOutOfService(persistent)) return persistent;
-  return new Map([...persistent].filter(([name]) => name !== stateTag));
+  if (!defaults.has(stateTagName) || isDrainingOrInMaintenance(persistent)) return persistent;
+  return new Map([...persistent].filter(([name]) => name !== stateTagName));
 }

@@ -20,26 +20,26 @@ import type { MetricSink } from "./metrics.js";
  * The addresses of the statsd and statsite servers. An address is undefined if it is unset or
  * invalid.
  */
-export interface MetricServers {
-  readonly statsd: MetricServer | undefined;
-  readonly statsite: MetricServer | undefined;
+export interface MetricSinkAddresses {
+  readonly statsd: MetricSinkAddress | undefined;
+  readonly statsite: MetricSinkAddress | undefined;
 }
 
 /**
  * Parses the statsd and statsite addresses. An invalid address is passed to `onError` and ignored.
  * Host names are resolved later and retried, so an unknown name is not an error.
  */
-export function parseMetricServers(
+export function parseMetricSinkAddresses(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
   onError: ConfigErrorHandler = throwConfigError,
-): MetricServers {
+): MetricSinkAddresses {
   return {
     statsd: tryOrReportError(onError, () => parseServer("statsd_addr", settings.statsdAddr)),
     statsite: tryOrReportError(onError, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
-export function openMetricSinks({ statsd, statsite }: MetricServers, log: StructuredLogger) {
+export function openMetricSinks({ statsd, statsite }: MetricSinkAddresses, log: StructuredLogger) {
   const sinks = [
     statsite && openStatsiteSink(statsite, log),
     statsd && openStatsdSink(statsd, log),
@@ -47,7 +47,7 @@ export function openMetricSinks({ statsd, statsite }: MetricServers, log: Struct
   return sinks.filter((sink) => sink !== undefined);
 }
 
-function parseServer(key: string, text: string): MetricServer | undefined {
+function parseServer(key: string, text: string): MetricSinkAddress | undefined {
   if (text === "") return undefined;
   return withErrorPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitHostAndRequiredPort(text);
@@ -60,7 +60,7 @@ function parseServer(key: string, text: string): MetricServer | undefined {
 }
 
 /** The address of a statsd or statsite server. */
-export interface MetricServer {
+export interface MetricSinkAddress {
   readonly host: string;
   /** The IP address, or undefined if `host` is a name. */
   readonly ip: string | undefined;
@@ -151,7 +151,7 @@ const outageResetTime = minutes(1);
 
 /** Opens a statsd sink, which sends lines over UDP. Metrics are lost while the server is down. */
 export function openStatsdSink(
-  { host, ip, port }: MetricServer,
+  { host, ip, port }: MetricSinkAddress,
   log: StructuredLogger,
 ): BatchingSink {
   const sink = new BatchingSink(maxPacketBytes);
@@ -201,7 +201,7 @@ const maxBackoff: Millis = seconds(30);
 
 /** Opens a statsite sink, which sends lines over TCP and reconnects with exponential backoff. */
 export function openStatsiteSink(
-  address: MetricServer,
+  address: MetricSinkAddress,
   log: StructuredLogger,
   baseDelay = initialBackoff,
 ): BatchingSink {

@@ -3,7 +3,7 @@ import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
 import { trySyscall } from "../../system/paths.js";
-import type { Component } from "../component.js";
+import type { AgentComponent } from "../component.js";
 import type { MetricsAggregator } from "./metrics.js";
 
 /** Poll interval when a metrics sink is configured, the same as in go-metrics. */
@@ -34,7 +34,7 @@ interface MetricsPollerDeps {
  * Periodically collects the metrics that no component pushes: counter increments and runtime
  * statistics.
  */
-export class MetricsPoller implements Component {
+export class MetricsPoller implements AgentComponent {
   readonly #deps: MetricsPollerDeps;
   readonly #lastValues = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;

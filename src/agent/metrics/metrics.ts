@@ -1,5 +1,5 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
-import type { Meter } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { formatLocalTime } from "../../system/timers.js";
 
@@ -46,7 +46,7 @@ export interface MetricsOptions {
 }
 
 /** Aggregates metrics in memory as go-metrics does, and forwards them to the sinks. */
-export class MetricsAggregator implements Meter {
+export class MetricsAggregator implements MetricsRecorder {
   readonly #options: MetricsOptions;
   readonly #sinks: readonly MetricSink[];
   readonly #gaugePrefix: string;

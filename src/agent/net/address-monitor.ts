@@ -1,5 +1,11 @@
-import { type Address, formatAddress, formatIp, isSameIp, toMappedIp } from "../../base/address.js";
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import {
+  type Address,
+  formatAddress,
+  formatIp,
+  isSameIp,
+  toIpv4MappedIp,
+} from "../../base/address.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -115,7 +121,7 @@ export class AddressMonitor {
       // The failure is expected while the host has lost its old address and not yet received a new
       // one, so log it only at debug level.
       log.debug(
-        { reason: asOperatorError(error).message },
+        { reason: asOperatorErrorOrRethrow(error).message },
         "waiting for a new IP address to be assigned to this host",
       );
     }
@@ -139,7 +145,7 @@ export class AddressMonitor {
     if (this.#hostHasIp(ip) && !isDue) return;
     const chosen = await this.#chooseAddress();
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined && !isSameIp(chosen, ip)) this.#advertise(toMappedIp(chosen));
+    if (chosen !== undefined && !isSameIp(chosen, ip)) this.#advertise(toIpv4MappedIp(chosen));
   }
 
   async #reportLostAddress(): Promise<void> {

@@ -5,7 +5,7 @@ import {
   formatIp,
   isSameIp,
   parseIp,
-  toMappedIp,
+  toIpv4MappedIp,
 } from "../../base/address.js";
 import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
@@ -13,7 +13,7 @@ import type { HttpAddress } from "../../http/server.js";
 import { parsePortOrService } from "../../system/port-number.js";
 import { chooseAdvertiseIp, getInterfaceAddresses, getInterfaceBindIp } from "./interfaces.js";
 import { isUnspecifiedIp } from "./ip-ranges.js";
-import { keepAliveUntil, lookupPreferIpv4 } from "./lookup.js";
+import { keepProcessAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 
 /** Serf's default gossip port. */
 export const defaultGossipPort = 7946;
@@ -87,7 +87,7 @@ export async function resolveBindAddress(settings: {
  * The IP address and port given in `-advertise`, either of which may be missing. {@link
  * resolveAdvertisedAddress} supplies the defaults.
  */
-export interface AdvertiseSpec {
+export interface PartialAdvertiseAddress {
   readonly ip: Bytes | undefined;
   readonly port: number | undefined;
 }
@@ -98,7 +98,7 @@ export interface AdvertiseSpec {
  * A wildcard address and port 0 count as unset. Serf advertises them verbatim, which makes the
  * member unreachable.
  */
-export async function resolveAdvertiseSpec(text: string): Promise<AdvertiseSpec> {
+export async function resolveAdvertiseFlag(text: string): Promise<PartialAdvertiseAddress> {
   if (text === "") return { ip: undefined, port: undefined };
   const { ip, port } = await resolveHostPort("advertise", text);
   return { ip: isUnspecifiedIp(ip) ? undefined : ip, port: port === 0 ? undefined : port };
@@ -109,7 +109,7 @@ export async function resolveAdvertiseSpec(text: string): Promise<AdvertiseSpec>
  * the agent is bound to a wildcard address, one of the host's addresses is chosen. Throws {@link
  * OperatorError}.
  */
-export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): Address {
+export function resolveAdvertisedAddress(spec: PartialAdvertiseAddress, bound: Address): Address {
   const port = spec.port ?? bound.port;
   if (spec.ip !== undefined) return { ip: spec.ip, port };
   if (!isUnspecifiedIp(bound.ip)) return { ip: bound.ip, port };
@@ -122,14 +122,17 @@ export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): A
   }
   // Serf advertises an automatically chosen IPv4 address in its 16-byte form, and treats the two
   // forms as different addresses.
-  return { ip: toMappedIp(ip), port };
+  return { ip: toIpv4MappedIp(ip), port };
 }
 
-function resolveHostPort(option: string, text: string): Promise<AdvertiseSpec & { ip: Bytes }> {
+function resolveHostPort(
+  option: string,
+  text: string,
+): Promise<PartialAdvertiseAddress & { ip: Bytes }> {
   return withErrorPrefixAsync(`Invalid ${option} address`, async () => {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
-    return { ip: ip ?? (await keepAliveUntil(lookupPreferIpv4(host))), port };
+    return { ip: ip ?? (await keepProcessAliveUntil(lookupPreferIpv4(host))), port };
   });
 }
 
@@ -143,7 +146,7 @@ export interface ListenAddresses {
  * Returns the address at which a local client reaches a listener on `host` and `port`. `host` may
  * be empty or a wildcard.
  */
-export function toLocalClientAddress(host: string, port: number): string {
+export function toLocalDialAddress(host: string, port: number): string {
   const ip = parseIp(host);
   const unspecified = ip !== undefined && isUnspecifiedIp(ip);
   if (host === "" || (unspecified && ip.length === 4)) return `127.0.0.1:${port}`;

@@ -1,4 +1,4 @@
-import { parseIp, toUnmappedIp } from "../../base/address.js";
+import { parseIp, unmapIpv4 } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 
@@ -30,7 +30,7 @@ export function isPublicIp(ip: Bytes): boolean {
 
 /** Whether the address is the wildcard `0.0.0.0` or `::`. */
 export function isUnspecifiedIp(ip: Bytes): boolean {
-  return toUnmappedIp(ip).every((byte) => byte === 0);
+  return unmapIpv4(ip).every((byte) => byte === 0);
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
@@ -51,7 +51,7 @@ export function parseIpRange(text: string): IpRange {
 }
 
 export function isIpInRanges(ranges: readonly IpRange[], address: Bytes): boolean {
-  const ip = toUnmappedIp(address);
+  const ip = unmapIpv4(address);
   return ranges.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
 }
 

@@ -1,4 +1,4 @@
-import { type Address, formatIp, parseIp, toUnmappedIp } from "../../base/address.js";
+import { type Address, formatIp, parseIp, unmapIpv4 } from "../../base/address.js";
 import type { Bytes } from "../../base/units.js";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */
@@ -32,7 +32,7 @@ export class IpStringCache {
       const parsed = parseIp(text.replace(/%.*$/, ""));
       if (parsed === undefined) return undefined;
       if (this.#parsed.size >= maxCacheSize) this.#parsed.clear();
-      ip = toUnmappedIp(parsed);
+      ip = unmapIpv4(parsed);
       this.#parsed.set(text, ip);
     }
     return { ip, port };

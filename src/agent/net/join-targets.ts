@@ -7,7 +7,11 @@ import {
   isSameIp,
   parseIp,
 } from "../../base/address.js";
-import { asOperatorError, OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  OperatorError,
+  withErrorPrefixAsync,
+} from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
 import { defaultGossipPort, splitHostPort } from "./addresses.js";
@@ -25,9 +29,9 @@ export interface JoinOutcome {
 /**
  * Discovers the current member addresses. Rejects with {@link OperatorError} if discovery fails.
  */
-export type MemberFinder = () => Promise<readonly Address[]>;
+export type PeerDiscoveryFunction = () => Promise<readonly Address[]>;
 
-export interface JoinerDeps {
+export interface JoinFunctionDeps {
   /** Logger for the `agent` component. */
   readonly log: StructuredLogger;
   /** The default port for addresses without one. */
@@ -43,7 +47,7 @@ export interface JoinerDeps {
  * address is contacted as soon as it resolves, so that a slow DNS lookup does not delay the others.
  * The function rejects with `OperatorError` if the agent is leaving.
  */
-export function createJoiner({ bindPort, contact, log }: JoinerDeps) {
+export function createJoinFunction({ bindPort, contact, log }: JoinFunctionDeps) {
   return async (addresses: readonly string[], replay: boolean): Promise<JoinOutcome> => {
     log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
     const tried = new Set<string>();
@@ -83,7 +87,7 @@ export async function resolveJoinTargets(addresses: readonly string[], defaultPo
   const failures: string[] = [];
   const lookups = addresses.map((text) =>
     resolveJoinTarget(text, defaultPort).catch((error: unknown) => {
-      failures.push(asOperatorError(error).message);
+      failures.push(asOperatorErrorOrRethrow(error).message);
       return [];
     }),
   );
@@ -154,7 +158,7 @@ export function parseJoinTarget(text: string, defaultPort: number) {
  * Returns a warning for each seed that has no port and therefore points to this agent itself. This
  * typically happens when several agents share a host.
  */
-export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Address): string[] {
+export function getSelfJoinWarnings(seeds: readonly string[], { ip, port }: Address): string[] {
   if (port === defaultGossipPort || port === 0) return [];
   return seeds.flatMap((text) => {
     const host = text.slice(text.indexOf("/") + 1);

@@ -62,7 +62,7 @@ export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> 
  * Keeps the event loop alive until `promise` settles. Before the agent listens, there may be no
  * other active handle.
  */
-export async function keepAliveUntil<Result>(promise: Promise<Result>): Promise<Result> {
+export async function keepProcessAliveUntil<Result>(promise: Promise<Result>): Promise<Result> {
   const timer = setInterval(() => {}, maxTimerDelay);
   return await promise.finally(() => clearInterval(timer));
 }
@@ -138,7 +138,7 @@ export function isNodeBinary(path: string): boolean {
  * The call cannot be cancelled and can block for up to a minute on an unresponsive name server. In
  * the agent's process it would occupy a libuv threadpool thread and delay exit for that long.
  */
-export class LookupProcess {
+export class DnsLookupSubprocess {
   #process: ChildProcess | undefined;
   /** Pending lookups by host name. Concurrent lookups of the same host share one request. */
   readonly #pending = new Map<string, ReturnType<typeof createDeferred<LookupResult>>>();
@@ -188,4 +188,4 @@ export class LookupProcess {
   }
 }
 
-const lookupProcess = new LookupProcess();
+const lookupProcess = new DnsLookupSubprocess();

@@ -1,9 +1,9 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
 import { getErrorMessage } from "../../base/errors.js";
-import type { Component } from "../component.js";
+import type { AgentComponent } from "../component.js";
 import type { LogRouter } from "../log/log-router.js";
-import type { MemberFinder } from "./join-targets.js";
+import type { PeerDiscoveryFunction } from "./join-targets.js";
 import type { MdnsDiscovery } from "./mdns.js";
 
 /** The settings that configure mDNS discovery. */
@@ -26,7 +26,7 @@ export interface MdnsComponentDeps {
  * Discovers other members and announces this one over mDNS. The mDNS code is loaded only if
  * `discover` is set.
  */
-export class MdnsComponent implements Component {
+export class MdnsComponent implements AgentComponent {
   readonly #deps: MdnsComponentDeps;
   #discovery: MdnsDiscovery | undefined;
   #hasLeft = false;
@@ -39,7 +39,7 @@ export class MdnsComponent implements Component {
    * A function that queries the agent's current network for members, or undefined if discovery is
    * not running.
    */
-  get find(): MemberFinder | undefined {
+  get find(): PeerDiscoveryFunction | undefined {
     return this.#discovery && (async () => (await this.#discovery?.find()) ?? []);
   }
 

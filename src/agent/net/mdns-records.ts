@@ -1,4 +1,4 @@
-import { type Address, toUnmappedIp } from "../../base/address.js";
+import { type Address, unmapIpv4 } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { DnsQuestion } from "../../dns/read-message.js";
@@ -49,7 +49,7 @@ export interface MdnsAnnouncement {
 export function createMdnsResponder({ advertised, cluster, hostName, nodeName }: MdnsAnnouncement) {
   const service = getMdnsServiceName(cluster);
   const name = `${toInstanceName(nodeName)}.${service}`;
-  const data = toUnmappedIp(advertised.ip);
+  const data = unmapIpv4(advertised.ip);
   const srvData = { priority: 10, weight: 1, port: advertised.port, target: hostName };
   const enumeration: DnsRecord = { name: serviceEnumerationName, type: "PTR", ttl, data: service };
   const pointer: DnsRecord = { name: service, type: "PTR", ttl, data: name };

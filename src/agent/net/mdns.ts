@@ -16,7 +16,7 @@ import {
   writeDnsMessage,
 } from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import type { MemberFinder } from "./join-targets.js";
+import type { PeerDiscoveryFunction } from "./join-targets.js";
 import {
   createMdnsResponder,
   extractMdnsPeers,
@@ -108,7 +108,7 @@ export async function startMdnsDiscovery(options: DiscoveryOptions) {
   const close = (): void => {
     for (const socket of [...querySockets.splice(0), ...responders]) socket.close();
   };
-  return { find: createMdnsMemberFinder(options, sendQuery), close };
+  return { find: createMdnsPeerDiscovery(options, sendQuery), close };
 }
 
 /**
@@ -116,10 +116,10 @@ export async function startMdnsDiscovery(options: DiscoveryOptions) {
  * respond. Serf tries to join each discovered address only once, whereas gossipd retries it like
  * any other seed.
  */
-export function createMdnsMemberFinder(
+export function createMdnsPeerDiscovery(
   { advertised, cluster }: MdnsAnnouncement,
   sendQuery: SendQuery,
-): MemberFinder {
+): PeerDiscoveryFunction {
   const service = getMdnsServiceName(cluster);
   const discovered = new Map<string, Address>();
   const onRecords: RecordsListener = (records) => {

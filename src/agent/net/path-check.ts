@@ -6,9 +6,9 @@ import type { Bytes } from "../../base/units.js";
 import type { EventHistory, EventHistoryEntry, WallTime } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
-import type { Component } from "../component.js";
+import type { AgentComponent } from "../component.js";
 import { getHostAddresses } from "./interfaces.js";
-import type { PathProbeResult } from "./reachability-probe.js";
+import type { NetworkPathProbeResult } from "./reachability-probe.js";
 
 /**
  * Number of consecutive probes that must succeed only over TCP before the network path is
@@ -48,7 +48,10 @@ interface TcpOnlyStreak {
  * Pings carry the advertised address as the reply address, so these problems show up as probes that
  * succeed only over TCP. Only then is the path probed, so a healthy agent sends no extra traffic.
  */
-export function createNetworkPathCheck(context: PathContext, probe = probePathLazily): Component {
+export function createAdvertiseAddressCheck(
+  context: PathContext,
+  probe = loadAndProbeNetworkPath,
+): AgentComponent {
   const { history, files, log, serf } = context;
   /** Streaks by member name. Holds at most {@link maxTrackedMembers} entries. */
   const streaks = new Map<string, TcpOnlyStreak>();
@@ -109,15 +112,15 @@ export function createNetworkPathCheck(context: PathContext, probe = probePathLa
 }
 
 /** Probes the network path to `address`, loading the probe module on first use. */
-export async function probePathLazily(address: Address, keyring: Keyring | undefined) {
-  const { probePath, reachabilityProbeTimeout } = await lazyImport(
+export async function loadAndProbeNetworkPath(address: Address, keyring: Keyring | undefined) {
+  const { probeNetworkPath, reachabilityProbeTimeout } = await lazyImport(
     () => import("./reachability-probe.js"),
   );
-  return await probePath({ address, keyring, timeout: reachabilityProbeTimeout });
+  return await probeNetworkPath({ address, keyring, timeout: reachabilityProbeTimeout });
 }
 
 /** The results of probing the path to a member that only acks over TCP. */
-export interface PathProbeFindings extends PathProbeResult {
+export interface NetworkPathDiagnostics extends NetworkPathProbeResult {
   readonly member: string;
   /** The local node's advertised address. */
   readonly advertised: Address;
@@ -132,7 +135,7 @@ export interface PathProbeFindings extends PathProbeResult {
  * problem.
  */
 export function diagnoseNetworkPath(
-  findings: PathProbeFindings,
+  findings: NetworkPathDiagnostics,
 ): { message: string; fields: LogFields } | undefined {
   const { receivedUdp, member, reach } = findings;
   const advertised = formatAddress(findings.advertised);

@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
-import { type Address, formatAddress, formatIp, toUnmappedIp } from "../../base/address.js";
+import { type Address, formatAddress, formatIp, unmapIpv4 } from "../../base/address.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import {
   classifySocketError,
@@ -32,7 +32,7 @@ const udpAttempts = 3;
 const label = "";
 
 /** The result of probing the path to a member. */
-export interface PathProbeResult {
+export interface NetworkPathProbeResult {
   readonly reach: Reachability;
   /**
    * This host's IP address as seen by the member. Undefined if the member did not report it, which
@@ -46,18 +46,20 @@ export interface PathProbeResult {
  * this host. Serf agents also respond to these pings.
  */
 export async function probeReachability(probe: ReachabilityProbeOptions): Promise<Reachability> {
-  return (await probePath(probe)).reach;
+  return (await probeNetworkPath(probe)).reach;
 }
 
 /**
  * Like {@link probeReachability}, but also returns this host's IP address as seen by the member.
  */
-export async function probePath(probe: ReachabilityProbeOptions): Promise<PathProbeResult> {
+export async function probeNetworkPath(
+  probe: ReachabilityProbeOptions,
+): Promise<NetworkPathProbeResult> {
   const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
 }
 
-type TcpPingResult = Pick<Reachability, "tcp"> & Pick<PathProbeResult, "seenAs">;
+type TcpPingResult = Pick<Reachability, "tcp"> & Pick<NetworkPathProbeResult, "seenAs">;
 
 function pingOverTcp({
   address,
@@ -103,7 +105,7 @@ function pingOverTcp({
 /** Parses the IP address in an ack payload. The payload is untrusted, so its length is checked. */
 function parseAckAddress(payload: Bytes | undefined): Bytes | undefined {
   if (payload?.length !== 4 && payload?.length !== 16) return undefined;
-  return toUnmappedIp(Uint8Array.from(payload));
+  return unmapIpv4(Uint8Array.from(payload));
 }
 
 /** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
@@ -113,7 +115,7 @@ function pingOverUdp({
   timeout,
 }: ReachabilityProbeOptions): Promise<PingOutcome> {
   return new Promise((resolve) => {
-    const ip = toUnmappedIp(address.ip);
+    const ip = unmapIpv4(address.ip);
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
     let ended = false;
     let errorResult: PingOutcome | undefined;

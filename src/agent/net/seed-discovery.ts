@@ -1,5 +1,5 @@
 import type { Address } from "../../base/address.js";
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -12,7 +12,7 @@ import { raceTimeout } from "../../system/timers.js";
 import type { AddressMonitor } from "./address-monitor.js";
 import type { SerfDriver } from "./driver.js";
 import {
-  type MemberFinder,
+  type PeerDiscoveryFunction,
   parseSeedCommand,
   resolveJoinTarget,
   resolveJoinTargets,
@@ -60,10 +60,12 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
   const { addressMonitor, driver, exit, liveSettings, log, mdns, recordContact, serf } = context;
   const { discover, retryJoin, startJoin } = liveSettings.settings;
   const { port } = addressMonitor.bound;
-  const createSource = (text: string, find: MemberFinder): SeedSource => ({
+  const createSource = (text: string, find: PeerDiscoveryFunction): SeedSource => ({
     text,
     resolve: async (_now, done) => {
-      const result = await find().catch((error: unknown) => asOperatorError(error).message);
+      const result = await find().catch(
+        (error: unknown) => asOperatorErrorOrRethrow(error).message,
+      );
       driver.dispatch((now) => done(now, result));
     },
   });

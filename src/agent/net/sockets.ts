@@ -6,13 +6,18 @@ import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { IpStringCache } from "./ip-string-cache.js";
-import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from "./tcp-streams.js";
+import {
+  type BoundAddress,
+  createListenError,
+  type TcpLimits,
+  TcpStreamTransport,
+} from "./tcp-streams.js";
 
 /** Number of ephemeral TCP ports to try until one is also free for UDP. */
 const maxBindAttempts = 10;
 
 export interface GossipSockets {
-  readonly tcp: TcpStreams;
+  readonly tcp: TcpStreamTransport;
   readonly udp: UdpSocket;
 }
 
@@ -26,7 +31,7 @@ export async function openGossipSockets(
   log: StructuredLogger,
 ): Promise<GossipSockets> {
   for (let attempt = 1; ; attempt += 1) {
-    const tcp = await TcpStreams.listen(bind, limits, log);
+    const tcp = await TcpStreamTransport.listen(bind, limits, log);
     try {
       return { tcp, udp: await UdpSocket.bind(tcp.bound, log) };
     } catch (error) {

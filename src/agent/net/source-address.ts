@@ -1,5 +1,5 @@
 import { createSocket } from "node:dgram";
-import { type Address, formatIp, isSameIp, parseIp, toUnmappedIp } from "../../base/address.js";
+import { type Address, formatIp, isSameIp, parseIp, unmapIpv4 } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/listening-sockets.js";
 import { raceTimeout } from "../../system/timers.js";
@@ -83,7 +83,7 @@ function isMultiHomed(ips: readonly Bytes[]): boolean {
 }
 
 function isIpv4(ip: Bytes): boolean {
-  return toUnmappedIp(ip).length === 4;
+  return unmapIpv4(ip).length === 4;
 }
 
 /**

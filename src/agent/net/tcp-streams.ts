@@ -47,7 +47,7 @@ export type TcpLimits = Pick<ConnectionLimits, "gossip" | "dialled">;
 /**
  * The TCP side of the gossip transport. Each stream of the protocol core maps to one connection.
  */
-export class TcpStreams {
+export class TcpStreamTransport {
   /** The streams that the protocol core considers open. */
   readonly #open = new Map<StreamId, Socket>();
   /** All sockets, including closed streams that are still flushing. */
@@ -97,7 +97,7 @@ export class TcpStreams {
     address: Address,
     limits: TcpLimits,
     log: StructuredLogger,
-  ): Promise<TcpStreams> {
+  ): Promise<TcpStreamTransport> {
     const isWildcard = isUnspecifiedIp(address.ip);
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     const hosts =
@@ -108,7 +108,7 @@ export class TcpStreams {
         await once(server.listen({ host, port: address.port, exclusive: true }), "listening");
         const { port } = server.address() as AddressInfo;
         const dual = isWildcard && host === "::";
-        return new TcpStreams(server, { host, port, dual }, limits, log);
+        return new TcpStreamTransport(server, { host, port, dual }, limits, log);
       } catch (error) {
         failure = error;
         if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(getErrnoCode(error) ?? "")) break;

@@ -1,4 +1,4 @@
-import { type Address, formatIp, toMappedIp } from "../../base/address.js";
+import { type Address, formatIp, toIpv4MappedIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import type { HttpAddress } from "../../http/server.js";
@@ -8,28 +8,28 @@ import { type TimingProfile, timingProfiles } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { AgentConfig } from "../config/config.js";
-import { type DnsPlan, parseDnsPlan } from "../config/dns-plan.js";
+import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-plan.js";
 import { loadLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
 import { createKeyringFromKey } from "../disk/keyring-file.js";
-import { type MetricServers, parseMetricServers } from "../metrics/metric-servers.js";
+import { type MetricSinkAddresses, parseMetricSinkAddresses } from "../metrics/metric-servers.js";
 import {
-  type AdvertiseSpec,
+  type PartialAdvertiseAddress,
   parseHttpAddress,
-  resolveAdvertiseSpec,
+  resolveAdvertiseFlag,
   resolveBindAddress,
 } from "../net/addresses.js";
 import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
 import { isUnspecifiedIp } from "../net/ip-ranges.js";
-import { findSelfSeedWarnings } from "../net/join-targets.js";
+import { getSelfJoinWarnings } from "../net/join-targets.js";
 import { findSourceAddressForSeeds } from "../net/source-address.js";
 
 /** The resolved configuration that the agent needs before it opens any socket or file. */
-export interface AgentPlan {
+export interface AgentStartupConfig {
   readonly config: AgentConfig;
   /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
   readonly bind: Address;
-  readonly advertise: AdvertiseSpec;
+  readonly advertise: PartialAdvertiseAddress;
   /**
    * Name of the interface whose current address the agent binds to. Undefined unless the bind
    * address was taken from `-iface`.
@@ -42,11 +42,11 @@ export interface AgentPlan {
   readonly autoSelectsAddress: boolean;
   /** The protocol timing of the configured profile. */
   readonly timing: TimingProfile;
-  readonly metricServers: MetricServers;
+  readonly metricServers: MetricSinkAddresses;
   /** The HTTP listen addresses. Empty if HTTP is disabled. */
   readonly http: readonly HttpAddress[];
   /** Undefined if DNS is disabled. */
-  readonly dns: DnsPlan | undefined;
+  readonly dns: DnsServerConfig | undefined;
   /** The connection limits, scaled down to fit the limit on open files. */
   readonly connections: ConnectionLimits;
   /** Undefined if no load balancer is configured. */
@@ -56,13 +56,13 @@ export interface AgentPlan {
 }
 
 /** Resolves addresses and runs Serf's startup validations. Throws {@link OperatorError}. */
-export async function createAgentPlan(
+export async function resolveStartupConfig(
   config: AgentConfig,
   warn?: WarningCallback,
-): Promise<AgentPlan> {
+): Promise<AgentStartupConfig> {
   const { settings } = config;
   const { address: bind, interfaceName: boundTo, notice } = await resolveBindAddress(settings);
-  const advertise = await resolveAdvertiseSpec(settings.advertise);
+  const advertise = await resolveAdvertiseFlag(settings.advertise);
   const seeds = [...settings.startJoin, ...settings.retryJoin];
   // If neither the bind nor the advertise address is set, advertise the source address of the route
   // to the seeds.
@@ -72,23 +72,23 @@ export async function createAgentPlan(
     source && `Advertising '${formatIp(source)}', the source address of the route to the seeds`;
   // Validate `-encrypt` early. The keyring itself is loaded later.
   createKeyringFromKey(settings.encryptKey);
-  const timing = getProfileTiming(settings);
+  const timing = getTimingProfile(settings);
   const warnings: string[] = [];
   // Serf silently ignores an invalid metrics address. For compatibility this is not fatal here
   // either, but we print a warning.
-  const servers = parseMetricServers(settings, ({ message }) =>
+  const servers = parseMetricSinkAddresses(settings, ({ message }) =>
     warnings.push(`Warning: ${message}`),
   );
   const http = settings.httpAddr.map(parseHttpAddress);
-  const dns = await parseDnsPlan(settings);
+  const dns = await parseDnsServerConfig(settings);
   const lb = await loadLbConfig(config, warn);
-  const notices = [notice, routeNotice, ...findSelfSeedWarnings(seeds, bind), ...warnings];
+  const notices = [notice, routeNotice, ...getSelfJoinWarnings(seeds, bind), ...warnings];
   const maxOpenFiles = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {
     config,
     bind,
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    advertise: source === undefined ? advertise : { ...advertise, ip: toMappedIp(source) },
+    advertise: source === undefined ? advertise : { ...advertise, ip: toIpv4MappedIp(source) },
     boundInterface: boundTo,
     autoSelectsAddress: isAddressUnset || (advertise.ip === undefined && boundTo !== undefined),
     timing,
@@ -105,7 +105,7 @@ export async function createAgentPlan(
  * Returns the timing of the configured profile. Throws {@link OperatorError} if the profile is
  * unknown.
  */
-export function getProfileTiming({ profile }: Pick<Settings, "profile">): TimingProfile {
+export function getTimingProfile({ profile }: Pick<Settings, "profile">): TimingProfile {
   if (Object.hasOwn(timingProfiles, profile))
     return timingProfiles[profile as keyof typeof timingProfiles];
   throw new OperatorError(`Unknown profile: ${profile}`);
@@ -119,7 +119,7 @@ const supportedProtocols = { min: 2, max: 5 };
  * version or node name is invalid.
  */
 export function buildSerfConfig(
-  plan: AgentPlan,
+  plan: AgentStartupConfig,
   local: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
 ): SerfConfig {
   const { settings } = plan.config;

@@ -1,6 +1,10 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { asOperatorError, type OperatorError, withErrorPrefix } from "../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  type OperatorError,
+  withErrorPrefix,
+} from "../../base/errors.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
@@ -9,27 +13,27 @@ import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-pol
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "../config/config.js";
 import { tryOrReportError } from "../config/config-errors.js";
-import { parseDnsPlan } from "../config/dns-plan.js";
+import { parseDnsServerConfig } from "../config/dns-plan.js";
 import { loadLbConfig } from "../config/lb-config.js";
 import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
-import { isRpcExposed } from "../config/rpc-exposure.js";
+import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
-import { snapshotFileExists, systemSnapshotDisk } from "../disk/snapshot-disk.js";
+import { nodeSnapshotFileSystem, snapshotFileExists } from "../disk/snapshot-disk.js";
 import { parseLogFormat } from "../log/log-format.js";
 import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
-import { parseMetricServers } from "../metrics/metric-servers.js";
+import { parseMetricSinkAddresses } from "../metrics/metric-servers.js";
 import {
   parseHttpAddress,
   resolveAdvertisedAddress,
-  resolveAdvertiseSpec,
+  resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostAndRequiredPort,
 } from "../net/addresses.js";
 import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
-import { checkNodeName, checkProtocolVersion, getProfileTiming } from "./agent-plan.js";
+import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./agent-plan.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
@@ -50,10 +54,10 @@ const checks: readonly SettingCheck[] = [
   createFieldCheck("logFormat", parseLogFormat),
   createFieldCheck("logLevel", parseLogLevel),
   { fields: ["bind", "interface"], run: resolveBindAddress },
-  createFieldCheck("advertise", resolveAdvertiseSpec),
+  createFieldCheck("advertise", resolveAdvertiseFlag),
   { fields: ["bind", "interface", "advertise"], run: checkAdvertiseAddress },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
-  { fields: ["profile"], run: getProfileTiming },
+  { fields: ["profile"], run: getTimingProfile },
   { fields: ["protocol"], run: checkProtocolVersion },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: checkTagsFileConflict },
@@ -61,12 +65,12 @@ const checks: readonly SettingCheck[] = [
   { fields: ["tags", "tagsFile"], run: checkTagsSize },
   createFieldCheck("rpcAddr", splitHostAndRequiredPort),
   createFieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
-  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsPlan },
+  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsServerConfig },
   createFieldCheck("statsdAddr", (statsdAddr) =>
-    parseMetricServers({ statsdAddr, statsiteAddr: "" }),
+    parseMetricSinkAddresses({ statsdAddr, statsiteAddr: "" }),
   ),
   createFieldCheck("statsiteAddr", (statsiteAddr) =>
-    parseMetricServers({ statsdAddr: "", statsiteAddr }),
+    parseMetricSinkAddresses({ statsdAddr: "", statsiteAddr }),
   ),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseReadinessChecks },
@@ -108,14 +112,14 @@ export async function checkConfig(inputs: ConfigInputs) {
       await run(config.settings, warn);
     } catch (error) {
       const from = fields.flatMap((field) => listConfigSources(config.origins[field]));
-      onError(asOperatorError(error), from, run === loadKeyring);
+      onError(asOperatorErrorOrRethrow(error), from, run === loadKeyring);
     }
   }
   try {
     await loadLbConfig(config, warn);
   } catch (error) {
     // These messages already name their source.
-    for (const line of asOperatorError(error).message.split("\n")) {
+    for (const line of asOperatorErrorOrRethrow(error).message.split("\n")) {
       errors.set(line, { line, file: getLbConfigFile(config), isKeyError: false });
     }
   }
@@ -133,7 +137,7 @@ export async function checkConfig(inputs: ConfigInputs) {
   const warnings = [
     ...trailingData,
     ...config.warnings,
-    ...(isRpcExposed(config.settings) ? [rpcWarning] : []),
+    ...(isRpcExposedWithoutAuth(config.settings) ? [rpcWarning] : []),
   ];
   return {
     config: { ...config, warnings },
@@ -155,7 +159,7 @@ function getLbConfigFile({ origins, settings }: AgentConfig): string | undefined
 
 async function checkAdvertiseAddress(settings: Settings): Promise<void> {
   const { address } = await resolveBindAddress(settings);
-  resolveAdvertisedAddress(await resolveAdvertiseSpec(settings.advertise), address);
+  resolveAdvertisedAddress(await resolveAdvertiseFlag(settings.advertise), address);
 }
 
 function checkTagsSize({ protocol, tags, tagsFile }: Settings): void {
@@ -173,7 +177,7 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   wrapSystemError(`failed to open snapshot: open ${path}`, () => {
-    const exists = snapshotFileExists(systemSnapshotDisk, path);
+    const exists = snapshotFileExists(nodeSnapshotFileSystem, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
     if (exists) accessSync(path, constants.R_OK | constants.W_OK);
   });

@@ -3,7 +3,7 @@ import type { HandlerStatus } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
 import {
-  createFamiliesFromFields,
+  createMetricFamiliesFromFields,
   type MetricFamilies,
   type MetricFamily,
 } from "./metric-family.js";
@@ -53,7 +53,7 @@ export const processMetricFamilies: MetricFamilies = {
  * Maximum number of distinct `script` label values, which bounds the cardinality of the handler
  * metrics.
  */
-export const maxScriptLabels = 64;
+export const maxScriptLabelValues = 64;
 
 /** Maximum length of the `script` label. */
 const maxScriptLength = 120;
@@ -124,7 +124,7 @@ function createPerScriptReader(
 ): MetricFamily["read"] {
   return ({ handlerStates }) => {
     const byLabel = new Map<string, number>();
-    for (const handler of handlerStates().slice(0, maxScriptLabels)) {
+    for (const handler of handlerStates().slice(0, maxScriptLabelValues)) {
       const label = toScriptLabel(getProgramName(handler.script));
       byLabel.set(label, combine(byLabel.get(label) ?? 0, getValue(handler)));
     }
@@ -142,12 +142,12 @@ export const clientMetricFamilies: MetricFamilies = {
     help: "Total number of RPC client connections, by result.",
     read: ({ rpc: { counters } }) => ({ accepted: counters.accepted, refused: counters.refused }),
   },
-  ...createFamiliesFromFields(({ rpc }) => rpc.counters, {
+  ...createMetricFamiliesFromFields(({ rpc }) => rpc.counters, {
     requests: "gossipd_rpc_requests_total Total number of RPC requests received.",
     droppedRecords:
       "gossipd_rpc_records_dropped_total Total number of stream records dropped because an RPC client was too slow.",
   }),
-  ...createFamiliesFromFields(({ http }) => http?.stats, {
+  ...createMetricFamiliesFromFields(({ http }) => http?.stats, {
     connections: "gossipd_http_clients Number of open HTTP connections.",
     streams: "gossipd_http_streams Number of open HTTP event streams.",
     streamsCut:
@@ -163,7 +163,7 @@ export const clientMetricFamilies: MetricFamilies = {
         return [protocol, { [rcode]: value }];
       }),
   },
-  ...createFamiliesFromFields(({ dns }) => dns.stats, {
+  ...createMetricFamiliesFromFields(({ dns }) => dns.stats, {
     truncated:
       "gossipd_dns_truncated_total Total number of DNS responses that omitted members because of the message size limit.",
     dropped:

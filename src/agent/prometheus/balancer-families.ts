@@ -8,8 +8,8 @@ import {
 } from "../../lb/report/status.js";
 import {
   countByLabel,
-  createFamiliesFromFields,
-  createFamiliesPerItem,
+  createMetricFamiliesFromFields,
+  createMetricFamiliesPerItem,
   type MetricFamilies,
   type MetricSource,
 } from "./metric-family.js";
@@ -65,7 +65,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     read: ({ condition }) =>
       balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
-  ...createFamiliesFromFields(({ counters }: BalancerStatus) => counters, {
+  ...createMetricFamiliesFromFields(({ counters }: BalancerStatus) => counters, {
     passes:
       "gossipd_balancer_rounds_total Total number of reconciliations of the proxy with the cluster.",
     changes:
@@ -82,7 +82,7 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     drift:
       "gossipd_balancer_drift_total Total number of external changes to the proxy or its config file that were detected and repaired.",
   }),
-  ...createFamiliesPerItem(
+  ...createMetricFamiliesPerItem(
     "pool",
     ({ pools }: BalancerStatus) => pools.slice(0, maxPools),
     poolFamilies,
@@ -131,12 +131,12 @@ const virtualIpFamilies: MetricFamilies<VirtualIpStatus> = {
 
 /** Load balancer metrics: desired state, live state and reconciliation activity. */
 export const balancerMetricFamilies: MetricFamilies = {
-  ...createFamiliesPerItem(
+  ...createMetricFamiliesPerItem(
     "balancer",
     ({ lbComponent }: MetricSource) => lbComponent.status?.balancers ?? [],
     perBalancerFamilies,
   ),
-  ...createFamiliesPerItem("address", listVirtualIps, virtualIpFamilies),
+  ...createMetricFamiliesPerItem("address", listVirtualIps, virtualIpFamilies),
 };
 
 function listVirtualIps({ lbComponent }: MetricSource): (VirtualIpStatus & { name: string })[] {

@@ -2,7 +2,7 @@ import Counter from "prom-client/lib/counter.js";
 import Histogram from "prom-client/lib/histogram.js";
 import type Registry from "prom-client/lib/registry.js";
 import type { AgentEvent } from "../../observe/agent-event.js";
-import { maxScriptLabels, toScriptLabel } from "./agent-families.js";
+import { maxScriptLabelValues, toScriptLabel } from "./agent-families.js";
 import { type MetricSource, parseMetricKey } from "./metric-family.js";
 
 const roundTripBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1];
@@ -93,7 +93,7 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
     }
     if (event.kind !== "handler") return;
     const label = toScriptLabel(event.script);
-    if (scripts.size < maxScriptLabels) scripts.add(label);
+    if (scripts.size < maxScriptLabelValues) scripts.add(label);
     handlerSeconds.observe({ script: scripts.has(label) ? label : "others" }, event.took / 1_000);
   };
   for (const { deed: event } of history.since(Number.NEGATIVE_INFINITY)) count(event);

@@ -1,7 +1,7 @@
 import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
-import type { HttpHost } from "../../http/host.js";
+import type { HttpServerDeps } from "../../http/host.js";
 import {
   clientMetricFamilies,
   handlerMetricFamilies,
@@ -29,7 +29,7 @@ const families: MetricFamilies = {
  * Creates the Prometheus scrape handler with its own registry. Most metrics are read from plain
  * counters at scrape time. Only those derived from the event history are updated as events occur.
  */
-export function createPrometheusExporter(source: MetricSource): HttpHost["metrics"] {
+export function createPrometheusExporter(source: MetricSource): HttpServerDeps["metrics"] {
   const registry = new Registry();
   const metrics = Object.entries(families).map(([key, { help, read }]) => {
     const { labels, name } = parseMetricKey(key);

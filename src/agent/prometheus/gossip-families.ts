@@ -1,7 +1,7 @@
 import type { TrafficCounter, TrafficStats } from "../../swim/counters.js";
 import {
   countByLabel,
-  createFamiliesFromFields,
+  createMetricFamiliesFromFields,
   type MetricFamilies,
   type MetricValue,
 } from "./metric-family.js";
@@ -29,23 +29,23 @@ export const gossipMetricFamilies: MetricFamilies = {
       flap: counters.flaps,
     }),
   },
-  ...createFamiliesFromFields(({ joinState }) => joinState, {
+  ...createMetricFamiliesFromFields(({ joinState }) => joinState, {
     hasJoined:
       "gossipd_joined Whether the agent has joined the cluster (1) or is still trying to join (0). The value is also 1 if no seeds are configured.",
     isSettled:
       "gossipd_settled Whether membership is stable (1) or not (0). Membership is stable if the agent has joined, no member is suspected and nothing has changed for two seconds.",
   }),
-  ...createFamiliesFromFields(({ now, serf }) => serf.health(now()), {
+  ...createMetricFamiliesFromFields(({ now, serf }) => serf.health(now()), {
     isolated:
       "gossipd_isolated Whether the agent is isolated (1) or not (0). The agent is isolated if it expects other members to be alive but cannot reach any of them.",
     awareness:
       "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 8 (most degraded).",
   }),
-  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
+  ...createMetricFamiliesFromFields(({ serf }) => serf.swimCounters, {
     conflicts:
       "gossipd_name_conflicts_total Total number of name conflicts detected. A conflict occurs when members at two different addresses use the same name.",
   }),
-  ...createFamiliesFromFields(({ serf }) => serf.counters, {
+  ...createMetricFamiliesFromFields(({ serf }) => serf.counters, {
     membersRefused:
       "gossipd_members_refused_total Total number of new members rejected because the member table was full.",
   }),
@@ -60,7 +60,7 @@ export const gossipMetricFamilies: MetricFamilies = {
       dead: counters.deadClaims,
     }),
   },
-  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
+  ...createMetricFamiliesFromFields(({ serf }) => serf.swimCounters, {
     claimsRefused:
       "gossipd_claims_refused_total Total number of membership updates rejected because they were invalid or the member table was full.",
     probes: "gossipd_probes_total Total number of probes started.",
@@ -131,7 +131,7 @@ export const gossipMetricFamilies: MetricFamilies = {
       return { claim: serf.queuedBroadcasts, event, intent, query };
     },
   },
-  ...createFamiliesFromFields(({ serf }) => serf.swimCounters, {
+  ...createMetricFamiliesFromFields(({ serf }) => serf.swimCounters, {
     streamsRefused:
       "gossipd_streams_refused_total Total number of TCP gossip connections rejected or closed because of the connection limit.",
     pushPulls:
@@ -171,7 +171,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     help: "Total number of network coordinate updates rejected because the coordinate or round-trip time was invalid.",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
-  ...createFamiliesFromFields(({ serf }) => serf.counters, {
+  ...createMetricFamiliesFromFields(({ serf }) => serf.counters, {
     userEvents: "gossipd_user_events_total Total number of user events delivered to this node.",
     queries: "gossipd_queries_total Total number of queries received by this node.",
     unsendable:

@@ -43,7 +43,7 @@ export function parseMetricKey(key: string): { name: string; labels: string[] } 
  * Creates one family per field of the object that `select` returns. `rows` maps each field to its
  * metric key and help text, separated by a space.
  */
-export function createFamiliesFromFields<Field extends string, Source = MetricSource>(
+export function createMetricFamiliesFromFields<Field extends string, Source = MetricSource>(
   select: (source: Source) => NoInfer<Readonly<Record<Field, MetricValue>>> | undefined,
   rows: Readonly<Record<Field, string>>,
 ): MetricFamilies<Source> {
@@ -64,7 +64,7 @@ export function countByLabel<Item, Value extends string>(
 }
 
 /** Repeats `itemFamilies` for each item, with the item's name as an additional first label. */
-export function createFamiliesPerItem<Source, Item extends { readonly name: string }>(
+export function createMetricFamiliesPerItem<Source, Item extends { readonly name: string }>(
   label: string,
   getItems: (source: Source) => readonly Item[],
   itemFamilies: MetricFamilies<Item>,

@@ -1,10 +1,10 @@
-import { asOperatorError, getErrorMessage, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { stateTag } from "../../base/member.js";
+import { stateTagName } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";
-import type { LocalTags } from "../member/local-tags.js";
+import type { LocalTagStore } from "../member/local-tags.js";
 import type { LbComponent } from "../services/lb-component.js";
 import type { PeerQueryHandler } from "./introspection.js";
 
@@ -15,7 +15,7 @@ export interface BuiltinQueryDeps {
   readonly log: StructuredLogger;
   /** The local member's name. */
   readonly self: string;
-  readonly tags: Pick<LocalTags, "update">;
+  readonly tags: Pick<LocalTagStore, "update">;
   /**
    * Responds to a query. Throws `OperatorError` if the response cannot be sent, for example after
    * the deadline.
@@ -83,11 +83,11 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
       }
       log.info({ state, from: query.from }, "state changed at the request of another member");
       // A member without a state tag counts as ready.
-      if (state === "ready") await tags.update(new Map(), [stateTag]);
-      else await tags.update(new Map([[stateTag, state]]), []);
+      if (state === "ready") await tags.update(new Map(), [stateTagName]);
+      else await tags.update(new Map([[stateTagName, state]]), []);
       respond(query, `${state}\n`);
     } catch (error) {
-      respond(query, `error: ${asOperatorError(error).message}\n`);
+      respond(query, `error: ${asOperatorErrorOrRethrow(error).message}\n`);
     }
   }
 
@@ -96,7 +96,7 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
       deps.respond(id, typeof response === "string" ? encodeText(response) : response);
     } catch (error) {
       log.debug(
-        { query: name, reason: asOperatorError(error).message },
+        { query: name, reason: asOperatorErrorOrRethrow(error).message },
         "failed to send query response",
       );
     }

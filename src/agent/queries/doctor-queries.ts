@@ -4,7 +4,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { AgentSetup, ApplicationStatus } from "../../observe/agent-setup.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import {
   type HostPortStatus,
   type Reachability,
@@ -13,18 +13,18 @@ import {
 } from "../../observe/reachability.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { probePathLazily } from "../net/path-check.js";
+import { loadAndProbeNetworkPath } from "../net/path-check.js";
 import {
   getMaxResponsePayloadBytes,
-  type Introspection,
-  type QueryResponderInfo,
+  type IntrospectionServices,
+  type QueryResponseSizeParams,
 } from "./introspection.js";
 
 /** Dependencies for answering the doctor's reachability and application queries. */
-export interface DoctorQueryDeps extends QueryResponderInfo {
+export interface DoctorQueryDeps extends QueryResponseSizeParams {
   readonly members: () => readonly Member[];
   readonly keyring: Keyring | undefined;
-  readonly setup: () => AgentSetup;
+  readonly setup: () => AgentDiagnosticInfo;
   /** Returns the state of the supervised application, if there is one. */
   readonly application: () => ApplicationStatus | undefined;
 }
@@ -49,7 +49,7 @@ const maxRequestBytes = 1_024;
  * and check local ports. The probing code is loaded on first use.
  */
 export function registerDoctorQueries(
-  { peerQueries, topics }: Introspection,
+  { peerQueries, topics }: IntrospectionServices,
   deps: DoctorQueryDeps,
 ): void {
   const { application, keyring, members, self, setup } = deps;
@@ -90,7 +90,9 @@ export function registerDoctorQueries(
 
   async function probeMember(node: string): Promise<Reachability | null> {
     const member = members().find(({ name }) => name === node);
-    return member === undefined ? null : (await probePathLazily(member.address, keyring)).reach;
+    return member === undefined
+      ? null
+      : (await loadAndProbeNetworkPath(member.address, keyring)).reach;
   }
 
   async function encodeWithApplication(

@@ -2,17 +2,17 @@ import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../../observe/introspection-topics.js";
-import { createUnsupportedTopicError } from "../../rpc/errors.js";
+import { createUnsupportedMethodError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 
 /**
  * The agent's event history and the request handlers that expose its state to the CLI, HTTP clients
  * and other agents.
  */
-export interface Introspection {
+export interface IntrospectionServices {
   readonly history: EventHistory;
   readonly topics: IntrospectionRouter;
   /**
@@ -31,9 +31,9 @@ export type PeerQueryHandler = (
   from: string,
 ) => Bytes | undefined | Promise<Bytes | undefined>;
 
-type TopicHandler<Name extends IntrospectionTopicName> = (
-  params: Partial<IntrospectionTopics[Name]["ask"]>,
-) => IntrospectionTopics[Name]["answer"] | Promise<IntrospectionTopics[Name]["answer"]>;
+type TopicHandler<Name extends IntrospectionMethodName> = (
+  params: Partial<IntrospectionMethods[Name]["ask"]>,
+) => IntrospectionMethods[Name]["answer"] | Promise<IntrospectionMethods[Name]["answer"]>;
 
 /**
  * Routes introspection requests from the CLI and HTTP clients to the handler registered for the
@@ -46,7 +46,7 @@ export class IntrospectionRouter {
    * Registers the handler for a topic. Its parameters come from a client, so it must validate them
    * and throw {@link OperatorError} if they are invalid.
    */
-  on<Name extends IntrospectionTopicName>(topic: Name, handler: TopicHandler<Name>): void {
+  on<Name extends IntrospectionMethodName>(topic: Name, handler: TopicHandler<Name>): void {
     this.#handlers.set(topic, handler);
   }
 
@@ -56,12 +56,12 @@ export class IntrospectionRouter {
    */
   async dispatch(topic: string, params: object): Promise<unknown> {
     const handler = this.#handlers.get(topic);
-    if (handler === undefined) throw createUnsupportedTopicError(topic);
+    if (handler === undefined) throw createUnsupportedMethodError(topic);
     return await handler(params);
   }
 }
 
-export function createIntrospection(): Introspection {
+export function createIntrospectionServices(): IntrospectionServices {
   const history = new EventHistory(() => Date.now());
   const topics = new IntrospectionRouter();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
@@ -76,7 +76,7 @@ export function createIntrospection(): Introspection {
 }
 
 /** The properties of the responding agent that determine how large a query response can be. */
-export interface QueryResponderInfo {
+export interface QueryResponseSizeParams {
   /** The local member's name. */
   readonly self: string;
   /** Maximum size of an encoded response in bytes (`query_response_size_limit`). */
@@ -92,7 +92,7 @@ const overheadBytes = 160;
 /** Returns the maximum payload size of a response to `requester`. */
 export function getMaxResponsePayloadBytes(
   requester: string,
-  { responseLimit, self }: QueryResponderInfo,
+  { responseLimit, self }: QueryResponseSizeParams,
 ): number {
   return responseLimit - overheadBytes - encodeText(self).length - encodeText(requester).length;
 }

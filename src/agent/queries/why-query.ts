@@ -10,9 +10,9 @@ import {
 import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-report-items.js";
 import { compressJson } from "../../rpc/compressed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { getMaxResponsePayloadBytes, type QueryResponderInfo } from "./introspection.js";
+import { getMaxResponsePayloadBytes, type QueryResponseSizeParams } from "./introspection.js";
 
-export interface WhyQueryDeps extends QueryResponderInfo {
+export interface MemberHistoryQueryDeps extends QueryResponseSizeParams {
   readonly history: EventHistory;
   readonly wallClock: () => WallTime;
 }
@@ -29,8 +29,8 @@ const maxItems = 128;
  * Answers the `gossipd-why` query with this agent's observations of a member. Returns undefined if
  * the request is invalid or not even an empty response fits.
  */
-export function handleWhyQuery(
-  deps: WhyQueryDeps,
+export function handleMemberHistoryQuery(
+  deps: MemberHistoryQueryDeps,
   payload: Bytes,
   from: string,
 ): Bytes | undefined {

@@ -1,16 +1,20 @@
 import { parseIp } from "../../base/address.js";
-import { asOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Bytes, Instant } from "../../base/units.js";
-import type { DnsMemberView, DnsNameIndex } from "../../dns/name-index.js";
+import type { DnsMembershipSnapshot, DnsNameIndex } from "../../dns/name-index.js";
 import type { DnsZone } from "../../dns/responder.js";
 import type { LbMember } from "../../lb/model.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
-import type { Component } from "../component.js";
-import { type DnsPlan, parseDnsNamingConfig, parseDnsPlan } from "../config/dns-plan.js";
+import type { AgentComponent } from "../component.js";
+import {
+  type DnsServerConfig,
+  parseDnsNamingConfig,
+  parseDnsServerConfig,
+} from "../config/dns-plan.js";
 import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
 import type { DnsServer, DnsStats } from "../net/dns-server.js";
@@ -31,19 +35,19 @@ export interface DnsComponentDeps {
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   /** The DNS configuration, or undefined if DNS is disabled. */
-  readonly plan: DnsPlan | undefined;
+  readonly plan: DnsServerConfig | undefined;
 }
 
 /**
  * Serves member names over DNS. The modules in src/dns are loaded only if a DNS address is
  * configured or a client calls `resolve`.
  */
-export class DnsComponent implements Component {
+export class DnsComponent implements AgentComponent {
   /** The addresses that the DNS server listens on, as `host:port`. */
   readonly addresses: string[] = [];
   readonly #deps: DnsComponentDeps;
   /** The running server and its configuration. Undefined if DNS is disabled. */
-  #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
+  #listener: { readonly server: DnsServer; plan: DnsServerConfig } | undefined;
   /** Cached name index. It is built on the first query and invalidated when membership changes. */
   #nameIndex: DnsNameIndex | undefined;
   /** The members that were alive when the name index was last built, by name. */
@@ -95,11 +99,11 @@ export class DnsComponent implements Component {
   async reload(settings: Settings): Promise<void> {
     if (this.#listener === undefined) return;
     try {
-      const plan = await parseDnsPlan({ ...settings, dnsAddr: ["0"] });
+      const plan = await parseDnsServerConfig({ ...settings, dnsAddr: ["0"] });
       if (plan !== undefined) this.#listener.plan = plan;
       this.onMembersChanged();
     } catch (error) {
-      const reason = asOperatorError(error).message;
+      const reason = asOperatorErrorOrRethrow(error).message;
       this.#deps.log.error(
         { reason },
         "invalid DNS configuration; keeping the previous configuration",
@@ -121,7 +125,10 @@ export class DnsComponent implements Component {
     await this.#listener?.server.close();
   }
 
-  #buildZone({ domain, ttl, ...naming }: DnsPlan, NameIndexClass: typeof DnsNameIndex): DnsZone {
+  #buildZone(
+    { domain, ttl, ...naming }: DnsServerConfig,
+    NameIndexClass: typeof DnsNameIndex,
+  ): DnsZone {
     const { isJoined, now, serf } = this.#deps;
     const isStale = this.#wasIsolated && !serf.health(now()).isolated;
     if (isStale || !isJoined()) this.#nameIndex = undefined;
@@ -134,7 +141,7 @@ export class DnsComponent implements Component {
    * Returns the members to serve. While the local node is isolated, the failures it detects may be
    * caused by its own partition, so those members keep their last alive state.
    */
-  #buildView(): DnsMemberView {
+  #buildView(): DnsMembershipSnapshot {
     const { now, serf } = this.#deps;
     const isIsolated = serf.health(now()).isolated;
     const members = getLbMembers(serf).map((member) => {
@@ -148,6 +155,6 @@ export class DnsComponent implements Component {
   }
 }
 
-function isClientAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
+function isClientAllowed({ allow }: DnsServerConfig, ip: Bytes): boolean {
   return allow.length === 0 ? isPrivateIp(ip) || isLinkLocalIp(ip) : isIpInRanges(allow, ip);
 }

@@ -1,25 +1,25 @@
-import { asOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
+import { balancerTagName, isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
-import type { BalancerAck } from "../../lb/balancer-acks.js";
+import type { BalancerDrainAck } from "../../lb/balancer-acks.js";
 import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
-import type { LiveSettings } from "../config/live-settings.js";
-import type { LocalTags } from "../member/local-tags.js";
+import type { ReloadableSettings } from "../config/live-settings.js";
+import type { LocalTagStore } from "../member/local-tags.js";
 import { monotonicNow } from "../net/driver.js";
 import type { LbComponent } from "./lb-component.js";
 
 export interface DrainCoordinatorDeps {
   readonly log: StructuredLogger;
   readonly serf: Pick<Serf, "local" | "members">;
-  readonly liveSettings: Pick<LiveSettings, "settings">;
-  readonly tags: Pick<LocalTags, "setTransient">;
+  readonly liveSettings: Pick<ReloadableSettings, "settings">;
+  readonly tags: Pick<LocalTagStore, "setTransient">;
   readonly lbComponent: Pick<LbComponent, "routesToSelf">;
   /** The supervised application, if there is one. */
   readonly app?: SupervisedApp | undefined;
@@ -80,7 +80,7 @@ export class DrainCoordinator {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
       // is too small.
       log.warn(
-        { reason: asOperatorError(error).message },
+        { reason: asOperatorErrorOrRethrow(error).message },
         "failed to send drain query to load balancers",
       );
     }
@@ -93,8 +93,8 @@ export class DrainCoordinator {
 
   #setDrainingTag(): void {
     const { log, serf, tags } = this.#context;
-    if (isOutOfService(serf.local.tags)) return;
-    tags.setTransient(new Map([[stateTag, "draining"]])).catch((error: unknown) => {
+    if (isDrainingOrInMaintenance(serf.local.tags)) return;
+    tags.setTransient(new Map([[stateTagName, "draining"]])).catch((error: unknown) => {
       log.warn({ reason: String(error) }, "failed to set the state tag");
     });
   }
@@ -103,18 +103,18 @@ export class DrainCoordinator {
     const { lbComponent, serf } = this.#context;
     return serf
       .members()
-      .filter(({ status, tags }) => status === "alive" && (tags.get(balancerTag) ?? "") !== "")
+      .filter(({ status, tags }) => status === "alive" && (tags.get(balancerTagName) ?? "") !== "")
       .filter(({ name }) => name !== serf.local.name || lbComponent.routesToSelf);
   }
 
-  async #waitForAcks(timeout: Millis): Promise<readonly BalancerAck[]> {
-    const { waitForBalancerAcks } = await this.#acknowledgement;
+  async #waitForAcks(timeout: Millis): Promise<readonly BalancerDrainAck[]> {
+    const { waitForBalancerDrainAcks } = await this.#acknowledgement;
     const query: RpcClient["query"] = async (request, sink) => {
       const running = queryInProcess(this.#api, request, sink);
       this.#cancelWait = running.stop;
       return running;
     };
-    return await waitForBalancerAcks(this.#context.serf.local.name, "out", timeout, {
+    return await waitForBalancerDrainAcks(this.#context.serf.local.name, "out", timeout, {
       now: monotonicNow,
       sleep: (delay) =>
         new Promise((resolve) => {

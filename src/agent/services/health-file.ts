@@ -4,7 +4,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import type { Component } from "../component.js";
+import type { AgentComponent } from "../component.js";
 import { healthFileEnvVariable } from "../config/environment-layer.js";
 
 const refreshInterval: Millis = seconds(2);
@@ -90,7 +90,7 @@ export function createHealthFileWriter(
         rmSync(path, { force: true });
       });
     },
-  } satisfies Component;
+  } satisfies AgentComponent;
 }
 
 /**

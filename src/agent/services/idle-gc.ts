@@ -2,7 +2,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
-import type { Component } from "../component.js";
+import type { AgentComponent } from "../component.js";
 
 /** Time without membership changes after which startup or a mass join is considered finished. */
 const quietPeriod: Millis = seconds(3);
@@ -22,7 +22,7 @@ const minGrowthBytes = 0.75 * 2 ** 20;
  */
 const ackTimeout: Millis = seconds(3);
 
-export interface IdleGcDeps {
+export interface IdleGcSchedulerDeps {
   readonly now: () => Instant;
   readonly schedule: TimeoutScheduler;
   /** Returns the amount of memory currently committed for the heap. */
@@ -37,8 +37,8 @@ export interface IdleGcDeps {
  * V8 only collects under allocation pressure, so a mostly idle agent would keep its startup garbage
  * indefinitely. A collection pauses the process for about 40 ms.
  */
-export class IdleGc implements Component {
-  readonly #deps: IdleGcDeps;
+export class IdleGcScheduler implements AgentComponent {
+  readonly #deps: IdleGcSchedulerDeps;
   #baselineBytes = 0;
   #changedAt: Instant = 0;
   /** Time at which the pending timer (the next heap check or the ack timeout) fires. */
@@ -46,7 +46,7 @@ export class IdleGc implements Component {
   #isAwaitingAck = false;
   #cancelTimer: () => void = () => {};
 
-  constructor(deps: IdleGcDeps) {
+  constructor(deps: IdleGcSchedulerDeps) {
     this.#deps = deps;
   }
 
@@ -115,7 +115,7 @@ const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
-export const processHeapControl: Pick<IdleGcDeps, "collect" | "committedBytes"> = {
+export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> = {
   committedBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
     return total_physical_size + malloced_memory;

@@ -1,15 +1,15 @@
 import { join } from "node:path";
-import { asOperatorError, getErrorMessage, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import { balancerTag } from "../../base/member.js";
+import { balancerTagName } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import type { LbHost } from "../../lb/host.js";
+import type { LoadBalancerDeps } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Serf } from "../../serf/serf.js";
 import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
-import type { LocalTags } from "../member/local-tags.js";
+import type { LocalTagStore } from "../member/local-tags.js";
 import { getLbMembers } from "../member/member-list.js";
 
 /** Interval for polling the local node's health, because no event is emitted when it changes. */
@@ -29,12 +29,13 @@ const stopTimeout: Millis = seconds(5);
 
 type LbReloadResult = "unchanged" | "changed" | "rejected";
 
-export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
+export interface LbComponentDeps
+  extends Pick<LoadBalancerDeps, "log" | "now" | "onReconciled" | "proxies"> {
   readonly schedule: typeof scheduleTimeout;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
-  readonly tags: Pick<LocalTags, "setTransient">;
+  readonly tags: Pick<LocalTagStore, "setTransient">;
 }
 
 /**
@@ -194,7 +195,7 @@ export class LbComponent {
   async #createInstance(config: LbConfig): Promise<LbInstance> {
     const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
     const queries = await lazyImport(() => import("../../lb/queries.js"));
-    const host: LbHost = {
+    const host: LoadBalancerDeps = {
       ...this.#deps,
       wallClock: () => new Date().toISOString(),
       after: this.#deps.schedule,
@@ -236,7 +237,7 @@ export class LbComponent {
     try {
       return await this.#createInstance(config);
     } catch (error) {
-      const fields = { reason: asOperatorError(error).message };
+      const fields = { reason: asOperatorErrorOrRethrow(error).message };
       this.#deps.log.error(
         fields,
         "failed to restore the previous load balancer configuration; proxies are no longer being updated",
@@ -249,13 +250,15 @@ export class LbComponent {
     const { log, tags } = this.#deps;
     if (!this.#isRunning || this.#stopped !== undefined) return;
     // Dry-run balancers are not advertised, so that draining members do not wait for them.
-    tags.setTransient(new Map([[balancerTag, this.names.join(",")]])).catch((error: unknown) => {
-      const reason = getErrorMessage(error);
-      log.warn(
-        { reason },
-        "failed to set the balancer tag; members will not wait for this load balancer when they drain",
-      );
-    });
+    tags
+      .setTransient(new Map([[balancerTagName, this.names.join(",")]]))
+      .catch((error: unknown) => {
+        const reason = getErrorMessage(error);
+        log.warn(
+          { reason },
+          "failed to set the balancer tag; members will not wait for this load balancer when they drain",
+        );
+      });
   }
 
   #setVipTag(value: string): void {

@@ -1,6 +1,6 @@
 import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { ProcessApplication } from "../../supervise/application.js";
+import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { runReadinessChecks } from "../../supervise/run-checks.js";
@@ -71,7 +71,7 @@ function createSupervisedApp(
         log,
         now: monotonicNow,
         after: scheduleTimeout,
-        start: () => new ProcessApplication({ program, args, environment }, watchdog),
+        start: () => new ApplicationProcess({ program, args, environment }, watchdog),
         check: () => runReadinessChecks(checks, settings.checkTimeout, environment),
         onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
         onExit: () => {
@@ -88,7 +88,7 @@ function createSupervisedApp(
       if (supervisor === undefined) return;
       const delay = elapsed === undefined ? 0 : Math.max(0, settings.stopDelay - elapsed);
       if (delay > 0) await resolvesWithin(delay, exited.promise);
-      supervisor.stop(stopSignal, computeStopTimeout(settings, (elapsed ?? 0) + delay));
+      supervisor.stop(stopSignal, computeShutdownGracePeriod(settings, (elapsed ?? 0) + delay));
       await exited.promise;
     },
   };
@@ -99,7 +99,7 @@ function createSupervisedApp(
  * there is one, and otherwise the part of `shutdownBudget` that remains after `elapsed`, but at
  * least `minStopTimeout`.
  */
-export function computeStopTimeout(
+export function computeShutdownGracePeriod(
   { stopTimeout }: Pick<Settings, "stopTimeout">,
   elapsed: Millis,
 ): Millis {

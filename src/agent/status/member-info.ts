@@ -6,7 +6,7 @@ import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";
-import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
+import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
 import { compileMemberFilter } from "../member/member-list.js";
@@ -37,7 +37,9 @@ export function createMemberInfoProvider({
    * Returns the members that match the filter, sorted by name. Throws {@link OperatorError} if the
    * filter is invalid.
    */
-  function matching(filter: Partial<IntrospectionTopics["members"]["ask"]>): readonly MemberInfo[] {
+  function matching(
+    filter: Partial<IntrospectionMethods["members"]["ask"]>,
+  ): readonly MemberInfo[] {
     const matchesFilter = compileMemberFilter({
       name: parsePattern("name", filter.name),
       status: parsePattern("status", filter.status),

@@ -1,20 +1,20 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
-import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { type AgentSetup, reportedEnvVars } from "../../observe/agent-setup.js";
+import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
+import { type AgentDiagnosticInfo, reportedEnvVars } from "../../observe/agent-setup.js";
 import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";
 import type { LocalAgentInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
-import type { Component } from "../component.js";
-import type { LiveSettings } from "../config/live-settings.js";
-import { isRpcExposed } from "../config/rpc-exposure.js";
+import type { AgentComponent } from "../component.js";
+import type { ReloadableSettings } from "../config/live-settings.js";
+import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
-import type { JoinState } from "../member/join-state.js";
+import type { InitialJoinTracker } from "../member/join-state.js";
 import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
-import type { AgentPlan } from "../preflight/agent-plan.js";
+import type { AgentStartupConfig } from "../preflight/agent-plan.js";
 import type { DnsComponent } from "../services/dns-component.js";
 import type { LbComponent } from "../services/lb-component.js";
 import { createMemberInfoProvider } from "./member-info.js";
@@ -25,13 +25,13 @@ export interface AgentStatusReporterDeps {
   readonly history: Pick<EventHistory, "getLastRttSample" | "record" | "since">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
-  readonly plan: Pick<AgentPlan, "config">;
-  readonly liveSettings: Pick<LiveSettings, "settings">;
+  readonly plan: Pick<AgentStartupConfig, "config">;
+  readonly liveSettings: Pick<ReloadableSettings, "settings">;
   readonly files: Pick<InitialTagsAndKeyring, "keyring">;
   readonly addressMonitor: Pick<AddressMonitor, "advertised" | "bound" | "successor">;
   readonly listeners: Readonly<Pick<ListenAddresses, "rpc">>;
-  readonly joinState: Pick<JoinState, "hasJoined" | "isSettled">;
-  readonly hub: Pick<EventHub, "scripts">;
+  readonly joinState: Pick<InitialJoinTracker, "hasJoined" | "isSettled">;
+  readonly hub: Pick<ClusterEventDispatcher, "scripts">;
   readonly dns: Pick<DnsComponent, "addresses">;
   readonly lbComponent: Pick<LbComponent, "names">;
 }
@@ -40,7 +40,7 @@ export interface AgentStatusReporterDeps {
  * Reports the status and configuration of the local member and its process, and details of the
  * other members.
  */
-export class AgentStatusReporter implements Component {
+export class AgentStatusReporter implements AgentComponent {
   readonly memberInfo: ReturnType<typeof createMemberInfoProvider>;
   readonly loop: EventLoopMonitor;
   readonly #context: AgentStatusReporterDeps;
@@ -91,7 +91,7 @@ export class AgentStatusReporter implements Component {
     };
   }
 
-  setup(): AgentSetup {
+  setup(): AgentDiagnosticInfo {
     const { addressMonitor, files, liveSettings, plan, listeners } = this.#context;
     const { settings } = liveSettings;
     const { loadBalancer: source } = plan.config.origins;
@@ -111,7 +111,7 @@ export class AgentStatusReporter implements Component {
         successor: formatAddress(addressMonitor.successor),
       }),
       rpc: listeners.rpc,
-      isRpcOpen: isRpcExposed(settings),
+      isRpcOpen: isRpcExposedWithoutAuth(settings),
       encrypted: files.keyring !== undefined,
       handlers: settings.eventHandlers,
       handlerTimeoutMillis: settings.handlerTimeout,

@@ -1,16 +1,16 @@
 import type { ConfigInputs } from "../../agent/config/config.js";
-import { type SettingOption, settingOptions } from "../../agent/config/settings.js";
+import { type SettingDefinition, settingDefinitions } from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
 import type { CliCommand, FlagKind, FlagSpec, ParsedArgs, Terminal } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
-export const agentFlags: readonly FlagSpec[] = settingOptions
+export const agentFlags: readonly FlagSpec[] = settingDefinitions
   .filter(({ runOnly }) => runOnly !== true)
   .flatMap(toFlagSpecs);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
-export const applicationFlags: readonly FlagSpec[] = settingOptions
+export const supervisedAppFlags: readonly FlagSpec[] = settingDefinitions
   .filter(({ runOnly }) => runOnly === true)
   .flatMap(toFlagSpecs);
 
@@ -93,7 +93,7 @@ Environment variables:
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
 export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInputs {
   const flags = args.flags.flatMap(({ flag, value }) => {
-    const option = settingOptions.find(
+    const option = settingDefinitions.find(
       (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
     );
     if (option === undefined) return [];
@@ -103,7 +103,7 @@ export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInput
 }
 
 /** Returns the flag of a configuration option and its alias, if any. */
-function toFlagSpecs(option: SettingOption): FlagSpec[] {
+function toFlagSpecs(option: SettingDefinition): FlagSpec[] {
   const { alias, flag, help, kind, placeholder = "VALUE", value } = option;
   if (flag === undefined) return [];
   const shape = {
@@ -115,20 +115,20 @@ function toFlagSpecs(option: SettingOption): FlagSpec[] {
   return [{ flag, help }, ...(alias ? [alias] : [])].map((names) => ({ ...shape, ...names }));
 }
 
-function toFlagKind({ kind }: SettingOption): FlagKind {
+function toFlagKind({ kind }: SettingDefinition): FlagKind {
   if (kind === "switch" || kind === "toggle") return "switch";
   return kind === "integer" ? "integer" : "text";
 }
 
 function formatKeysWithFlags(): string {
-  const pairs = settingOptions.flatMap(({ flag, key, runOnly }) =>
+  const pairs = settingDefinitions.flatMap(({ flag, key, runOnly }) =>
     flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
   );
   return pairs.join(", ");
 }
 
 function formatKeysWithoutFlags(): string {
-  const fileOnly = settingOptions.filter(
+  const fileOnly = settingDefinitions.filter(
     ({ flag, key }) => flag === undefined && key !== undefined,
   );
   return fileOnly.map(({ key, help }) => wrapIndented(`${key}: ${help}`)).join("\n");

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { UsageError } from "../argv.js";
-import type { CliCommand, CommandEntry } from "../command.js";
+import type { CliCommand, CommandRegistryEntry } from "../command.js";
 import { generateBashCompletion } from "../completion/bash.js";
 import { loadCommandTree } from "../completion/command-tree.js";
 import { generateFishCompletion } from "../completion/fish.js";
@@ -32,7 +32,7 @@ In zsh, both methods require that ~/.zshrc runs compinit.`;
  * Creates the `completion` command for the commands in `entries`, which include `completion`
  * itself.
  */
-export function createCompletionCommand(entries: readonly CommandEntry[]): CliCommand {
+export function createCompletionCommand(entries: readonly CommandRegistryEntry[]): CliCommand {
   return {
     name: "completion",
     usage: "bash|zsh|fish",

@@ -4,7 +4,11 @@ import {
   defaultConfigSource,
   formatConfigSource,
 } from "../../agent/config/merge.js";
-import { type SettingOption, settingOptions, toDisplayValue } from "../../agent/config/settings.js";
+import {
+  type SettingDefinition,
+  settingDefinitions,
+  toRedactedConfigValue,
+} from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
@@ -16,10 +20,10 @@ import {
   formatColumns,
   outputFormatFlag,
 } from "../output.js";
-import { agentFlags, applicationFlags, toConfigInputs } from "./agent.js";
+import { agentFlags, supervisedAppFlags, toConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
-const allFlags = markFlagsInherited([...agentFlags, ...applicationFlags]);
+const allFlags = markFlagsInherited([...agentFlags, ...supervisedAppFlags]);
 
 const sharedDescription =
   'This command reads the same flags, files and environment variables as "gossipd agent" and "gossipd run", but does not start an agent.';
@@ -86,7 +90,7 @@ const showCommand: CliCommand = {
     const { config, errorLines: errors } = await checkConfig(toConfigInputs(args, terminal));
     for (const line of [...config.warnings, ...errors])
       terminal.err(`${escapeControlCharacters(line)}\n`);
-    const settings = settingOptions.map((option) => describeSetting(option, config));
+    const settings = settingDefinitions.map((option) => describeSetting(option, config));
     print(
       Object.fromEntries(settings.map(toSettingJson)),
       () => `${formatColumns(settings.flatMap(toSettingRows))}\n`,
@@ -119,9 +123,9 @@ type SettingJson = { readonly value: unknown } & (
   | { readonly sources: readonly ConfigSource[] | Readonly<Record<string, ConfigSource>> }
 );
 
-function describeSetting(option: SettingOption, { origins, settings }: AgentConfig) {
+function describeSetting(option: SettingDefinition, { origins, settings }: AgentConfig) {
   const { field, name } = option;
-  return { name, value: toDisplayValue(option, settings[field]), origin: origins[field] };
+  return { name, value: toRedactedConfigValue(option, settings[field]), origin: origins[field] };
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { ParsedFlag } from "../../agent/config/config.js";
 import { loadLbConfig } from "../../agent/config/lb-config.js";
-import { settingOptions } from "../../agent/config/settings.js";
+import { settingDefinitions } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
 import {
   defaultGossipPort,
@@ -8,7 +8,7 @@ import {
   splitHostAndRequiredPort,
 } from "../../agent/net/addresses.js";
 import { parseSeedCommand, resolveJoinTargets } from "../../agent/net/join-targets.js";
-import { keepAliveUntil } from "../../agent/net/lookup.js";
+import { keepProcessAliveUntil } from "../../agent/net/lookup.js";
 import { probeReachability } from "../../agent/net/reachability-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
@@ -22,7 +22,7 @@ import {
 import { pluralize } from "../../base/format-text.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
-import { checkNamesInCausalOrder, type Finding } from "../../doctor/finding.js";
+import { doctorCheckNames, type Finding } from "../../doctor/finding.js";
 import type { ConfiguredHandler } from "../../doctor/handlers.js";
 import {
   type AgentConfigSummary,
@@ -30,7 +30,10 @@ import {
   defaultRpcAddress,
 } from "../../doctor/options.js";
 import { runDoctorChecks } from "../../doctor/run-checks.js";
-import { formatFilterKey, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
+import {
+  formatHandlerStatsKey,
+  parseAnyHandlerSpec,
+} from "../../handlers/dispatch/handler-spec.js";
 import {
   type CliCommand,
   defineFlags,
@@ -144,7 +147,7 @@ async function summarizeAgentConfig(
     parseHandlers: parseConfiguredHandlers,
     resolveSeed: async (seed) => {
       const resolution = resolveJoinTargets([seed], bind?.address.port ?? defaultGossipPort);
-      const { failures, targets } = await keepAliveUntil(resolution);
+      const { failures, targets } = await keepProcessAliveUntil(resolution);
       return targets.length === 0 ? failures.join("; ") : targets;
     },
     probe: (address, plaintext) =>
@@ -157,7 +160,7 @@ async function summarizeAgentConfig(
 }
 
 function appendFlags(command: string, flags: readonly ParsedFlag[]): string {
-  const secrets = settingOptions
+  const secrets = settingDefinitions
     .filter((option) => option.secret)
     .flatMap((option) => [option.flag, option.alias?.flag]);
   if (flags.some(({ flag }) => secrets.includes(flag))) return `${command} (with the same flags)`;
@@ -194,7 +197,7 @@ function parseConfiguredHandlers(values: readonly string[]): readonly Configured
     (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
   );
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
-    filters: group.map((spec) => formatFilterKey(spec).replace(/:$/, "")),
+    filters: group.map((spec) => formatHandlerStatsKey(spec).replace(/:$/, "")),
     script,
   }));
 }
@@ -214,7 +217,7 @@ function sortFindings(findings: readonly Finding[]): readonly Finding[] {
   return findings.toSorted(
     (a, b) =>
       results.indexOf(a.result) - results.indexOf(b.result) ||
-      checkNamesInCausalOrder.indexOf(a.check) - checkNamesInCausalOrder.indexOf(b.check),
+      doctorCheckNames.indexOf(a.check) - doctorCheckNames.indexOf(b.check),
   );
 }
 

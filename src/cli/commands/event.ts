@@ -1,14 +1,14 @@
 import type { Bytes } from "../../base/units.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { callAgent, defineClientFlags } from "../rpc-options.js";
+import { callAgent, defineFlagsWithRpc } from "../rpc-options.js";
 
 export const eventCommand: CliCommand = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   description:
     'Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Members do not respond to events. If you need a response, use "gossipd query" instead.',
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-coalesce":
       "Whether the event can be coalesced (default true). If several events with the same name arrive within a short period, handlers may receive only the latest. Use -coalesce=false to deliver every event.",
   }),

@@ -1,6 +1,6 @@
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerRunResult } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
+import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import {
@@ -11,7 +11,7 @@ import {
 } from "../handlers/format.js";
 import { handlerTestCommand } from "../handlers/test-command.js";
 import { createResultPrinter, outputFormatFlag } from "../output.js";
-import { callAgent, defineClientFlags, rpcFlags } from "../rpc-options.js";
+import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 
 /** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;
@@ -28,7 +28,7 @@ const logCommand: CliCommand = {
   usage: "[options]",
   description:
     "Lists recent handler runs, oldest first. Each row shows the run ID, start time, result and duration, whether the run was a retry or a rerun, and the event and script. Failed runs do not affect the exit code.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-script COMMAND":
       "Show only runs of this script. The command must be specified exactly as it appears in the configuration.",
     "-node NAME": { value: "member", help: "Show only runs whose event included this member." },
@@ -50,7 +50,7 @@ const logCommand: CliCommand = {
   },
 };
 
-function parseLogFilter(args: ParsedArgs): IntrospectionTopics["handlers-log"]["ask"] {
+function parseLogFilter(args: ParsedArgs): IntrospectionMethods["handlers-log"]["ask"] {
   const [script, node, maxAge] = [
     args.string("script"),
     args.string("node"),
@@ -75,7 +75,7 @@ const rerunCommand: CliCommand = {
   usage: "[options] [RUN|SCRIPT]",
   description:
     'Repeats a handler run. RUN is a run ID from "gossipd handlers log". If you specify a SCRIPT instead, the command repeats that script\'s last failed run, or its most recent run if none have failed. If you specify neither, it repeats the last failed run of any handler. Members whose status has changed since the event are skipped. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.',
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": outputFormatFlag,
   }),

@@ -5,7 +5,7 @@ import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
-import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
 /**
  * Default timeout of the health check. It is short because Docker and Kubernetes kill a slow check,
@@ -18,7 +18,7 @@ export const healthCommand: CliCommand = {
   usage: "[options]",
   description:
     "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds to requests, it has joined the cluster (if join addresses are configured), and its application has finished starting. Network partitions and failures of other members do not affect the result. The exit code is 0 if the agent is healthy and 1 otherwise.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-ready":
       "Also fail while the member is draining or in maintenance. Use this for readiness probes.",
     "-timeout DURATION": `Maximum time to wait for the agent (default ${formatDuration(defaultTimeout)}).`,

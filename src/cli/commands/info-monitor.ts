@@ -3,7 +3,7 @@ import { withErrorPrefixAsync } from "../../base/errors.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { CliCommand, Terminal } from "../command.js";
-import { formatEventInfo } from "../go-syntax.js";
+import { formatMonitorEvent } from "../go-syntax.js";
 import {
   createResultPrinter,
   escapeControlCharacters,
@@ -12,7 +12,7 @@ import {
 } from "../output.js";
 import {
   callAgent,
-  defineClientFlags,
+  defineFlagsWithRpc,
   rpcFlags,
   waitForInterrupt,
   withAgentConnection,
@@ -54,7 +54,7 @@ export const monitorCommand: CliCommand = {
   usage: "[options]",
   description:
     "Prints the agent's recent log lines, then streams its log and events until interrupted. You can request a more verbose log level than the one that the agent is configured with.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-log-level LEVEL": {
       value: ["trace", "debug", "info", "warn", "err"],
       help: "Minimum log level: trace, debug, info (default), warn or err.",
@@ -75,7 +75,7 @@ async function streamLogsAndEvents(
 ): Promise<number> {
   const stopped = waitForInterrupt(terminal).then(() => 0);
   await withErrorPrefixAsync("Error starting stream", () =>
-    agent.stream("*", (event) => terminal.out(formatEventInfo(event))),
+    agent.stream("*", (event) => terminal.out(formatMonitorEvent(event))),
   );
   await withErrorPrefixAsync("Error starting monitor", () =>
     agent.monitor(level, (line) => terminal.out(`${line}\n`)),

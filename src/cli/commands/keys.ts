@@ -1,11 +1,11 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace, formatColumns } from "../output.js";
-import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
 /** Progress, success and failure messages for each keyring operation. */
 const operationMessages = {
@@ -36,7 +36,7 @@ export const keysCommand: CliCommand = {
   usage: "[options]",
   description:
     "Lists or changes the encryption keys on all members. To rotate a key, add the new key with -install, make it the primary key with -use, and then remove the old key with -remove. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-install KEY":
       "Add a base64-encoded key to every member's keyring. The key is used only for decryption until you make it the primary key with -use.",
     "-use KEY":
@@ -52,7 +52,9 @@ export const keysCommand: CliCommand = {
       terminal.out(`==> ${progress}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
-        .catch((cause: unknown) => createRejectedKeyReport(asOperatorError(cause).message));
+        .catch((cause: unknown) =>
+          createRejectedKeyReport(asOperatorErrorOrRethrow(cause).message),
+        );
       if (error !== undefined) {
         terminal.out(formatFailures(messages));
         throw new OperatorError(`${failure}: ${error}`);

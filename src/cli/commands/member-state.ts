@@ -3,20 +3,20 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
-import { balancerTag, stateTag } from "../../base/member.js";
+import { balancerTagName, stateTagName } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
-  type BalancerAck,
-  type BalancerAckDeps,
+  type BalancerDrainAck,
+  type BalancerDrainAckDeps,
   type DrainTargetState,
-  waitForBalancerAcks,
+  waitForBalancerDrainAcks,
 } from "../../lb/balancer-acks.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 import { StatusLine } from "../status-line.js";
 
@@ -55,7 +55,7 @@ function createStateCommand(name: string, state: MemberState, description: strin
     usage: "[options] [NODE]",
     description,
     positionals: "member",
-    options: defineClientFlags({
+    options: defineFlagsWithRpc({
       "-timeout DURATION": `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`,
       "-no-wait": "Update the tag without waiting for the load balancers.",
     }),
@@ -88,7 +88,7 @@ async function changeState(
   const timeout = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
   const acks = await withErrorPrefixAsync("Error", () =>
-    waitForBalancerAcks(node, target, timeout, createBalancerCluster(agent), (updates) => {
+    waitForBalancerDrainAcks(node, target, timeout, createBalancerCluster(agent), (updates) => {
       const waiting = updates.filter(({ done }) => !done);
       const descriptions = waiting.map(
         (ack) => `${formatBalancerName(ack)} (${describeAcknowledgement(ack, "out")})`,
@@ -118,8 +118,8 @@ async function changeState(
 }
 
 async function setLocalState(agent: RpcClient, state: MemberState): Promise<void> {
-  if (state === "ready") await agent.setTags(new Map(), [stateTag]);
-  else await agent.setTags(new Map([[stateTag, state]]), []);
+  if (state === "ready") await agent.setTags(new Map(), [stateTagName]);
+  else await agent.setTags(new Map([[stateTagName, state]]), []);
 }
 
 /** Asks another member to set its state tag, because a member can change only its own tags. */
@@ -158,8 +158,12 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function createBalancerCluster(agent: RpcClient): BalancerAckDeps {
-  const balancerFilter = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
+function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {
+  const balancerFilter = {
+    name: "",
+    status: "alive",
+    tags: new Map([[balancerTagName, "[\\s\\S]+"]]),
+  };
   return {
     now: () => performance.now(),
     sleep,
@@ -169,12 +173,12 @@ function createBalancerCluster(agent: RpcClient): BalancerAckDeps {
 }
 
 /** Formats a balancer's name, such as `edge on lb1`. */
-function formatBalancerName({ balancer, member }: BalancerAck): string {
+function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
   return escapeControlCharacters(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
 function describeAcknowledgement(
-  { done, inUse, state }: BalancerAck,
+  { done, inUse, state }: BalancerDrainAck,
   target: DrainTargetState,
 ): string {
   if (state === undefined) return "no response";

@@ -3,20 +3,20 @@ import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
 import { validateOutputFormat } from "../output.js";
-import { defineClientFlags, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
 
 const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
-export const anchoredPatternHelp = "The pattern is anchored at both ends.";
+export const regexAnchoringHelpText = "The pattern is anchored at both ends.";
 
 /** Flags that filter the member list. */
 export const memberFilterFlags = defineFlags({
-  "-name REGEXP": `Show only members whose name matches the regular expression. ${anchoredPatternHelp}`,
+  "-name REGEXP": `Show only members whose name matches the regular expression. ${regexAnchoringHelpText}`,
   "-status REGEXP":
     "Show only members whose status (alive, leaving, left or failed) matches the regular expression.",
-  "-tag KEY=REGEXP...": `Show only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
+  "-tag KEY=REGEXP...": `Show only members whose value for the tag KEY matches the regular expression. ${regexAnchoringHelpText}`,
 });
 
 const epilogue = `Output formats:
@@ -59,7 +59,7 @@ export const membersCommand: CliCommand = {
         "With -format=hosts, also include member names that end in this domain. Names that contain dots are skipped by default, because a member can choose any name.",
     }),
     ...memberFilterFlags,
-    ...defineClientFlags({
+    ...defineFlagsWithRpc({
       "-role REGEXP": "Deprecated. Use -tag role=REGEXP instead.",
       "-agree":
         "Compare every member's view of the cluster and report the differences. Serf agents do not support this query. Only the text and json formats are supported.",
@@ -75,8 +75,8 @@ export const membersCommand: CliCommand = {
       const displayFormat = requireTextOrJson(format, "-agree");
       if (args.isEnabled("watch"))
         throw new UsageError("-agree and -watch cannot be used together.");
-      const { showViewComparison } = await import("../members/agreement-report.js");
-      return await showViewComparison(displayFormat, args, terminal);
+      const { printMemberListComparison } = await import("../members/agreement-report.js");
+      return await printMemberListComparison(displayFormat, args, terminal);
     }
     // Serf always prints this warning to stdout, which corrupts JSON output. We keep that for the
     // text format and use stderr for all others.

@@ -1,13 +1,13 @@
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
-import { callAgent, defineClientFlags, rpcFlags } from "../rpc-options.js";
+import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 
 export const joinCommand: CliCommand = {
   name: "join",
   usage: "[options] ADDRESS...",
   description:
     "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-replay": "Replay user events that were sent before the join.",
   }),
   run: async (args, terminal) => {
@@ -41,7 +41,7 @@ export const forceLeaveCommand: CliCommand = {
   usage: "[options] NAME",
   description:
     "Marks a failed member as left, so that the cluster stops trying to reconnect to it. A member that is still alive rejoins automatically. The command succeeds even if the member is unknown.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-prune": "Remove the member from the member list immediately.",
   }),
   positionals: "member",
@@ -63,7 +63,7 @@ export const tagsCommand: CliCommand = {
   usage: "[options]",
   description:
     "Changes the running agent's tags and triggers a member-update event on every member. Tags specified with -delete are removed before those specified with -set are applied.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-set KEY=VALUE...": "Add a tag or replace its value.",
     "-delete KEY...": "Delete a tag if it exists.",
   }),

@@ -11,7 +11,7 @@ import {
   outputFormatFlag,
   toSortedObject,
 } from "../output.js";
-import { defineClientFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchMembers, getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 import { parseNameAndPayloadArgs } from "./event.js";
 
@@ -22,7 +22,7 @@ export const queryCommand: CliCommand = {
   usage: "[options] NAME [PAYLOAD]",
   description:
     "Sends a query to the cluster and prints the responses from the members' query:NAME handlers until the timeout expires. The exit code is 0 even if no member responds.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-format FORMAT": outputFormatFlag,
     "-node NAME...": { value: "member", help: "Send the query only to this member." },
     "-tag KEY=REGEXP...":

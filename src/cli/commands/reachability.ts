@@ -4,7 +4,7 @@ import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { defineClientFlags, waitForInterrupt, withAgentConnection } from "../rpc-options.js";
+import { defineFlagsWithRpc, waitForInterrupt, withAgentConnection } from "../rpc-options.js";
 import { getAliveMemberNames, sendQuery } from "../rpc-requests.js";
 
 const troubleshootingTips = `
@@ -21,7 +21,7 @@ export const reachabilityCommand: CliCommand = {
   usage: "[options]",
   description:
     "Broadcasts a ping and compares the members that acknowledge it with the list of alive members. The exit code is 1 if they differ.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-verbose": "Print each ack and the response time.",
     "-early":
       "Exit as soon as all alive members have acknowledged, without waiting for unexpected acks. Not available in Serf.",

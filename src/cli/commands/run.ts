@@ -3,7 +3,12 @@ import { createSupervisedAppFactory } from "../../agent/services/supervised-app.
 import { UsageError } from "../argv.js";
 import { type CliCommand, markFlagsInherited } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
-import { agentFlags, applicationFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
+import {
+  agentFlags,
+  inheritedAgentFlagsHelp,
+  supervisedAppFlags,
+  toConfigInputs,
+} from "./agent.js";
 
 export const runApplicationCommand: CliCommand = {
   name: "run",
@@ -12,7 +17,7 @@ export const runApplicationCommand: CliCommand = {
     "Runs an application with a sidecar agent, typically as the main process of a container. The " +
     "member is marked as ready once the application passes its health checks, and is drained " +
     `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
-  options: [...applicationFlags, ...markFlagsInherited(agentFlags)],
+  options: [...supervisedAppFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
   epilogue: `Application process:
 

@@ -10,9 +10,9 @@ import {
   getNextSortOrder,
   type MemberSortOrder,
   memberSortOrders,
-  renderTopFrame,
+  renderDashboardFrame,
 } from "../top/render.js";
-import { createTopSnapshotFetcher, type TopSnapshot } from "../top/snapshot.js";
+import { createDashboardSnapshotFetcher, type DashboardSnapshot } from "../top/snapshot.js";
 import { memberFilterFlags, parseMemberFilter } from "./members.js";
 
 const defaultInterval: Millis = seconds(1);
@@ -58,7 +58,7 @@ Set NO_COLOR to disable colours.`,
     const format = parseOutputFormat(args);
     const isOnce = format === "json" || args.isEnabled("once");
     const screen = isOnce ? undefined : await terminal.screen();
-    const read = createTopSnapshotFetcher(parseMemberFilter(args));
+    const read = createDashboardSnapshotFetcher(parseMemberFilter(args));
     const colorize = createColorizer(terminal.useColours);
     if (screen === undefined) {
       const snapshot = await withAgentConnection(args, terminal, read);
@@ -67,14 +67,14 @@ Set NO_COLOR to disable colours.`,
       );
       return 0;
     }
-    const view: LiveView<TopSnapshot> = {
+    const view: LiveView<DashboardSnapshot> = {
       connect: () => connectAgentFromFlags(args, terminal),
       read,
       interval,
       render: (snapshot, columns, rows) => {
         // Reserve two thirds of the screen for the member table.
         const maxLines = Math.max(0, Math.min(maxComponentLines, Math.floor(rows / 3) - 3));
-        return renderTopFrame(snapshot, order, columns, colorize, maxLines);
+        return renderDashboardFrame(snapshot, order, columns, colorize, maxLines);
       },
       onKey: (key) => {
         if (key === "s") order = getNextSortOrder(order);
@@ -95,11 +95,11 @@ function parseSortOrder(args: ParsedArgs): MemberSortOrder {
 
 /** Renders a snapshot without truncation, for non-interactive output. */
 function renderUntruncated(
-  snapshot: TopSnapshot,
+  snapshot: DashboardSnapshot,
   order: MemberSortOrder,
   colorize: Colorizer,
 ): string {
   const unlimited = Number.MAX_SAFE_INTEGER;
-  const { header, body } = renderTopFrame(snapshot, order, unlimited, colorize, unlimited);
+  const { header, body } = renderDashboardFrame(snapshot, order, unlimited, colorize, unlimited);
   return [...header, ...body].join("\n");
 }

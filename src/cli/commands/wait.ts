@@ -5,24 +5,24 @@ import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { type AgentFeedState, watchAgent } from "../live/agent-feed.js";
+import { type AgentWatchState, watchAgent } from "../live/agent-feed.js";
 import { escapeControlCharacters } from "../output.js";
 import {
   connectAgentFromFlags,
-  defineClientFlags,
+  defineFlagsWithRpc,
   getErrorHint,
   runUntilInterrupted,
 } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
   checkBalancersInSync,
-  checkViewsAgree,
+  checkMemberListsConverged,
   createMemberCountCondition,
   createMembershipSettledCondition,
   type WaitCondition,
   type WaitConditionState,
 } from "../wait-conditions.js";
-import { anchoredPatternHelp, memberFilterFlags, parseMemberFilter } from "./members.js";
+import { memberFilterFlags, parseMemberFilter, regexAnchoringHelpText } from "./members.js";
 
 const defaultTimeout: Millis = seconds(60);
 
@@ -43,14 +43,14 @@ export const waitCommand: CliCommand = {
   usage: "[options]",
   description:
     "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, the command waits for it to start. The exit code is 0 on success, 1 on error, and 2 on timeout. If the command times out, it prints the condition that was not met.",
-  options: defineClientFlags({
+  options: defineFlagsWithRpc({
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
     "-exactly": "Treat -members as an exact count instead of a minimum.",
-    "-name REGEXP": `Count only members whose name matches the regular expression. ${anchoredPatternHelp}`,
+    "-name REGEXP": `Count only members whose name matches the regular expression. ${regexAnchoringHelpText}`,
     "-status REGEXP":
       "Count only members whose status matches the regular expression (default alive).",
-    "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${anchoredPatternHelp}`,
+    "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${regexAnchoringHelpText}`,
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
     "-agree":
@@ -85,7 +85,7 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   }
   if (args.isEnabled("settled"))
     conditions.push(createMembershipSettledCondition(() => performance.now()));
-  if (args.isEnabled("agree")) conditions.push(checkViewsAgree);
+  if (args.isEnabled("agree")) conditions.push(checkMemberListsConverged);
   if (args.isEnabled("lb-applied")) conditions.push(checkBalancersInSync);
   if (conditions.length === 0)
     throw new UsageError(
@@ -150,7 +150,7 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     }
   }
 
-  function onState(state: AgentFeedState<WaitConditionState>): void {
+  function onState(state: AgentWatchState<WaitConditionState>): void {
     last = state.kind === "connected" ? state.value : { isMet: false, description: state.reason };
     showProgress();
     if (last.isMet || timeout <= 0) finished.resolve();

@@ -8,8 +8,8 @@ import { type CliCommand, defineFlags } from "../command.js";
 import { escapeControlsAndWhitespace, outputFormatFlag, parseOutputFormat } from "../output.js";
 import { rpcFlags, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
-import { collectWhyReports } from "../why/collect-reports.js";
-import { formatWhyReport, type WhyReport } from "../why/report.js";
+import { collectMemberHistories } from "../why/collect-reports.js";
+import { formatMemberIncidentReport, type MemberIncidentReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);
 
@@ -43,7 +43,11 @@ export const whyCommand: CliCommand = {
     if (since <= 0) throw new OperatorError("-since must be a positive duration, such as 10m");
     const explain = async (agent: RpcClient): Promise<number> => {
       const report = await fetchWhyReport(agent, node, since);
-      const { isExplained, text } = formatWhyReport(report, format, args.isEnabled("all"));
+      const { isExplained, text } = formatMemberIncidentReport(
+        report,
+        format,
+        args.isEnabled("all"),
+      );
       terminal.out(text);
       return isExplained ? 0 : 2;
     };
@@ -53,10 +57,14 @@ export const whyCommand: CliCommand = {
   },
 };
 
-async function fetchWhyReport(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
+async function fetchWhyReport(
+  agent: RpcClient,
+  node: string,
+  since: Millis,
+): Promise<MemberIncidentReport> {
   const members = await fetchMembers(agent);
   const responses = await withErrorPrefixAsync("Error sending query", () =>
-    collectWhyReports(agent, getAliveMemberNames(members), node, since),
+    collectMemberHistories(agent, getAliveMemberNames(members), node, since),
   );
   const member = members.find(({ name }) => name === node);
   if (member === undefined && !responses.reports.some((report) => mentionsNode(report, node))) {

@@ -1,4 +1,4 @@
-import type { CommandEntry, Subcommand } from "../command.js";
+import type { CommandRegistryEntry, Subcommand } from "../command.js";
 
 /**
  * All commands, fully loaded. Shell completions and the man page are generated from the same
@@ -6,7 +6,7 @@ import type { CommandEntry, Subcommand } from "../command.js";
  */
 export type CommandTree = readonly Subcommand[];
 
-export function loadCommandTree(entries: readonly CommandEntry[]): Promise<CommandTree> {
+export function loadCommandTree(entries: readonly CommandRegistryEntry[]): Promise<CommandTree> {
   return Promise.all(entries.map(async (entry) => ({ ...entry, command: await entry.load() })));
 }
 

@@ -1,4 +1,4 @@
-import type { ValueHint } from "../../base/value-hint.js";
+import type { CompletionHint } from "../../base/value-hint.js";
 import type { CliCommand } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
@@ -63,7 +63,7 @@ function renderCommandNames(program: string, condition: string, commands: Comman
   return commands.map(({ name, summary }) => `${prefix} -a ${name} -d ${quoteForFish(summary)}`);
 }
 
-function renderValueHint(name: string, hint: ValueHint | undefined): string | undefined {
+function renderValueHint(name: string, hint: CompletionHint | undefined): string | undefined {
   if (hint === undefined || hint === "address") return undefined;
   if (hint === "path") return "-F";
   return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${quoteForFish(hint.join(" "))}`;

@@ -1,5 +1,5 @@
 import { shellQuote } from "../../base/shell-words.js";
-import type { ValueHint } from "../../base/value-hint.js";
+import type { CompletionHint } from "../../base/value-hint.js";
 import type { CliCommand, FlagSpec } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 
@@ -104,7 +104,7 @@ function renderOptionSpec(name: string, option: FlagSpec): string {
   return shellQuote(`${star}-${flag}=[${text}]:${message}:${renderAction(name, value)}`);
 }
 
-function renderAction(name: string, hint: ValueHint | undefined): string {
+function renderAction(name: string, hint: CompletionHint | undefined): string {
   if (hint === undefined || hint === "address") return " ";
   if (hint === "path") return "_files";
   return hint === "member" ? `${name}_members` : `(${hint.join(" ")})`;

@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { HandlerRerunResult, HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
-import type { IntrospectionTopics } from "../../observe/introspection-topics.js";
+import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
@@ -16,7 +16,7 @@ export function didLastRunSucceed({ lastRun }: HandlerStatus): boolean {
 
 /** Renders the status of each handler. `now` is a Unix time in milliseconds. */
 export function formatHandlerStates(
-  { handlers, journal }: IntrospectionTopics["handlers"]["answer"],
+  { handlers, journal }: IntrospectionMethods["handlers"]["answer"],
   now: number,
 ): string {
   if (handlers.length === 0) return "This agent has no event handlers.\n";

@@ -6,7 +6,7 @@ import { getPathKind } from "../../system/paths.js";
 import { createSampleMember } from "./members-file.js";
 
 /** Whether a script executed, glob-expanded or word-split a tag value. */
-export type TagHandlingFlaws = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
+export type ShellQuotingFlaws = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
 
 /**
  * Generates members with a malicious tag value, which `handlers test` uses to check a script's
@@ -16,7 +16,7 @@ export type TagHandlingFlaws = Readonly<Record<"executed" | "globbed" | "split",
  * The value contains a random marker, so that text from another program or an earlier run is never
  * mistaken for output of this run.
  */
-export class HostileMemberFixture {
+export class ShellInjectionFixture {
   readonly marker = randomBytes(4).toString("hex");
   readonly #firstWord = `x7a${this.marker}`;
   /** The name of the file that the value's glob pattern matches. */
@@ -53,7 +53,7 @@ export class HostileMemberFixture {
    * Detects unsafe handling of the tag value in `traces`: the script's output, the files that
    * changed, and the arguments of the commands that it called.
    */
-  findFlaws(traces: readonly string[]): TagHandlingFlaws {
+  findFlaws(traces: readonly string[]): ShellQuotingFlaws {
     const remainders = traces.map((text) => text.replaceAll(this.#value, ""));
     // The first word counts as split only if a delimiter follows it. A script that removes or
     // encodes the spaces leaves another character there.

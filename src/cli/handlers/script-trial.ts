@@ -20,7 +20,7 @@ type TrialInput = Pick<ScriptRunOptions, "script" | "cwd" | "environment" | "tim
 };
 
 /** Result of one test run of a script. The field names are part of the JSON output. */
-export interface ScriptTrialResult {
+export interface ScriptTestRunResult {
   readonly output: string;
   readonly exitStatus: number | null;
   readonly failure: string | null;
@@ -38,7 +38,7 @@ export interface ScriptTrialResult {
 }
 
 /** Runs a script to completion as the agent would, and records how it behaved. */
-export async function runScriptTrial(input: TrialInput): Promise<ScriptTrialResult> {
+export async function runScriptUnderTest(input: TrialInput): Promise<ScriptTestRunResult> {
   const pipe = input.stdin.length <= pipeCapacityBytes ? openPipe(input.stdin) : undefined;
   try {
     const startedAt = performance.now();
@@ -100,7 +100,7 @@ function countUnreadBytes(fd: number): number {
  */
 async function terminateSession(
   leader: number | undefined,
-): Promise<ScriptTrialResult["leftBehind"]> {
+): Promise<ScriptTestRunResult["leftBehind"]> {
   if (leader === undefined) return [];
   const remaining = (await listProcesses()).filter(({ session }) => session === leader);
   for (const { pid } of remaining) signalProcess(pid, "SIGTERM");

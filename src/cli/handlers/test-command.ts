@@ -51,13 +51,13 @@ export const handlerTestCommand: CliCommand = {
     const format = parseOutputFormat(args);
     const options = parseTestOptions(args, terminal);
     // Imported lazily because no other `handlers` subcommand runs scripts.
-    const { buildScriptInput, getAgentEnvVariables, runHandlerTest } = await import(
+    const { buildScriptInput, getHandlerEnvVariables, runHandlerTest } = await import(
       "./test-runner.js"
     );
     const { formatHandlerTestReport, formatHandlerInput, collectHandlerTestWarnings } =
       await import("./test-report.js");
     if (args.isEnabled("show")) {
-      const [environment, { stdin }] = [getAgentEnvVariables(options), buildScriptInput(options)];
+      const [environment, { stdin }] = [getHandlerEnvVariables(options), buildScriptInput(options)];
       const input = { environment, stdin: Buffer.from(stdin).toString("utf8") };
       terminal.out(
         format === "json" ? `${formatGoJson(input)}\n` : formatHandlerInput(environment, stdin),

@@ -7,8 +7,8 @@ import type { Environment } from "../../system/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
 import { formatScriptOutput } from "./format.js";
-import type { ScriptTrialResult } from "./script-trial.js";
-import type { HandlerTestReport, HostileRunChanges } from "./test-runner.js";
+import type { ScriptTestRunResult } from "./script-trial.js";
+import type { HandlerTestReport, InjectionTestFileChanges } from "./test-runner.js";
 
 /** A problem that `handlers test` found in a script. */
 export interface HandlerTestWarning {
@@ -124,7 +124,7 @@ export async function formatHandlerTestReport(
 function formatHostileChanges({
   done: privateChanges,
   left: realChanges,
-}: HostileRunChanges): string {
+}: InjectionTestFileChanges): string {
   const lines = privateChanges.map((path) => `changed in a private copy only: ${path}`);
   for (const { backup, path, reason } of realChanges) {
     lines.push(`not reverted: ${path} (${reason})`);
@@ -144,7 +144,7 @@ export function formatHandlerInput(environment: Environment, stdin: Bytes): stri
   return `Environment (in addition to inherited variables):\n${variables.join("")}${input}`;
 }
 
-function explainFailure({ exitStatus, isTimedOut }: ScriptTrialResult): string {
+function explainFailure({ exitStatus, isTimedOut }: ScriptTestRunResult): string {
   if (isTimedOut) return " (exceeded -timeout)";
   if (exitStatus === 126) return " (not executable; run chmod +x)";
   if (exitStatus === 127) return " (command not found)";

@@ -26,10 +26,10 @@ import {
   diffDirectorySnapshots,
   snapshotDirectories,
 } from "./directory-snapshot.js";
-import { HostileMemberFixture, type TagHandlingFlaws } from "./hostile-members.js";
-import { runScriptTrial, type ScriptTrialResult } from "./script-trial.js";
+import { ShellInjectionFixture, type ShellQuotingFlaws } from "./hostile-members.js";
+import { runScriptUnderTest, type ScriptTestRunResult } from "./script-trial.js";
 import { findUnwatchedFileChanges } from "./unwatched-changes.js";
-import { describeAndBackUpChanges, type WatchedFileChange } from "./watched-changes.js";
+import { backUpChangedFiles, type WatchedFileChange } from "./watched-changes.js";
 
 /** Inputs of a `handlers test` run. */
 export interface HandlerTestOptions {
@@ -49,7 +49,7 @@ export interface HandlerTestOptions {
 
 /** Result of `handlers test`. The field names are part of the JSON output. */
 export interface HandlerTestReport {
-  readonly trial: ScriptTrialResult;
+  readonly trial: ScriptTestRunResult;
   /** The watched files that changed during the first run, whichever program changed them. */
   readonly files: readonly ChangedFile[];
   /** Files outside the watched directories that the script wrote. */
@@ -67,11 +67,11 @@ export interface HandlerTestReport {
 }
 
 interface HostileRun {
-  readonly trial: ScriptTrialResult;
+  readonly trial: ScriptTestRunResult;
   /** The random string that identifies the test data of this run. */
   readonly marker: string;
-  readonly mishandling: TagHandlingFlaws;
-  readonly putBack: HostileRunChanges;
+  readonly mishandling: ShellQuotingFlaws;
+  readonly putBack: InjectionTestFileChanges;
   /** The commands that the script called, each as an argv array. */
   readonly commands: readonly (readonly string[])[];
 }
@@ -80,7 +80,7 @@ interface HostileRun {
  * The files that changed during the shell injection test. The field names are part of the JSON
  * output.
  */
-export interface HostileRunChanges {
+export interface InjectionTestFileChanges {
   /**
    * Files that the script changed only in its private copy of the working directory. They are
    * listed by their original paths.
@@ -114,7 +114,7 @@ export function buildScriptInput({ environment, self, event }: HandlerTestOption
  * Returns only the variables that the agent adds. Inherited variables are omitted because they may
  * contain secrets.
  */
-export function getAgentEnvVariables(options: HandlerTestOptions): Environment {
+export function getHandlerEnvVariables(options: HandlerTestOptions): Environment {
   const { SERF_RPC_ADDR } = buildScriptInput(options).environment;
   return { ...buildHandlerEnvironment(options.event, options.self, {}), SERF_RPC_ADDR };
 }
@@ -127,7 +127,7 @@ export async function runHandlerTest(options: HandlerTestOptions): Promise<Handl
   const { cwd, watchedDirectories, script, timeout } = options;
   const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });
   const startedAt = Date.now();
-  const trial = await runScriptTrial({ script, cwd, timeout, ...buildScriptInput(options) });
+  const trial = await runScriptUnderTest({ script, cwd, timeout, ...buildScriptInput(options) });
   const files = diffDirectorySnapshots(before, snapshotDirectories(watchedDirectories));
   const sources = readScriptSources(script, cwd);
   const hostile = options.hostile ? await runHostile(options, sources) : undefined;
@@ -153,7 +153,7 @@ async function runHostile(
   if (!("members" in event)) return undefined;
   const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
   try {
-    const hostile = new HostileMemberFixture(join(scratch, "bait"));
+    const hostile = new ShellInjectionFixture(join(scratch, "bait"));
     const members = hostile.addTo(event.members);
     const { environment, stdin } = buildScriptInput({ ...options, event: { ...event, members } });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
@@ -166,7 +166,7 @@ async function runHostile(
       snapshotDirectories([copy]),
       snapshotDirectories(watchedDirectories, { excluded: scratch }),
     ];
-    const trial = await runScriptTrial({
+    const trial = await runScriptUnderTest({
       script,
       cwd: copy,
       timeout,
@@ -187,7 +187,7 @@ async function runHostile(
     const mishandling = hostile.findFlaws([trial.output, ...written, ...commands.flat()]);
     const { marker } = hostile;
     const privateChanges = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
-    const realChanges = describeAndBackUpChanges(sharedChanges, sharedBefore, marker);
+    const realChanges = backUpChangedFiles(sharedChanges, sharedBefore, marker);
     return {
       trial,
       marker,

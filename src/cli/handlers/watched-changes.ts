@@ -22,7 +22,7 @@ export interface WatchedFileChange {
  * the run's `marker` may have been written by a program that the script called, together with data
  * of its own.
  */
-export function describeAndBackUpChanges(
+export function backUpChangedFiles(
   changes: readonly ChangedFile[],
   before: DirectorySnapshot,
   marker: string,

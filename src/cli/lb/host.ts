@@ -3,9 +3,9 @@ import { escapeControlCharacters } from "../../base/escape-controls.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import type { LbHost } from "../../lb/host.js";
+import type { LoadBalancerDeps } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
-import { type ClusterView, toLbMember } from "../../lb/model.js";
+import { type MembershipView, toLbMember } from "../../lb/model.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { formatLocalTime, scheduleTimeout } from "../../system/timers.js";
@@ -14,7 +14,7 @@ import { formatLocalTime, scheduleTimeout } from "../../system/timers.js";
 // agent's RPC.
 
 /** The real clocks and timers of this process. */
-export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
+export const processClock: Pick<LoadBalancerDeps, "after" | "now" | "wallClock"> = {
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
   after: scheduleTimeout,
@@ -29,14 +29,14 @@ export async function openLoadBalancer(
   log: StructuredLogger,
   mode: "manage" | "read-only",
   lockTimeout: Millis = 0,
-  hooks: Pick<LbHost, "publishClaim"> = {},
+  hooks: Pick<LoadBalancerDeps, "publishClaim"> = {},
 ): Promise<LoadBalancer> {
   const { LoadBalancer } = await import("../../lb/load-balancer.js");
   return await LoadBalancer.open(config, { log, ...processClock, ...hooks }, mode, lockTimeout);
 }
 
 /** Fetches the agent's current view of the cluster. The agent is assumed to have joined. */
-export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
+export async function fetchClusterView(agent: RpcClient): Promise<MembershipView> {
   const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
   return {
     self: getNodeNameFromStats(stats),
@@ -61,7 +61,7 @@ export type LbLogLevel = (typeof lbLogLevels)[number];
  * Creates a logger that uses the agent's line format, in local time: `2024/01/31 12:00:00 [INFO]
  * lb: message key=value`.
  */
-export function createLineLogger(
+export function createLbTextLogger(
   minLevel: LbLogLevel,
   write: (line: string) => void,
 ): StructuredLogger {

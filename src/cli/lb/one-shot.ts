@@ -6,14 +6,14 @@ import {
 } from "../../base/escape-controls.js";
 import { seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
-import type { PoolHold } from "../../lb/model.js";
+import type { ActiveSafeguard } from "../../lb/model.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { defineClientFlags, rpcFlags, withAgentConnection } from "../rpc-options.js";
-import { createLineLogger, fetchClusterView, openLoadBalancer } from "./host.js";
+import { defineFlagsWithRpc, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { createLbTextLogger, fetchClusterView, openLoadBalancer } from "./host.js";
 import {
   balancerSelectionFlags,
   getLbConfigPath,
@@ -36,7 +36,7 @@ export const lbApplyCommand: CliCommand = {
     "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync.",
   options: [
     ...lbConfigFlags,
-    ...defineClientFlags({
+    ...defineFlagsWithRpc({
       "-timeout DURATION": `Maximum time to wait for the sync to complete, including any time spent waiting for concurrent runs (default ${formatDuration(defaultTimeout)}).`,
       "-q": "Print only warnings and errors.",
     }),
@@ -49,7 +49,7 @@ export const lbApplyCommand: CliCommand = {
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const deadline = performance.now() + timeout;
     const isQuiet = args.isEnabled("q");
-    const log = createLineLogger("warn", (line) => terminal.err(line));
+    const log = createLbTextLogger("warn", (line) => terminal.err(line));
     const balancer = await openLoadBalancer(config, log, "manage", timeout);
     try {
       // Read the members only after acquiring the lock. A list read earlier could be older than one
@@ -107,7 +107,7 @@ async function loadPreviews(
     getLbConfigPath(args, terminal) ??
     (await withAgentConnection(args, terminal, fetchAgentLbFile));
   const config = await loadLbConfigFromFlags(args, terminal, file);
-  const log = createLineLogger("warn", (line) => terminal.err(line));
+  const log = createLbTextLogger("warn", (line) => terminal.err(line));
   const view = await withAgentConnection(args, terminal, fetchClusterView);
   const balancer = await openLoadBalancer(config, log, "read-only");
   try {
@@ -190,7 +190,7 @@ function formatApplyResult(status: BalancerStatus): string {
  * deferred changes, held servers and rejected members.
  */
 interface UnresolvedChanges extends Pick<BalancerStatus, "waits" | "refused"> {
-  readonly holds: readonly Omit<PoolHold, "until">[];
+  readonly holds: readonly Omit<ActiveSafeguard, "until">[];
 }
 
 /**

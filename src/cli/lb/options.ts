@@ -1,4 +1,4 @@
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
@@ -52,7 +52,7 @@ export function withErrorExitCode(code: number, run: CliCommand["run"]): CliComm
     try {
       return await run(args, terminal);
     } catch (error) {
-      terminal.err(`${asOperatorError(error).message}\n${getErrorHint(error)}`);
+      terminal.err(`${asOperatorErrorOrRethrow(error).message}\n${getErrorHint(error)}`);
       return code;
     }
   };

@@ -1,6 +1,6 @@
 import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { balancerTag } from "../../base/member.js";
+import { balancerTagName } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQueryNames } from "../../lb/queries.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -32,7 +32,7 @@ export async function queryBalancers(
   payload: string,
 ): Promise<BalancerResponses> {
   const nodes = args.strings("node");
-  const balancers = (await fetchMembers(agent)).filter(({ tags }) => tags.has(balancerTag));
+  const balancers = (await fetchMembers(agent)).filter(({ tags }) => tags.has(balancerTagName));
   const expected = getAliveMemberNames(balancers).filter(
     (node) => nodes.length === 0 || nodes.includes(node),
   );

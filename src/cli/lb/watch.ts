@@ -1,7 +1,7 @@
-import { asOperatorError, ignoreOperatorError, OperatorError } from "../../base/errors.js";
-import { balancerTag, memberEventKinds } from "../../base/member.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError, OperatorError } from "../../base/errors.js";
+import { balancerTagName, memberEventKinds } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { LbHost } from "../../lb/host.js";
+import type { LoadBalancerDeps } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type LbMember, toLbMember } from "../../lb/model.js";
 import { type WarmUpConfig, WarmUpGate } from "../../lb/policy/warm-up.js";
@@ -11,9 +11,9 @@ import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { connectAgentFromFlags, defineClientFlags } from "../rpc-options.js";
+import { connectAgentFromFlags, defineFlagsWithRpc } from "../rpc-options.js";
 import {
-  createLineLogger,
+  createLbTextLogger,
   getNodeNameFromStats,
   type LbLogLevel,
   lbLogLevels,
@@ -34,7 +34,7 @@ export const lbWatchCommand: CliCommand = {
     'Keeps the proxies in sync with the member list of a running gossipd or Serf agent. Only the agent\'s RPC interface is required. The proxies keep running when this command is stopped. If the agent becomes unreachable, the current servers remain in place while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
   options: [
     ...lbConfigFlags,
-    ...defineClientFlags({
+    ...defineFlagsWithRpc({
       "-poll DURATION":
         "How often to poll the member list (default 1s). The agent can delay events by up to 3s, so polling detects changes sooner.",
       "-log-level LEVEL": {
@@ -48,7 +48,7 @@ export const lbWatchCommand: CliCommand = {
 
 async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   const config = await loadLbConfigFromFlags(args, terminal);
-  const log = createLineLogger(parseLogLevel(args), (line) => terminal.out(line));
+  const log = createLbTextLogger(parseLogLevel(args), (line) => terminal.out(line));
   const poll = args.duration("poll") ?? defaultPollInterval;
   if (poll < 50) throw new OperatorError("-poll must be at least 50ms");
   terminal.enableLogMode();
@@ -101,7 +101,9 @@ const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const shutdownTimeout: Millis = 1_000;
 
-export interface LbSidecarDeps extends WarmUpConfig, Pick<LbHost, "after" | "log" | "now"> {
+export interface LbSidecarDeps
+  extends WarmUpConfig,
+    Pick<LoadBalancerDeps, "after" | "log" | "now"> {
   readonly connect: () => Promise<RpcClient>;
   readonly balancer: Pick<
     LoadBalancer,
@@ -192,7 +194,8 @@ export class LbSidecar {
       // A failure to set the balancer tag is not fatal. Draining members then do not wait for this
       // balancer.
       const names = balancer.names.join(",");
-      if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
+      if (stats.get("tags")?.get(balancerTagName) !== names)
+        await this.#setTag(balancerTagName, names);
       await this.#setTag(vipClaimTag, this.#claim);
       const stopPolling = this.#startPolling(agent);
       return await agent.closed.finally(stopPolling);
@@ -302,7 +305,7 @@ export class LbSidecar {
     this.#agent = undefined;
     if (agent === undefined) return;
     if (this.#deps.balancer.names.length === 0) return agent.close();
-    const tags = this.#claim === "" ? [balancerTag] : [balancerTag, vipClaimTag];
+    const tags = this.#claim === "" ? [balancerTagName] : [balancerTagName, vipClaimTag];
     await raceTimeout(
       shutdownTimeout,
       agent.setTags(new Map(), tags).catch(toOperatorMessage),
@@ -314,5 +317,5 @@ export class LbSidecar {
 
 /** Returns the message of an `OperatorError`, and rethrows any other error. */
 function toOperatorMessage(error: unknown): string {
-  return asOperatorError(error).message;
+  return asOperatorErrorOrRethrow(error).message;
 }

@@ -1,12 +1,16 @@
 import { createDeferred } from "../../base/deferred.js";
-import { asOperatorError, OperatorError, type OperatorErrorCode } from "../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  OperatorError,
+  type OperatorErrorCode,
+} from "../../base/errors.js";
 import { memberEventKinds } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { resolvesWithin } from "../../system/timers.js";
 
 /** The connection state of a {@link watchAgent} call and the latest value that it read. */
-export type AgentFeedState<T> =
+export type AgentWatchState<T> =
   /** `reason` explains why the agent is unreachable, and `value` is the last one that was read. */
   | { readonly kind: "disconnected"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "connected"; readonly value: T };
@@ -15,14 +19,14 @@ export type AgentFeedState<T> =
  * Options of {@link watchAgent}: how to connect to an agent, what to read from it, and where to
  * report the result.
  */
-export interface AgentFeedOptions<T> {
+export interface AgentWatchOptions<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;
   /** Interval at which to poll in the absence of events. */
   readonly interval: Millis;
   /** Whether to keep retrying if the first connection fails. Otherwise the feed rejects. */
   readonly waitForAgent?: boolean;
-  readonly onState: (state: AgentFeedState<T>) => void;
+  readonly onState: (state: AgentWatchState<T>) => void;
 }
 
 /** Errors that retrying cannot fix. */
@@ -44,7 +48,7 @@ const reconnectDelay: Millis = 500;
  * Rejects with `OperatorError` on a permanent error.
  */
 export async function watchAgent<T, Result>(
-  feed: AgentFeedOptions<T>,
+  feed: AgentWatchOptions<T>,
   until: Promise<Result>,
 ): Promise<Result> {
   let value: T | undefined;
@@ -65,7 +69,7 @@ export async function watchAgent<T, Result>(
       try {
         await runSession();
       } catch (error) {
-        const { code, message } = asOperatorError(error);
+        const { code, message } = asOperatorErrorOrRethrow(error);
         if (isStopped) return;
         const isPermanent = permanentErrors.includes(code);
         if (isPermanent || (value === undefined && !feed.waitForAgent)) throw error;

@@ -3,7 +3,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { type AgentFeedOptions, type AgentFeedState, watchAgent } from "./agent-feed.js";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "./agent-feed.js";
 import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
@@ -17,7 +17,7 @@ export interface ScreenFrame {
 }
 
 /** A full-screen view that polls an agent and renders the result. */
-export interface LiveView<T> extends Pick<AgentFeedOptions<T>, "connect" | "read" | "interval"> {
+export interface LiveView<T> extends Pick<AgentWatchOptions<T>, "connect" | "read" | "interval"> {
   readonly render: (value: T, columns: number, rows: number) => ScreenFrame;
   /** Called with each new value before it is rendered. */
   readonly onValue?: (value: T) => void;
@@ -34,14 +34,14 @@ export async function runLiveView<T>(
   terminal: Terminal,
 ) {
   const colorize = createColorizer(terminal.useColours);
-  let state: AgentFeedState<T> | undefined;
+  let state: AgentWatchState<T> | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
   const { promise: quitRequested, resolve: quit } = createDeferred();
   terminal.onInterrupt(quit);
   await watchAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
 
-  function onState(next: AgentFeedState<T>): void {
+  function onState(next: AgentWatchState<T>): void {
     state = next;
     if (next.kind === "connected") view.onValue?.(next.value);
     // Enter full-screen mode only once there is data, so that a startup error remains visible.
@@ -106,7 +106,7 @@ const statusStyles = new Map<string, TextStyle>([
 ]);
 const statusesBySeverity = [...statusStyles.keys()];
 
-export function compareStatusSeverity(a: string, b: string): number {
+export function compareMemberStatusSeverity(a: string, b: string): number {
   return statusesBySeverity.indexOf(a) - statusesBySeverity.indexOf(b);
 }
 
@@ -115,7 +115,7 @@ export function createStatusCell(status: string): TableCell {
 }
 
 /** Formats member counts, such as `5 members: 4 alive, 1 failed`. */
-export function formatStatusSummary(statuses: readonly string[]): string {
+export function formatMemberStatusCounts(statuses: readonly string[]): string {
   const counts = countOccurrences(statuses);
   const tallies = [...counts].sort().map(([status, count]) => `${count} ${status}`);
   return (

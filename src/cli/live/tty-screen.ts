@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import type { ScreenListener, TerminalScreen } from "../command.js";
+import type { TerminalScreen, TerminalScreenListener } from "../command.js";
 
 /**
  * Escape sequences that enter and leave the alternate screen, with the cursor hidden and line
@@ -50,7 +50,7 @@ export function getTtyScreen(): TerminalScreen | undefined {
   };
 }
 
-function openFullScreen({ onKey, onResize }: ScreenListener): () => void {
+function openFullScreen({ onKey, onResize }: TerminalScreenListener): () => void {
   const { stdin, stdout } = process;
   let isOpen = true;
   const close = (): void => {

@@ -1,6 +1,6 @@
-import { asOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
-import type { ViewDifference } from "../../observe/view/view-query.js";
+import type { MemberListDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
 import {
   escapeControlCharacters,
@@ -9,7 +9,11 @@ import {
   formatGoJson,
 } from "../output.js";
 import { getErrorHint, withAgentConnection } from "../rpc-options.js";
-import { compareMemberViews, type DivergentView, type ViewComparison } from "./agreement.js";
+import {
+  compareClusterMemberLists,
+  type DivergentMemberList,
+  type MemberListComparison,
+} from "./agreement.js";
 
 /** Maximum number of differences to print per view. The JSON output includes all of them. */
 const maxShownDifferences = 20;
@@ -18,26 +22,26 @@ const maxShownDifferences = 20;
  * Implements `members -agree`. Resolves with exit code 0 if all member lists match, 1 if they
  * differ, and 2 if the agent is unreachable or none of the other members responded.
  */
-export async function showViewComparison(
+export async function printMemberListComparison(
   format: "text" | "json",
   args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
   try {
-    const agreement = await withAgentConnection(args, terminal, compareMemberViews);
+    const agreement = await withAgentConnection(args, terminal, compareClusterMemberLists);
     terminal.out(format === "json" ? `${formatGoJson(agreement)}\n` : formatAgreement(agreement));
     const isAlone = agreement.same.length === 1 && agreement.others.length === 0;
     if (isAlone && agreement.silent.length > 0) return 2;
     return agreement.agree ? 0 : 1;
   } catch (error) {
-    terminal.out(`${asOperatorError(error).message}\n`);
+    terminal.out(`${asOperatorErrorOrRethrow(error).message}\n`);
     terminal.err(getErrorHint(error));
     return 2;
   }
 }
 
 /** Lists the members that agree, those that differ and how, and those that did not respond. */
-function formatAgreement(agreement: ViewComparison): string {
+function formatAgreement(agreement: MemberListComparison): string {
   const {
     agree,
     digest,
@@ -66,7 +70,7 @@ function formatAgreement(agreement: ViewComparison): string {
   ].join("");
 }
 
-function formatDivergentView({ nodes, differences, partial }: DivergentView): string {
+function formatDivergentView({ nodes, differences, partial }: DivergentMemberList): string {
   const names = formatNames(nodes);
   if (differences === undefined) return `differs:    ${names} (details unavailable)\n`;
   if (differences.length === 0 && !partial)
@@ -90,7 +94,11 @@ function formatDivergentView({ nodes, differences, partial }: DivergentView): st
   return `${heading}\n${formatColumns(rows)}\n${rest}`;
 }
 
-function describeDifference({ what: field, here: local, there: remote }: ViewDifference): string {
+function describeDifference({
+  what: field,
+  here: local,
+  there: remote,
+}: MemberListDifference): string {
   if (field === "status") return `remote: ${remote ?? "unknown"}, local: ${local ?? "unknown"}`;
   if (local === null || remote === null) return `${field} differ`;
   return `remote ${field}: ${remote || "none"}, local: ${local || "none"}`;

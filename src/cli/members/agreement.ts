@@ -2,18 +2,18 @@ import { formatAddress } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Member } from "../../base/member.js";
-import { ViewDigest } from "../../observe/view/view-digest.js";
+import { MemberListDigest } from "../../observe/view/view-digest.js";
 import {
-  diffViews,
-  encodeViewRequest,
-  parseViewBucketsResponse,
-  parseViewDigestResponse,
-  parseViewListResponse,
-  type ViewDifference,
-  type ViewDigestResponse,
-  type ViewListEntry,
-  type ViewRequest,
-  viewQueryName,
+  encodeMemberListRequest,
+  findMemberListDifferences,
+  type MemberListDifference,
+  type MemberListDigestResponse,
+  type MemberListPageEntry,
+  type MemberListQueryRequest,
+  memberListQueryName,
+  parseBucketDigestsResponse,
+  parseMemberListDigestResponse,
+  parseMemberListPageResponse,
 } from "../../observe/view/view-query.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { QueryRequest } from "../../rpc/query-members.js";
@@ -21,14 +21,14 @@ import {
   fetchMembers,
   fetchNodeName,
   getAliveMemberNames,
-  queryGossipdMembers,
+  sendBuiltinQuery,
 } from "../rpc-requests.js";
 
 /**
  * The result of comparing every member's member list with the local agent's. The field names are
  * part of the JSON output.
  */
-export interface ViewComparison {
+export interface MemberListComparison {
   /** Node name of the local agent. */
   readonly node: string;
   readonly digest: string;
@@ -36,18 +36,18 @@ export interface ViewComparison {
   /** Sorted names of the members with the same view, including the local agent. */
   readonly same: readonly string[];
   /** The remaining members, grouped by view, largest group first. */
-  readonly others: readonly DivergentView[];
+  readonly others: readonly DivergentMemberList[];
   /** Alive members that did not respond. Serf agents never do. */
   readonly silent: readonly string[];
   /** Whether all responding members agree about the members that are currently in the cluster. */
   readonly agree: boolean;
 }
 
-export interface DivergentView {
+export interface DivergentMemberList {
   readonly digest: string;
   readonly nodes: readonly string[];
   /** The differences from the local view, or undefined if they could not be determined. */
-  readonly differences: readonly ViewDifference[] | undefined;
+  readonly differences: readonly MemberListDifference[] | undefined;
   /**
    * Whether the comparison is incomplete, so that `differences` may be missing entries. True if the
    * page limit was reached, or if this view was not compared at all.
@@ -70,7 +70,7 @@ const maxPages = 12;
 const maxRounds = 3;
 
 /** Queries every member for its member list and compares it with the local one. */
-export async function compareMemberViews(agent: RpcClient): Promise<ViewComparison> {
+export async function compareClusterMemberLists(agent: RpcClient): Promise<MemberListComparison> {
   const node = await fetchNodeName(agent);
   for (let round = 1; ; round += 1) {
     const { agreement, viewChanged } = await compareOnce(agent, node);
@@ -78,8 +78,8 @@ export async function compareMemberViews(agent: RpcClient): Promise<ViewComparis
   }
 }
 
-export function createViewDigest(members: readonly Member[]): ViewDigest {
-  return new ViewDigest(
+export function createMemberListDigest(members: readonly Member[]): MemberListDigest {
+  return new MemberListDigest(
     members.map((member) => ({ ...member, address: formatAddress(member.address) })),
   );
 }
@@ -88,18 +88,18 @@ export function createViewDigest(members: readonly Member[]): ViewDigest {
  * Queries members for the digest of their member list, keyed by node name. Serf agents do not
  * respond.
  */
-export async function queryViewDigests(
+export async function queryMemberListDigests(
   agent: RpcClient,
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,
-): Promise<Map<string, ViewDigestResponse>> {
-  const payload = encodeViewRequest({ ask: "digest" });
-  const digests = new Map<string, ViewDigestResponse>();
-  for (const [name, bytes] of await queryGossipdMembers(agent, {
-    name: viewQueryName,
+): Promise<Map<string, MemberListDigestResponse>> {
+  const payload = encodeMemberListRequest({ ask: "digest" });
+  const digests = new Map<string, MemberListDigestResponse>();
+  for (const [name, bytes] of await sendBuiltinQuery(agent, {
+    name: memberListQueryName,
     payload,
     ...recipients,
   })) {
-    const response = parseViewDigestResponse(new TextDecoder().decode(bytes));
+    const response = parseMemberListDigestResponse(new TextDecoder().decode(bytes));
     if (response !== undefined) digests.set(name, response);
   }
   return digests;
@@ -108,22 +108,22 @@ export async function queryViewDigests(
 /** Runs one comparison. `viewChanged` is true if a view changed in the meantime. */
 async function compareOnce(agent: RpcClient, node: string) {
   const members = await fetchMembers(agent);
-  const view = createViewDigest(members);
+  const view = createMemberListDigest(members);
   const alive = getAliveMemberNames(members);
-  const responses = await queryViewDigests(agent, { awaited: alive });
+  const responses = await queryMemberListDigests(agent, { awaited: alive });
   const digests = new Map(Array.from(responses, ([name, { digest }]) => [name, digest]));
   // The local agent may be a Serf agent, which does not answer the view query, so its digest is
   // computed here.
   digests.set(node, view.digest);
   const groups = groupByDigest(digests);
-  const divergent: DivergentView[] = [];
+  const divergent: DivergentMemberList[] = [];
   for (const [digest, nodes] of groups) {
     if (digest === view.digest) continue;
     const details =
       divergent.length < maxViews ? await findDifferences(agent, nodes, view) : undefined;
     divergent.push({ digest, nodes, differences: undefined, partial: true, ...details });
   }
-  const agreement: ViewComparison = {
+  const agreement: MemberListComparison = {
     node,
     digest: view.digest,
     members: view.members,
@@ -145,9 +145,9 @@ async function compareOnce(agent: RpcClient, node: string) {
  * Determines how the view of `nodes` differs from `view`, by querying up to two of them until one
  * responds.
  */
-async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
+async function findDifferences(agent: RpcClient, nodes: readonly string[], view: MemberListDigest) {
   for (const node of nodes.slice(0, 2)) {
-    const buckets = parseViewBucketsResponse(await queryNode(agent, node, { ask: "buckets" }));
+    const buckets = parseBucketDigestsResponse(await queryNode(agent, node, { ask: "buckets" }));
     if (buckets === undefined) continue;
     const differing = [...buckets.keys()].filter((index) => buckets[index] !== view.buckets[index]);
     const listed = await listBuckets(agent, node, differing);
@@ -155,7 +155,7 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
     const { entries, partial } = listed;
     const last = entries.at(-1)?.name ?? "";
     const localEntries = view.entriesIn(differing).filter(({ name }) => !partial || name <= last);
-    return { differences: diffViews(localEntries, entries), partial };
+    return { differences: findMemberListDifferences(localEntries, entries), partial };
   }
   return undefined;
 }
@@ -165,10 +165,10 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
  * true if the page limit was reached.
  */
 async function listBuckets(agent: RpcClient, node: string, buckets: readonly number[]) {
-  const entries: ViewListEntry[] = [];
+  const entries: MemberListPageEntry[] = [];
   for (let page = 0; page < maxPages; page += 1) {
     const after = entries.at(-1)?.name;
-    const response = parseViewListResponse(
+    const response = parseMemberListPageResponse(
       await queryNode(agent, node, { ask: "list", buckets, after }),
     );
     if (response === undefined) return undefined;
@@ -180,9 +180,13 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
 }
 
 /** Sends a view query to one node. Returns an empty string if it does not respond. */
-async function queryNode(agent: RpcClient, node: string, request: ViewRequest): Promise<string> {
-  const query = { name: viewQueryName, payload: encodeViewRequest(request) };
-  const responses = await queryGossipdMembers(agent, {
+async function queryNode(
+  agent: RpcClient,
+  node: string,
+  request: MemberListQueryRequest,
+): Promise<string> {
+  const query = { name: memberListQueryName, payload: encodeMemberListRequest(request) };
+  const responses = await sendBuiltinQuery(agent, {
     ...query,
     filterNodes: [node],
     awaited: [node],

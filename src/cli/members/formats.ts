@@ -22,8 +22,8 @@ export async function formatMembersAs(
   args: ParsedArgs,
 ): Promise<FormattedMembers> {
   if (format === "csv") return { text: formatMembersCsv(members), warnings: [] };
-  if (format === "hosts") return formatMembersHosts(members, args.string("domain"));
-  if (format === "env") return formatMembersEnv(members);
+  if (format === "hosts") return formatMembersAsHostsFile(members, args.string("domain"));
+  if (format === "env") return formatMembersAsShellVariables(members);
   return { text: await renderMembersTemplate(members, args.string("template")), warnings: [] };
 }
 
@@ -67,7 +67,10 @@ const hostNamePattern =
  * `www.example.com`. Resolvers ignore case, so among names that differ only in case, only the
  * lower-case one is kept.
  */
-export function formatMembersHosts(members: readonly Member[], domain?: string): FormattedMembers {
+export function formatMembersAsHostsFile(
+  members: readonly Member[],
+  domain?: string,
+): FormattedMembers {
   const suffix = domain === undefined ? undefined : parseDomainSuffix(domain);
   const counts = countOccurrences(members.map(({ name }) => name.toLowerCase()));
   const warnings: string[] = [];
@@ -116,7 +119,7 @@ function findHostNameProblem(
  * member's name, address and tags, numbered from 1. Values are single-quoted, so the shell does not
  * interpret them. If several tags map to the same variable name, only the first is kept.
  */
-export function formatMembersEnv(members: readonly Member[]): FormattedMembers {
+export function formatMembersAsShellVariables(members: readonly Member[]): FormattedMembers {
   const warnings: string[] = [];
   const lines = [
     formatAssignment("GOSSIPD_MEMBERS", String(members.length)),

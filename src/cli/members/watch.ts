@@ -2,11 +2,11 @@ import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";
-import { type AgentFeedOptions, type AgentFeedState, watchAgent } from "../live/agent-feed.js";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "../live/agent-feed.js";
 import {
-  compareStatusSeverity,
+  compareMemberStatusSeverity,
   createStatusCell,
-  formatStatusSummary,
+  formatMemberStatusCounts,
   runLiveView,
   type ScreenFrame,
 } from "../live/live-view.js";
@@ -40,7 +40,7 @@ const tableColumns = [
   ...["ADDRESS", "STATUS", "CHANGED", "TAGS"].map((title) => ({ title })),
 ];
 
-type MemberFeed = Omit<AgentFeedOptions<MemberListing>, "onState">;
+type MemberFeed = Omit<AgentWatchOptions<MemberListing>, "onState">;
 
 /** Implements `members -watch`, which shows the members and their changes until interrupted. */
 export async function watchMembers(
@@ -67,8 +67,8 @@ export async function watchMembers(
  * line per change.
  */
 function createLinePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
-  let last: AgentFeedState<MemberListing> | undefined;
-  return (state: AgentFeedState<MemberListing>): void => {
+  let last: AgentWatchState<MemberListing> | undefined;
+  return (state: AgentWatchState<MemberListing>): void => {
     if (state.kind === "disconnected") {
       if (last?.kind !== "disconnected") terminal.err(`${state.reason}; reconnecting\n`);
     } else if (last === undefined && format === "text") {
@@ -121,13 +121,13 @@ async function showTable(
   }
 
   function render({ members }: MemberListing, columns: number): ScreenFrame {
-    const sorted = members.toSorted((a, b) => compareStatusSeverity(a.status, b.status));
+    const sorted = members.toSorted((a, b) => compareMemberStatusSeverity(a.status, b.status));
     const rows = sorted.map((member) =>
       toMemberCells(member, recentChanges.get(member.name)?.description),
     );
     const [titles = "", ...body] = renderTable(tableColumns, rows, columns, colorize);
     const summary = truncateToWidth(
-      formatStatusSummary(members.map(({ status }) => status)),
+      formatMemberStatusCounts(members.map(({ status }) => status)),
       columns,
     );
     return { header: [colorize(summary, "bold"), titles], body, footer: "q: quit  arrows: scroll" };

@@ -5,9 +5,9 @@ import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { didLastRunSucceed } from "../handlers/format.js";
 import {
-  compareStatusSeverity,
+  compareMemberStatusSeverity,
   createStatusCell,
-  formatStatusSummary,
+  formatMemberStatusCounts,
   type ScreenFrame,
 } from "../live/live-view.js";
 import {
@@ -22,7 +22,7 @@ import {
   escapeControlsAndWhitespace,
   sortUnhealthyFirst,
 } from "../output.js";
-import type { TopMember, TopSnapshot } from "./snapshot.js";
+import type { DashboardMember, DashboardSnapshot } from "./snapshot.js";
 
 /** Sort orders of the member table. Ties are broken by name. */
 export const memberSortOrders = ["trouble", "name", "rtt"] as const;
@@ -34,8 +34,8 @@ const mebibyte = 1024 * 1024;
  * Renders one frame of `top`: the agent, member counts, up to `maxComponents` balancers and
  * handlers, and the member table.
  */
-export function renderTopFrame(
-  snapshot: TopSnapshot,
+export function renderDashboardFrame(
+  snapshot: DashboardSnapshot,
   order: MemberSortOrder,
   width: number,
   colorize: Colorizer,
@@ -74,7 +74,7 @@ const componentColumns = ["", "", "", ""].map((title) => ({ title }));
 
 /** Renders the member table, including its header. */
 export function renderMemberTable(
-  members: readonly TopMember[],
+  members: readonly DashboardMember[],
   order: MemberSortOrder,
   now: Date,
   width: number,
@@ -114,7 +114,10 @@ const columns: readonly TableColumn[] = [
   { title: "TAGS" },
 ];
 
-function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Date): TableCell {
+function createSuspicionCell(
+  { suspectedBy, suspectedSince }: DashboardMember,
+  now: Date,
+): TableCell {
   if (suspectedBy.length === 0) return { text: "" };
   const [first = "", ...rest] = suspectedBy.map(escapeControlsAndWhitespace);
   const more = rest.length === 0 ? "" : ` +${rest.length}`;
@@ -122,7 +125,7 @@ function createSuspicionCell({ suspectedBy, suspectedSince }: TopMember, now: Da
   return { text: `${first}${more}${age}`, styles: ["yellow"] };
 }
 
-function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): string {
+function formatAgentLine({ encrypted, node, self }: DashboardSnapshot, now: Date): string {
   const encryption = encrypted ? "encrypted" : "not encrypted";
   if (self === null)
     return [escapeControlsAndWhitespace(node), encryption, "Serf agent (limited details)"].join(
@@ -141,8 +144,8 @@ function formatAgentLine({ encrypted, node, self }: TopSnapshot, now: Date): str
   ].join("  ");
 }
 
-function formatHealthLine({ health, members, self }: TopSnapshot): string {
-  const line = [formatStatusSummary(members.map(getDisplayStatus))];
+function formatHealthLine({ health, members, self }: DashboardSnapshot): string {
+  const line = [formatMemberStatusCounts(members.map(getDisplayStatus))];
   if (health !== null) line.push(`health score ${health}${health === 0 ? " (healthy)" : ""}`);
   if (self !== null) {
     const { p50, p99 } = self.loopDelayMillis;
@@ -201,7 +204,7 @@ function formatMillis(time: Millis | null): string {
 }
 
 /** Returns the status to display, which is `suspected` for an alive member under suspicion. */
-function getDisplayStatus({ status, suspectedBy }: TopMember): string {
+function getDisplayStatus({ status, suspectedBy }: DashboardMember): string {
   return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
 }
 
@@ -209,9 +212,9 @@ function getDisplayStatus({ status, suspectedBy }: TopMember): string {
  * The comparator for each sort order. Members arrive sorted by name and the sort is stable, so the
  * `name` order needs no comparison.
  */
-const comparators: Record<MemberSortOrder, (a: TopMember, b: TopMember) => number> = {
+const comparators: Record<MemberSortOrder, (a: DashboardMember, b: DashboardMember) => number> = {
   trouble: (a, b) =>
-    compareStatusSeverity(getDisplayStatus(a), getDisplayStatus(b)) ||
+    compareMemberStatusSeverity(getDisplayStatus(a), getDisplayStatus(b)) ||
     (b.lostProbes ?? 0) - (a.lostProbes ?? 0),
   name: () => 0,
   rtt: (a, b) => (b.rttMillis ?? -1) - (a.rttMillis ?? -1),

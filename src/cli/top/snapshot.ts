@@ -25,7 +25,7 @@ import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
  * The state that `top` displays at one point in time. Fields that a Serf agent cannot provide are
  * null.
  */
-export interface TopSnapshot {
+export interface DashboardSnapshot {
   /** Time of the snapshot, as an ISO 8601 timestamp. */
   readonly at: string;
   readonly node: string;
@@ -34,7 +34,7 @@ export interface TopSnapshot {
   readonly health: number | null;
   readonly encrypted: boolean;
   /** The members, sorted by name. */
-  readonly members: readonly (TopMember | MemberInfo)[];
+  readonly members: readonly (DashboardMember | MemberInfo)[];
   readonly handlers: readonly HandlerStatus[] | null;
   /**
    * The status of each balancer, or null if the agent has none or their status is stale or cannot
@@ -45,7 +45,8 @@ export interface TopSnapshot {
 
 type ProbeFields = "rttMillis" | "lastRttMillis" | "suspectedBy" | "suspectedSince";
 
-export interface TopMember extends Pick<MemberInfo, "name" | "address" | "tags" | ProbeFields> {
+export interface DashboardMember
+  extends Pick<MemberInfo, "name" | "address" | "tags" | ProbeFields> {
   readonly status: string;
   readonly lostProbes: number | null;
 }
@@ -60,9 +61,9 @@ const maxCoordinates = 200;
 const coordinateCacheTtl: Millis = seconds(10);
 
 /** Returns a function that fetches a new snapshot on each call. */
-export function createTopSnapshotFetcher(
+export function createDashboardSnapshotFetcher(
   filter: MemberFilter,
-): (agent: RpcClient) => Promise<TopSnapshot> {
+): (agent: RpcClient) => Promise<DashboardSnapshot> {
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
@@ -88,7 +89,7 @@ export function createTopSnapshotFetcher(
    * Fetches the members from a Serf agent. Serf does not report RTTs, so they are estimated from
    * coordinates and cached.
    */
-  async function fetchSerfMembers(agent: RpcClient, node: string): Promise<TopMember[]> {
+  async function fetchSerfMembers(agent: RpcClient, node: string): Promise<DashboardMember[]> {
     const members = await fetchMembers(agent, filter);
     if (performance.now() - estimatedAt >= coordinateCacheTtl) {
       estimatedAt = performance.now();

@@ -1,7 +1,11 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
-import { type MemberReport, maxWhyPages, whyQueryName } from "../../observe/why/member-report.js";
+import {
+  type MemberReport,
+  maxMemberReportPages,
+  memberReportQueryName,
+} from "../../observe/why/member-report.js";
 import {
   buildMemberReport,
   parseWhyResponse,
@@ -13,7 +17,7 @@ import { decompressJson } from "../../rpc/compressed-json.js";
 import { queryMembers } from "../../rpc/query-members.js";
 
 /** The reports that members returned, and the members that returned none. */
-export interface CollectedWhyReports {
+export interface MemberHistoryResponses {
   readonly reports: readonly MemberReport[];
   /** Members that acked the query but keep no event history, such as Serf agents. */
   readonly recordless: readonly string[];
@@ -53,12 +57,12 @@ interface PartialReport {
  * Queries all members for their event history of `node`, and waits for responses from those in
  * `expected`.
  */
-export async function collectWhyReports(
+export async function collectMemberHistories(
   agent: RpcClient,
   expected: readonly string[],
   node: string,
   since: Millis,
-): Promise<CollectedWhyReports> {
+): Promise<MemberHistoryResponses> {
   const startedAt = Date.now();
   /**
    * The pages received from each member, keyed by node name. The map is bounded by the cluster
@@ -67,7 +71,7 @@ export async function collectWhyReports(
   const partials = new Map<string, PartialReport>();
   const acked = new Set<string>();
   await requestPage(0, expected);
-  for (let page = 1; page < maxWhyPages; page += 1) {
+  for (let page = 1; page < maxMemberReportPages; page += 1) {
     for (const names of batchNames(selectMembersWithMorePages(partials, node)))
       await requestPage(page, names);
   }
@@ -85,7 +89,7 @@ export async function collectWhyReports(
     // Keep the start of the time window fixed across requests, or the page boundaries would shift.
     const maxAge = since + (Date.now() - startedAt);
     const request = {
-      name: whyQueryName,
+      name: memberReportQueryName,
       payload: JSON.stringify({ node, within: maxAge, page }),
       filterNodes: page === 0 ? [] : awaited,
       relayFactor: awaited.length > 2 && awaited.length <= maxRelayedClusterSize ? 2 : 0,

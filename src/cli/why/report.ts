@@ -17,16 +17,16 @@ import {
   formatGoJson,
   formatTimestamp,
 } from "../output.js";
-import type { CollectedWhyReports } from "./collect-reports.js";
+import type { MemberHistoryResponses } from "./collect-reports.js";
 
-export interface WhyReport {
+export interface MemberIncidentReport {
   readonly node: string;
   /** Status according to the local agent, or undefined if it does not know the member. */
   readonly status: string | undefined;
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
-  readonly collected: CollectedWhyReports;
+  readonly collected: MemberHistoryResponses;
 }
 
 /** Number of most recent timeline rows to show without `-all`. */
@@ -42,7 +42,11 @@ const maxNamesLength = 30;
  * Renders the report. `isExplained` is true if the latest incident has a known cause or there was
  * no incident.
  */
-export function formatWhyReport(report: WhyReport, format: "text" | "json", all: boolean) {
+export function formatMemberIncidentReport(
+  report: MemberIncidentReport,
+  format: "text" | "json",
+  all: boolean,
+) {
   const { collected, node, now } = report;
   const formatter =
     format === "json"
@@ -61,7 +65,7 @@ export function formatWhyReport(report: WhyReport, format: "text" | "json", all:
 }
 
 function formatTextReport(
-  report: WhyReport,
+  report: MemberIncidentReport,
   explanation: MemberExplanation,
   formatter: ExplanationFormatter,
   all: boolean,
@@ -75,7 +79,7 @@ function formatTextReport(
 }
 
 function formatJsonReport(
-  report: WhyReport,
+  report: MemberIncidentReport,
   { incidents, rows }: MemberExplanation,
   formatter: ExplanationFormatter,
 ): string {
@@ -113,7 +117,7 @@ function formatJsonReport(
 }
 
 function formatHeadline(
-  { address, node, status }: WhyReport,
+  { address, node, status }: MemberIncidentReport,
   formatter: ExplanationFormatter,
 ): string {
   const name = formatter.name(node);
@@ -122,7 +126,7 @@ function formatHeadline(
 }
 
 function formatCauses(
-  report: WhyReport,
+  report: MemberIncidentReport,
   { incidents }: MemberExplanation,
   formatter: ExplanationFormatter,
 ): string {
@@ -147,7 +151,7 @@ function formatCauses(
   return lines.map(escapeControlCharacters).join("\n");
 }
 
-function formatNoIncidents({ collected, since, status }: WhyReport): string {
+function formatNoIncidents({ collected, since, status }: MemberIncidentReport): string {
   if (collected.reports.length === 0) return "No member responded with an event history.";
   if (status === "alive" || status === undefined) {
     return `No incidents were recorded in the last ${formatDuration(since)}.`;
@@ -197,7 +201,7 @@ function formatReporters(reporters: readonly string[], formatter: ExplanationFor
 }
 
 function formatResponders(
-  { collected, since }: WhyReport,
+  { collected, since }: MemberIncidentReport,
   formatter: ExplanationFormatter,
 ): string {
   const { reports, recordless: withoutHistory, silent: unresponsive } = collected;

@@ -1,6 +1,9 @@
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { type MemberEventDispatchedEvent, maxListedNodes } from "../../observe/agent-event.js";
+import {
+  type MemberEventDispatchedEvent,
+  maxMemberNamesPerEvent,
+} from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
@@ -17,11 +20,11 @@ import {
   parseStreamFilters,
 } from "./handler-spec.js";
 import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-worker.js";
-import { type HandlerHost, ScriptRunner } from "./script-runner.js";
-import { StateHandlers } from "./state-handlers.js";
+import { type HandlerDeps, ScriptRunner } from "./script-runner.js";
+import { StateHandlerRunner } from "./state-handlers.js";
 import { type HandlerWorkerContext, type RetryBackoff, Semaphore } from "./worker-context.js";
 
-export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
+export interface ClusterEventDispatcherOptions extends Omit<HandlerDeps, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
   readonly record?: (event: MemberEventDispatchedEvent) => void;
   /** The journal of handler runs. Defaults to an in-memory journal. */
@@ -42,10 +45,11 @@ const maxConcurrentRuns = 16;
  * queues the events it receives and passes them to the {@link ScriptRunner}, which records the runs
  * in the journal.
  */
-export class EventHub {
+export class ClusterEventDispatcher {
   readonly journal: HandlerJournal;
-  readonly stateHandlers: StateHandlers;
-  readonly #context: EventHubOptions & HandlerWorkerContext & { readonly runner: ScriptRunner };
+  readonly stateHandlers: StateHandlerRunner;
+  readonly #context: ClusterEventDispatcherOptions &
+    HandlerWorkerContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
   #workers: HandlerWorker[] = [];
@@ -56,7 +60,7 @@ export class EventHub {
   #isRecovered = false;
   #isStopped = false;
 
-  constructor(options: EventHubOptions) {
+  constructor(options: ClusterEventDispatcherOptions) {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const host = { schedule: scheduleTimeout, ...options, journal: this.journal };
@@ -65,7 +69,7 @@ export class EventHub {
       semaphore: new Semaphore(maxConcurrentRuns),
       runner: new ScriptRunner(host),
     };
-    this.stateHandlers = new StateHandlers(this.#context);
+    this.stateHandlers = new StateHandlerRunner(this.#context);
   }
 
   /**
@@ -236,7 +240,7 @@ export class EventHub {
       await this.rerun(spec.script, { event, cause: "recovery", originalRunId: id });
     } catch (error) {
       log.warn(
-        { run: id, script: name, reason: asOperatorError(error).message },
+        { run: id, script: name, reason: asOperatorErrorOrRethrow(error).message },
         "failed to replay interrupted handler run",
       );
     }
@@ -252,7 +256,7 @@ function addCounts(sum: HandlerQueueCounters, { counts }: HandlerWorker): Handle
 }
 
 function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatchedEvent {
-  const nodes = members.slice(0, maxListedNodes).map(({ name }) => name);
+  const nodes = members.slice(0, maxMemberNamesPerEvent).map(({ name }) => name);
   return { kind: "told", event, nodes, count: members.length };
 }
 

@@ -147,7 +147,7 @@ export function groupScriptsByFilter(
   const joinScripts = (group: AnyHandlerSpec[]): string =>
     group.map(({ script }) => script).join(", ");
   return new Map(
-    Array.from(groupBy(specs, formatFilterKey), ([key, group]) => [key, joinScripts(group)]),
+    Array.from(groupBy(specs, formatHandlerStatsKey), ([key, group]) => [key, joinScripts(group)]),
   );
 }
 
@@ -155,7 +155,7 @@ export function groupScriptsByFilter(
  * Formats the handler's filter as the key under which the agent's stats list it, for example
  * `member-join:`, `user:deploy`, `state:role=web` or `retry:member-join:`.
  */
-export function formatFilterKey(spec: AnyHandlerSpec): string {
+export function formatHandlerStatsKey(spec: AnyHandlerSpec): string {
   const isBare = isStateHandlerSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
   return isBare ? `${formatSpecFilter(spec)}:` : formatSpecFilter(spec);
 }
@@ -176,14 +176,14 @@ export function listConfiguredScripts(
     kind: group.some(isStateHandlerSpec) ? "state" : "event",
     filters: [...new Set(group.map(formatSpecFilter))],
     retries: group.some((spec) => isStateHandlerSpec(spec) || spec.retry === true),
-    coversAllMemberEvents: coversJoinLeaveAndFailure(
+    coversAllMemberEvents: matchesJoinLeaveAndFailedEvents(
       group.filter(isEventHandlerSpec).map(({ filter }) => filter),
     ),
   }));
 }
 
 /** Whether the filters match all of `member-join`, `member-leave` and `member-failed`. */
-export function coversJoinLeaveAndFailure(filters: readonly EventFilter[]): boolean {
+export function matchesJoinLeaveAndFailedEvents(filters: readonly EventFilter[]): boolean {
   const covers = (event: string): boolean => filters.some(({ kind }) => kind === event);
   return covers("*") || ["member-join", "member-leave", "member-failed"].every(covers);
 }

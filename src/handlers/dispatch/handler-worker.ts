@@ -6,9 +6,9 @@ import { raceTimeout } from "../../system/timers.js";
 import type { HandlerRunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type HandlerQueueCounters } from "./handler-queue.js";
 import {
-  coversJoinLeaveAndFailure,
   type EventHandlerSpec,
   matchesEventFilter,
+  matchesJoinLeaveAndFailedEvents,
 } from "./handler-spec.js";
 import type { CompletedRun } from "./script-runner.js";
 import {
@@ -293,7 +293,8 @@ export function groupHandlersByWorker(specs: readonly EventHandlerSpec[]): Event
   const groups = groupBy(specs, ({ script }) => {
     const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
     const isPartial =
-      filters.some(({ kind }) => kind.startsWith("member-")) && !coversJoinLeaveAndFailure(filters);
+      filters.some(({ kind }) => kind.startsWith("member-")) &&
+      !matchesJoinLeaveAndFailedEvents(filters);
     return isPartial ? undefined : script;
   });
   return [...groups.values()];

@@ -1,7 +1,7 @@
 import { catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import type { Meter } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
@@ -16,7 +16,7 @@ import {
 import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/script-run.js";
 
 /** The agent services that handlers depend on. */
-export interface HandlerHost {
+export interface HandlerDeps {
   /** Logger for the `agent` component. */
   readonly log: StructuredLogger;
   /** The driver's clock, which query deadlines refer to. */
@@ -37,7 +37,7 @@ export interface HandlerHost {
   /** Returns the environment that scripts inherit. Called before each run. */
   readonly environment: () => Environment;
   /** Records script run times. */
-  readonly meter?: Meter;
+  readonly meter?: MetricsRecorder;
   readonly schedule: TimeoutScheduler;
   readonly journal: HandlerJournal;
 }
@@ -66,12 +66,12 @@ const postKillWait: Millis = seconds(2);
  * query responses.
  */
 export class ScriptRunner {
-  readonly #host: HandlerHost;
+  readonly #host: HandlerDeps;
   /** The running scripts. Bounded by the workers' semaphore. */
   readonly #running = new Set<ScriptRun>();
   #isStopped = false;
 
-  constructor(host: HandlerHost) {
+  constructor(host: HandlerDeps) {
     this.#host = host;
   }
 

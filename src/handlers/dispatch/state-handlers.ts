@@ -4,14 +4,14 @@ import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { tagsEqual } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
-import type { HandlerHost } from "./script-runner.js";
+import type { HandlerDeps } from "./script-runner.js";
 import {
   computeHandlerRetryDelay,
   type HandlerWorkerContext,
   type RetryBackoff,
 } from "./worker-context.js";
 
-type StateContext = HandlerWorkerContext & Pick<HandlerHost, "members">;
+type StateContext = HandlerWorkerContext & Pick<HandlerDeps, "members">;
 
 /** A state handler and the member list that was last delivered to it. */
 interface StateWorker {
@@ -45,7 +45,7 @@ const maxDebounceDelay: Millis = 500;
  * events. Lost, coalesced or duplicate events therefore do no harm, and a failed script catches up
  * on its next run.
  */
-export class StateHandlers {
+export class StateHandlerRunner {
   readonly #context: StateContext;
   /** Workers keyed by filter and script. */
   #workers = new Map<string, StateWorker>();

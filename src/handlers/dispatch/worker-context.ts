@@ -1,8 +1,8 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { HandlerHost, ScriptRunner } from "./script-runner.js";
+import type { HandlerDeps, ScriptRunner } from "./script-runner.js";
 
 /** Dependencies shared by all event and state handler workers. */
-export interface HandlerWorkerContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
+export interface HandlerWorkerContext extends Pick<HandlerDeps, "log" | "now" | "schedule"> {
   readonly semaphore: Semaphore;
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }

@@ -3,11 +3,11 @@ import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type HandlerFinishedEvent, maxListedNodes } from "../../observe/agent-event.js";
+import { type HandlerFinishedEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import {
   type HandlerCounters,
-  type HandlerMemberView,
+  type HandlerMembershipDiff,
   maxRunOutputBytes,
   type RunDurationHistogram,
   runDurationBucketBounds,
@@ -29,10 +29,10 @@ import {
   interruptedRunOutcome,
   isDepartureEvent,
   isJoinOrUpdateEvent,
-  maxRecordedDepartures,
-  maxRecordedNames,
+  maxDepartedMembersPerRun,
+  maxMemberNamesPerRun,
+  maxMemberNamesPerStateHandlerRun,
   maxRecordedPayloadBytes,
-  maxRecordedStateNames,
   type RunRecord,
   redactSecrets,
   type TrackedHandler,
@@ -193,7 +193,8 @@ export class HandlerJournal {
     const members = "members" in input ? input.members : [];
     // A rerun of a state handler uses the current member list instead of the recorded one, so only
     // the first few members are stored.
-    const recorded = input.kind === "state" ? members.slice(0, maxRecordedStateNames) : members;
+    const recorded =
+      input.kind === "state" ? members.slice(0, maxMemberNamesPerStateHandlerRun) : members;
     const event = "name" in input ? `${input.kind}:${input.name}` : input.kind;
     const record: RunRecord = {
       id: this.#nextId++,
@@ -206,7 +207,7 @@ export class HandlerJournal {
       attempt,
       cause,
       again,
-      lost: isDepartureEvent(event) ? members.slice(0, maxRecordedDepartures) : [],
+      lost: isDepartureEvent(event) ? members.slice(0, maxDepartedMembersPerRun) : [],
       message:
         input.kind === "user" && input.payload.length <= maxRecordedPayloadBytes
           ? input
@@ -231,7 +232,7 @@ export class HandlerJournal {
     const summary = {
       script: getProgramName(script),
       event,
-      nodes: names.slice(0, maxListedNodes),
+      nodes: names.slice(0, maxMemberNamesPerEvent),
       count,
     };
     this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took: duration, failure });
@@ -259,7 +260,10 @@ export class HandlerJournal {
    * Pass undefined to skip the comparison while events are still queued. Returns null if the script
    * is not tracked.
    */
-  getSeenMembers(script: string, members: readonly Member[] | undefined): HandlerMemberView | null {
+  getSeenMembers(
+    script: string,
+    members: readonly Member[] | undefined,
+  ): HandlerMembershipDiff | null {
     const present = this.#present.get(this.redactScript(script));
     if (present === undefined) return null;
     if (members === undefined) return { present: present.size, gone: [], unknown: [] };
@@ -268,8 +272,8 @@ export class HandlerJournal {
     );
     return {
       present: present.size,
-      gone: [...present].filter((name) => !alive.has(name)).slice(0, maxListedNodes),
-      unknown: [...alive].filter((name) => !present.has(name)).slice(0, maxListedNodes),
+      gone: [...present].filter((name) => !alive.has(name)).slice(0, maxMemberNamesPerEvent),
+      unknown: [...alive].filter((name) => !present.has(name)).slice(0, maxMemberNamesPerEvent),
     };
   }
 
@@ -296,7 +300,7 @@ export class HandlerJournal {
 
   #storeEnd(record: RunRecord, end: HandlerRunOutcome): void {
     const { event, names, script } = record;
-    this.#storeRun({ ...record, names: names.slice(0, maxRecordedNames), end });
+    this.#storeRun({ ...record, names: names.slice(0, maxMemberNamesPerRun), end });
     const present = this.#present.get(script);
     if (present === undefined || end.result !== "ok") return;
     for (const name of names) {

@@ -11,7 +11,7 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { findQuarantinePath } from "../../system/quarantine.js";
+import { findCorruptFileBackupPath } from "../../system/quarantine.js";
 import { replaceFile } from "../../system/replace-file.js";
 import {
   DiskErrorTracker,
@@ -136,7 +136,7 @@ export function readJournal(
  */
 function backUpJournal(path: string, log: StructuredLogger): boolean {
   try {
-    const backupPath = findQuarantinePath(path, (name) => !existsSync(name));
+    const backupPath = findCorruptFileBackupPath(path, (name) => !existsSync(name));
     copyFileSync(path, backupPath, constants.COPYFILE_EXCL);
     log.warn(
       { path, backup: backupPath },

@@ -8,7 +8,7 @@ import {
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { HandlerRunTrigger } from "../../observe/handler-run.js";
-import { type HandlerRunOutcome, maxRecordedDepartures, type RunRecord } from "./run-record.js";
+import { type HandlerRunOutcome, maxDepartedMembersPerRun, type RunRecord } from "./run-record.js";
 
 /** A parsed line of the journal file. */
 export type JournalLine =
@@ -107,7 +107,7 @@ function parseStartLine(fields: LogFields): JournalLine | undefined {
   if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
   if (!isStringArray(names) || !isStringArray(filters) || !Array.isArray(lost)) return;
   const members = lost
-    .slice(0, maxRecordedDepartures)
+    .slice(0, maxDepartedMembersPerRun)
     .flatMap((value) => parseDepartedMember(value) ?? []);
   const base = { id: run, script, filters, event, names, count, startedAt };
   return { kind: "begun", run: { ...base, attempt, cause, again: again === true, lost: members } };

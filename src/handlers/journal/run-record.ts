@@ -1,23 +1,23 @@
 import type { Member } from "../../base/member.js";
-import { maxListedNodes } from "../../observe/agent-event.js";
+import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { HandlerRun, HandlerRunResult, HandlerStatus } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Maximum number of member names stored per run. A rerun only covers the stored names. */
-export const maxRecordedNames = 1_024;
+export const maxMemberNamesPerRun = 1_024;
 
 /**
  * Maximum number of member names stored for a state handler run. It is lower than for events,
  * because every run receives the full member list.
  */
-export const maxRecordedStateNames = 64;
+export const maxMemberNamesPerStateHandlerRun = 64;
 
 /**
  * Maximum number of departed members whose full details are stored per run. Members beyond this
  * limit cannot be replayed once they are reaped.
  */
-export const maxRecordedDepartures = 64;
+export const maxDepartedMembersPerRun = 64;
 
 /**
  * Maximum size of a user event payload that is kept for reruns. Serf's default limit for user
@@ -89,7 +89,14 @@ const runningOutcome = { ...interruptedRunOutcome, result: "running", failure: n
 export function toHandlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end = runningOutcome, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
-  const identity = { id, script, filters, event, nodes: names.slice(0, maxListedNodes), count };
+  const identity = {
+    id,
+    script,
+    filters,
+    event,
+    nodes: names.slice(0, maxMemberNamesPerEvent),
+    count,
+  };
   const timing = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
   return { ...identity, ...timing, attempt, cause, result, failure, exitStatus, output };
 }

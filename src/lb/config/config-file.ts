@@ -9,19 +9,19 @@ import { readTextFile } from "../../system/read-text.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
-  balancerKeys,
-  keysByProxyKind,
-  lbTopLevelKeys,
+  balancerConfigSchema,
+  configSchemaByProxyKind,
+  lbTopLevelConfigSchema,
   maxBalancers,
-  type poolKeys,
+  type poolConfigSchema,
 } from "./config-keys.js";
 import {
   ConfigLocation,
-  type DecodedKeys,
   type DecodeResult,
   type Decoder,
   decodeFields,
   formatValueForError,
+  type InferConfig,
   invalidValue,
   type JsonObject,
   listDecoder,
@@ -33,10 +33,10 @@ import { enumDecoder, isIdentifier } from "./decoders.js";
 /** Maximum number of errors that are reported at once. */
 const maxErrors = 50;
 
-type PoolKeys = DecodedKeys<typeof poolKeys>;
-type CommonKeys = DecodedKeys<typeof balancerKeys>;
+type PoolKeys = InferConfig<typeof poolConfigSchema>;
+type CommonKeys = InferConfig<typeof balancerConfigSchema>;
 
-const proxyKinds = Object.keys(keysByProxyKind) as ProxyKind[];
+const proxyKinds = Object.keys(configSchemaByProxyKind) as ProxyKind[];
 
 /** The key that holds the load balancer configuration in an agent config file. */
 const agentSectionKey = "load_balancer";
@@ -50,7 +50,11 @@ const agentSectionKey = "load_balancer";
 export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
   const errorPrefix = `Cannot read load balancer config ${path}`;
   const text = withErrorPrefix(errorPrefix, () => readTextFile(path));
-  const knownKeys = new Set([...listJsonKeyNames(lbTopLevelKeys), "balancers", agentSectionKey]);
+  const knownKeys = new Set([
+    ...listJsonKeyNames(lbTopLevelConfigSchema),
+    "balancers",
+    agentSectionKey,
+  ]);
   warnAboutTrailingData({ path, text, knownKeys }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const baseDir = dirname(resolve(path));
@@ -81,8 +85,8 @@ function decodeTopLevel(value: unknown, location: ConfigLocation): DecodeResult<
     return location.reject(
       `expected an object such as {"balancers": [...]}, got ${formatValueForError(value)}`,
     );
-  rejectUnknownKeys(value, [...listJsonKeyNames(lbTopLevelKeys), "balancers"], location);
-  const top = decodeFields(lbTopLevelKeys, value, location);
+  rejectUnknownKeys(value, [...listJsonKeyNames(lbTopLevelConfigSchema), "balancers"], location);
+  const top = decodeFields(lbTopLevelConfigSchema, value, location);
   const raw = getJsonField(value, "balancers");
   const balancersLocation = location.key("balancers");
   if (raw === undefined)
@@ -124,17 +128,21 @@ const balancerDecoder: Decoder<BalancerConfig> = {
   decode: (value, location) => {
     if (!isObject(value))
       return location.reject(`expected an object, got ${formatValueForError(value)}`);
-    const common = decodeFields(balancerKeys, value, location);
+    const common = decodeFields(balancerConfigSchema, value, location);
     const kind = resolveProxyKind(value, location);
     if (kind === invalidValue) {
       const all = proxyKinds.flatMap((proxyKind) =>
-        listJsonKeyNames<unknown>(keysByProxyKind[proxyKind]),
+        listJsonKeyNames<unknown>(configSchemaByProxyKind[proxyKind]),
       );
-      rejectUnknownKeys(value, ["kind", ...listJsonKeyNames(balancerKeys), ...all], location);
+      rejectUnknownKeys(
+        value,
+        ["kind", ...listJsonKeyNames(balancerConfigSchema), ...all],
+        location,
+      );
       return invalidValue;
     }
     rejectInvalidKeys(value, kind, location);
-    const specific = decodeFields<object>(keysByProxyKind[kind], value, location);
+    const specific = decodeFields<object>(configSchemaByProxyKind[kind], value, location);
     if (common === invalidValue || specific === invalidValue) return invalidValue;
     return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
   },
@@ -159,13 +167,13 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeRe
 function rejectInvalidKeys(value: JsonObject, kind: ProxyKind, location: ConfigLocation): void {
   const allowed = [
     "kind",
-    ...listJsonKeyNames(balancerKeys),
-    ...listJsonKeyNames<unknown>(keysByProxyKind[kind]),
+    ...listJsonKeyNames(balancerConfigSchema),
+    ...listJsonKeyNames<unknown>(configSchemaByProxyKind[kind]),
   ];
   const rest: Record<string, unknown> = {};
   for (const [key, item] of Object.entries(value)) {
     const owners = proxyKinds.filter((candidate) =>
-      listJsonKeyNames<unknown>(keysByProxyKind[candidate]).includes(key),
+      listJsonKeyNames<unknown>(configSchemaByProxyKind[candidate]).includes(key),
     );
     if (allowed.includes(key) || owners.length === 0) rest[key] = item;
     else if (item !== null)

@@ -8,6 +8,7 @@ import {
   requiredKey,
 } from "./decode.js";
 import {
+  allowFalseAsDisabled,
   booleanDecoder,
   commandLineDecoder,
   durationDecoder,
@@ -25,7 +26,6 @@ import {
   singleLineDecoder,
   urlPathDecoder,
   withBooleanToggle,
-  withFalseToDisable,
 } from "./decoders.js";
 
 // Defines every config key with its range, default and description. The reference in handlers/lb is
@@ -44,7 +44,7 @@ const tag = singleLineDecoder("a tag name");
 const fraction = numberDecoder("a fraction of the pool", 0, 1);
 
 /** Health check keys. `path` applies only if `type` is "http". */
-export const healthCheckKeys = {
+export const healthCheckConfigSchema = {
   type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
     "Health check type. An `http` check sends a GET request and passes if the status is below 500 or the response is not HTTP. A `tcp` check passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to GET requests, such as PostgreSQL. If you use `http` for such a service, the balancer relies on gossip alone.",
   ),
@@ -57,7 +57,7 @@ export const healthCheckKeys = {
   ),
 };
 
-export const exclusivePoolKeys = {
+export const exclusivePoolConfigSchema = {
   epochTag: keyWithDefault(tag, "role_epoch").describe(
     "Name of the tag that contains the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
   ),
@@ -66,7 +66,7 @@ export const exclusivePoolKeys = {
   ),
 };
 
-export const poolKeys = {
+export const poolConfigSchema = {
   name: optionalKey(identifierDecoder("a name"), "the first value in `members`").describe(
     "Name of the pool, which must be unique within the balancer. It is used in the marker lines (`# gossipd begin NAME`) and as the name of the HAProxy backend.",
   ),
@@ -102,7 +102,7 @@ export const poolKeys = {
     "Maximum number of servers in the pool. Members are sorted by name, and those beyond the limit are rejected.",
   ),
   exclusive: keyWithDefault(
-    withBooleanToggle(objectDecoder(exclusivePoolKeys)),
+    withBooleanToggle(objectDecoder(exclusivePoolConfigSchema)),
     undefined,
   ).describe(
     "Send traffic to at most one member, such as a database primary. Set to `true` or to an object with the keys `epoch_tag` and `no_primary`.",
@@ -118,8 +118,8 @@ export const poolKeys = {
     "Maximum fraction of the pool that can be taken out of rotation because members are suspected. At least one server always remains in rotation.",
   ),
   probe: keyWithDefault(
-    withFalseToDisable(objectDecoder(healthCheckKeys)),
-    collectDefaults(healthCheckKeys),
+    allowFalseAsDisabled(objectDecoder(healthCheckConfigSchema)),
+    collectDefaults(healthCheckConfigSchema),
   ).describe(
     "Health check used to confirm that a suspected or failed member is down. The server is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
   ),
@@ -128,7 +128,7 @@ export const poolKeys = {
   ),
 };
 
-export const reloadThrottleKeys = {
+export const reloadThrottleConfigSchema = {
   quiet: keyWithDefault(durationDecoder(0, minutes(10)), 50).describe(
     "Debounce period. Pending changes are applied after this period elapses with no new changes.",
   ),
@@ -152,7 +152,7 @@ export const reloadThrottleKeys = {
   ),
 };
 
-export const poolSafeguardKeys = {
+export const poolSafeguardConfigSchema = {
   keepShare: keyWithDefault(fraction, 0.5).describe(
     "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept. Members that leave gracefully are still removed.",
   ),
@@ -170,7 +170,7 @@ export const poolSafeguardKeys = {
   ),
 };
 
-export const flapDampingKeys = {
+export const flapDampingConfigSchema = {
   halfLife: keyWithDefault(durationDecoder(seconds(1)), seconds(20)).describe(
     "Half-life of the flap penalty. A member's penalty increases by 1 each time it fails and each time it returns after an absence.",
   ),
@@ -191,7 +191,7 @@ function collectDefaults<T>(shape: ConfigSchema<T>): T {
 }
 
 /** Keys that are common to all kinds of proxy. */
-export const balancerKeys = {
+export const balancerConfigSchema = {
   name: optionalKey(identifierDecoder("a name"), "its `kind`").describe(
     "Name of the balancer, as shown in status output and logs. To send commands to this balancer individually, choose a name that is unique in the cluster.",
   ),
@@ -203,20 +203,20 @@ export const balancerKeys = {
     filePathDecoder("the path of a template"),
     "only the managed blocks are written",
   ).describe("Path to a LiquidJS template from which the entire config file is generated."),
-  pools: requiredKey(listDecoder(objectDecoder(poolKeys), 1, maxPools)).describe(
+  pools: requiredKey(listDecoder(objectDecoder(poolConfigSchema), 1, maxPools)).describe(
     "Server pools to manage in the config file.",
   ),
   governor: keyWithDefault(
-    objectDecoder(reloadThrottleKeys),
-    collectDefaults(reloadThrottleKeys),
+    objectDecoder(reloadThrottleConfigSchema),
+    collectDefaults(reloadThrottleConfigSchema),
   ).describe("Settings for debouncing changes and throttling reloads."),
   guard: keyWithDefault(
-    objectDecoder(poolSafeguardKeys),
-    collectDefaults(poolSafeguardKeys),
+    objectDecoder(poolSafeguardConfigSchema),
+    collectDefaults(poolSafeguardConfigSchema),
   ).describe("Safeguards against removing too many servers."),
   damping: keyWithDefault(
-    withFalseToDisable(objectDecoder(flapDampingKeys)),
-    collectDefaults(flapDampingKeys),
+    allowFalseAsDisabled(objectDecoder(flapDampingConfigSchema)),
+    collectDefaults(flapDampingConfigSchema),
   ).describe("Flap damping settings, or `false` to disable damping."),
   checkTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
     "Timeout for config validation. If the timeout expires, the validation command is killed and the validation is treated as failed.",
@@ -308,9 +308,13 @@ const commandKeys = {
 };
 
 /** Additional balancer keys for each kind of proxy. */
-export const keysByProxyKind = { haproxy: haproxyKeys, nginx: nginxKeys, command: commandKeys };
+export const configSchemaByProxyKind = {
+  haproxy: haproxyKeys,
+  nginx: nginxKeys,
+  command: commandKeys,
+};
 
-export const virtualIpKeys = {
+export const virtualIpConfigSchema = {
   address: requiredKey(ipv4CidrDecoder).describe(
     "Virtual IP address in CIDR notation. The address fails over between all balancers that are configured with it. Balancers configured with different addresses operate independently.",
   ),
@@ -339,7 +343,7 @@ export const virtualIpKeys = {
 };
 
 /** Top-level keys, except for `balancers`. */
-export const lbTopLevelKeys = {
+export const lbTopLevelConfigSchema = {
   stateDir: keyWithDefault(
     filePathDecoder("the path of a directory"),
     "/var/lib/gossipd/lb",
@@ -359,7 +363,7 @@ export const lbTopLevelKeys = {
   trackFile: optionalKey(filePathDecoder("the path of a file"), "none").describe(
     "Path to the file that gossipd writes for keepalived's `track_file` option. The file contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
   ),
-  virtualIp: optionalKey(objectDecoder(virtualIpKeys), "none").describe(
+  virtualIp: optionalKey(objectDecoder(virtualIpConfigSchema), "none").describe(
     "Settings for a virtual IP that fails over between balancers without keepalived.",
   ),
 };

@@ -1,27 +1,27 @@
 import type {
-  balancerKeys,
-  flapDampingKeys,
-  healthCheckKeys,
-  keysByProxyKind,
-  lbTopLevelKeys,
-  poolKeys,
-  poolSafeguardKeys,
-  reloadThrottleKeys,
-  virtualIpKeys,
+  balancerConfigSchema,
+  configSchemaByProxyKind,
+  flapDampingConfigSchema,
+  healthCheckConfigSchema,
+  lbTopLevelConfigSchema,
+  poolConfigSchema,
+  poolSafeguardConfigSchema,
+  reloadThrottleConfigSchema,
+  virtualIpConfigSchema,
 } from "./config-keys.js";
-import type { DecodedKeys } from "./decode.js";
+import type { InferConfig } from "./decode.js";
 
 // The description, range and default of each field are defined in config-keys.ts.
 
 /**
  * The validated contents of the `load_balancer` section or the `-lb` file, with defaults applied.
  */
-export type LbConfig = DecodedKeys<typeof lbTopLevelKeys> & {
+export type LbConfig = InferConfig<typeof lbTopLevelConfigSchema> & {
   readonly balancers: readonly BalancerConfig[];
 };
 
 /** Configuration of a virtual IP, whose holder the balancers elect through gossip. */
-export type VirtualIpConfig = DecodedKeys<typeof virtualIpKeys>;
+export type VirtualIpConfig = InferConfig<typeof virtualIpConfigSchema>;
 
 /** Returns the virtual IP without its prefix length. */
 export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">): string {
@@ -29,32 +29,37 @@ export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">)
 }
 
 /** Configuration of one balancer, which manages one config file of one proxy. */
-export type BalancerConfig = Omit<DecodedKeys<typeof balancerKeys>, "name" | "pools"> & {
+export type BalancerConfig = Omit<InferConfig<typeof balancerConfigSchema>, "name" | "pools"> & {
   readonly name: string;
   readonly proxy: ProxyConfig;
   readonly pools: readonly PoolConfig[];
 };
 
-export type ProxyKind = keyof typeof keysByProxyKind;
-type ProxyConfigOfKind<Kind extends ProxyKind> = DecodedKeys<(typeof keysByProxyKind)[Kind]> & {
+export type ProxyKind = keyof typeof configSchemaByProxyKind;
+type ProxyConfigOfKind<Kind extends ProxyKind> = InferConfig<
+  (typeof configSchemaByProxyKind)[Kind]
+> & {
   readonly kind: Kind;
 };
 export type HaproxyConfig = ProxyConfigOfKind<"haproxy">;
 export type NginxConfig = ProxyConfigOfKind<"nginx">;
 /** Configuration of a generic proxy, whose file is validated and reloaded by external commands. */
-export type CommandProxyConfig = ProxyConfigOfKind<"command">;
-export type ProxyConfig = HaproxyConfig | NginxConfig | CommandProxyConfig;
+export type GenericProxyConfig = ProxyConfigOfKind<"command">;
+export type ProxyConfig = HaproxyConfig | NginxConfig | GenericProxyConfig;
 
-export type PoolConfig = Omit<DecodedKeys<typeof poolKeys>, "name" | "probe"> & {
+export type PoolConfig = Omit<InferConfig<typeof poolConfigSchema>, "name" | "probe"> & {
   readonly name: string;
   readonly probe: HealthCheckConfig | undefined;
 };
 
-export type HealthCheckConfig = Omit<DecodedKeys<typeof healthCheckKeys>, "path" | "type"> & {
+export type HealthCheckConfig = Omit<
+  InferConfig<typeof healthCheckConfigSchema>,
+  "path" | "type"
+> & {
   /** Path of the HTTP check, or undefined for a TCP check. */
   readonly path: string | undefined;
 };
 
-export type ReloadThrottleConfig = DecodedKeys<typeof reloadThrottleKeys>;
-export type PoolSafeguardConfig = DecodedKeys<typeof poolSafeguardKeys>;
-export type FlapDampingConfig = DecodedKeys<typeof flapDampingKeys>;
+export type ReloadThrottleConfig = InferConfig<typeof reloadThrottleConfigSchema>;
+export type PoolSafeguardConfig = InferConfig<typeof poolSafeguardConfigSchema>;
+export type FlapDampingConfig = InferConfig<typeof flapDampingConfigSchema>;

@@ -74,7 +74,7 @@ export interface ConfigKey<T> {
 export type ConfigSchema<T> = { readonly [Field in keyof T]-?: ConfigKey<T[Field]> };
 
 /** The type that an object with these key definitions decodes to. */
-export type DecodedKeys<Keys> = {
+export type InferConfig<Keys> = {
   readonly [Field in keyof Keys]: Keys[Field] extends ConfigKey<infer T> ? T : never;
 };
 

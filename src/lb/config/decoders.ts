@@ -13,7 +13,7 @@ import {
 } from "./decode.js";
 
 /** Extends a decoder to accept `false`, which disables the feature. */
-export function withFalseToDisable<T>(decoder: Decoder<T>): Decoder<T | undefined> {
+export function allowFalseAsDisabled<T>(decoder: Decoder<T>): Decoder<T | undefined> {
   return {
     expects: `${decoder.expects}, or false`,
     decode: (value, location) => (value === false ? undefined : decoder.decode(value, location)),
@@ -22,7 +22,7 @@ export function withFalseToDisable<T>(decoder: Decoder<T>): Decoder<T | undefine
 
 /** Extends a decoder to accept `true` (enabled with all defaults) and `false` (disabled). */
 export function withBooleanToggle<T>(decoder: Decoder<T>): Decoder<T | undefined> {
-  return withFalseToDisable({
+  return allowFalseAsDisabled({
     expects: `true, ${decoder.expects}`,
     decode: (value, location) => decoder.decode(value === true ? {} : value, location),
   });

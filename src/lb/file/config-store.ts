@@ -11,7 +11,7 @@ import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/write-in-p
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,
-  getFileChangeStamp,
+  getFileVersionToken,
   getTemporaryPath,
   ignoreMissingFile,
   nodeFileSystem,
@@ -104,7 +104,7 @@ export class ConfigStore {
     try {
       await this.#replayJournal();
       const target = await this.#resolveTarget();
-      const stamp = getFileChangeStamp(await this.#disk.stat(target).catch(ignoreMissingFile));
+      const stamp = getFileVersionToken(await this.#disk.stat(target).catch(ignoreMissingFile));
       if (
         stamp !== undefined &&
         stamp === this.#cache?.stamp &&

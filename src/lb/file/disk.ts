@@ -61,7 +61,7 @@ const timestampGranularity = 100;
  * Returns a token that changes whenever the file does. Returns undefined if the file changed so
  * recently that another change could get the same timestamp.
  */
-export function getFileChangeStamp(stats: Stats | undefined): string | undefined {
+export function getFileVersionToken(stats: Stats | undefined): string | undefined {
   if (stats === undefined || Date.now() - stats.ctimeMs < timestampGranularity) return undefined;
   const { dev, ino, size, ctimeMs } = stats;
   return `${dev} ${ino} ${size} ${ctimeMs}`;
@@ -164,7 +164,7 @@ export class CachedFile {
   async read(): Promise<FileSnapshot | undefined> {
     try {
       const stats = await nodeFileSystem.stat(this.path);
-      const stamp = getFileChangeStamp(stats);
+      const stamp = getFileVersionToken(stats);
       if (stamp !== undefined && stamp === this.#stamp) return this.#snapshot;
       const bytes = await readFileIfExists(nodeFileSystem, this.path);
       this.#stamp = stamp;

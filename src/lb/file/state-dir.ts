@@ -4,7 +4,7 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json-object.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
-import { readProcessStartId } from "../../system/processes.js";
+import { readProcessIdentity } from "../../system/processes.js";
 import type { StateStore } from "../proxy.js";
 import { isPidRunning } from "../report/read-status.js";
 import { computeShortHash } from "../text-hash.js";
@@ -167,7 +167,7 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   // Write the contents first and hard-link the file into place, because an empty lock file would
   // look released.
   const tempPath = join(directory, `.lock-${process.pid}-${lockCounter}`);
-  const started = (await readProcessStartId(process.pid)) ?? "";
+  const started = (await readProcessIdentity(process.pid)) ?? "";
   await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
   try {
     for (let attempt = 0; attempt < maxLockAttempts; attempt += 1) {
@@ -222,7 +222,7 @@ async function listLockNumbers(directory: string): Promise<number[]> {
  * on systems that do not report start times.
  */
 async function isOwnerRunning(pid: number, started: unknown): Promise<boolean> {
-  const start = await readProcessStartId(pid);
+  const start = await readProcessIdentity(pid);
   if (start !== undefined) return start === started;
   return started === "" && isPidRunning(pid);
 }

@@ -10,9 +10,9 @@ import { lazyImport } from "../../base/lazy-import.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {
-  filterTemplateTags,
-  missingValuePattern,
+  filterSafeMemberTags,
   sanitizeLine,
+  stringifiedJsValuePattern,
   validateIp,
   validatePort,
 } from "../validation.js";
@@ -238,7 +238,7 @@ function toTemplateServer({
   tags: all,
 }: DesiredServer) {
   const state = adminState === "out" ? "maint" : adminState;
-  const tags = Object.fromEntries(filterTemplateTags(all));
+  const tags = Object.fromEntries(filterSafeMemberTags(all));
   return { name: node, node, addr, port, weight, state, tags };
 }
 
@@ -250,7 +250,7 @@ function formatMissingTagHint({ pools }: DesiredState, problem: string): string 
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];
   if (tag === undefined) return "";
   const nodes = pools.flatMap(({ servers }) =>
-    servers.filter(({ tags }) => !filterTemplateTags(tags).has(tag)).map(({ node }) => node),
+    servers.filter(({ tags }) => !filterSafeMemberTags(tags).has(tag)).map(({ node }) => node),
   );
   if (nodes.length === 0) return "";
   return `: tag ${tag} is missing or contains unsafe characters on ${formatTruncatedList(nodes, 1)}; add "required_tags": ["${tag}"] to the pool to reject such members, or use {{ ... | default: "" }}`;
@@ -298,7 +298,7 @@ function validateOutput(text: string, template: string): void {
 function findLineProblem(line: string): string | undefined {
   if (/[^\P{Cc}\t\r]|[\p{Zl}\p{Zp}\ufffe\uffff]|\r(?!$)/u.test(line)) return "a control character";
   const code = line.replace(/(^|\s)#.*$/, "");
-  if (missingValuePattern.test(code)) return "an undefined value";
+  if (stringifiedJsValuePattern.test(code)) return "an undefined value";
   const address = extractServerAddress(code.trim());
   return address === undefined ? undefined : findAddressProblem(address);
 }

@@ -63,7 +63,10 @@ export function parseBindKey(key: string): ConfigDirective {
  * Returns `lines` without the directives in `excluded`. Each excluded directive removes at most one
  * duplicate.
  */
-export function subtractBinds(lines: BindDirectives, excluded: BindDirectives): BindDirectives {
+export function excludeBindDirectives(
+  lines: BindDirectives,
+  excluded: BindDirectives,
+): BindDirectives {
   const remaining = excluded.map(formatBindKey);
   return lines.filter((line) => {
     const index = remaining.indexOf(formatBindKey(line));
@@ -103,8 +106,10 @@ export function computeEffectiveBinds(
  */
 export function rejectBindChanges(next: BindDirectives, live: BindDirectives, file: string): void {
   const [change] = [
-    ...subtractBinds(next, live).map((bind) => `line ${bind.line}: ${quoteBind(bind)} was added`),
-    ...subtractBinds(live, next).map((bind) => `${quoteBind(bind)} was removed`),
+    ...excludeBindDirectives(next, live).map(
+      (bind) => `line ${bind.line}: ${quoteBind(bind)} was added`,
+    ),
+    ...excludeBindDirectives(live, next).map((bind) => `${quoteBind(bind)} was removed`),
   ];
   if (change === undefined) return;
   throw new OperatorError(
@@ -127,7 +132,7 @@ export async function verifyNewBindsAvailable(
   file: string,
 ): Promise<void> {
   const bound = live.flatMap(parseBindAddresses);
-  for (const address of subtractBinds(next, live).flatMap(parseBindAddresses)) {
+  for (const address of excludeBindDirectives(next, live).flatMap(parseBindAddresses)) {
     if (bound.some((existing) => overlaps(address, existing))) continue;
     const code = await tryListen(address);
     const problem = listenErrorMessages[code ?? ""];

@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
+import { readOpenFilesLimit, readProcFile, readProcStatusBitmask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
 import { sanitizeLine } from "../validation.js";
 import { listDeclaredServers } from "./config-servers.js";
@@ -105,7 +105,7 @@ const capSysResource = 1n << 24n;
 
 /** Returns the maximum number of files that the master may open, or undefined if unknown. */
 export async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
-  if (((readStatusMask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
+  if (((readProcStatusBitmask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
     return readOpenFilesLimit(master)?.hard;
   // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
   const kernelLimit = await readProcFile("sys/fs/nr_open");

@@ -1,6 +1,6 @@
 import { setLruEntry, weakMemoize } from "../../base/collections.js";
 import {
-  asOperatorError,
+  asOperatorErrorOrRethrow,
   getErrorMessage,
   OperatorError,
   runIgnoringOperatorError,
@@ -34,23 +34,23 @@ import { validateHaproxyConfig } from "./config-validation.js";
 import { HaproxyLaunchWatcher } from "./launch-info.js";
 import { ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
 import {
-  buildPoolLines,
-  computeConfigShape,
+  buildPoolServerLines,
   getPoolServerDefaults,
+  matchServerLinesToMembers,
   rejectSharedBackends,
-  resolveLineOwners,
   resolveServerOptions,
   type ServerLineMode,
+  stripRuntimeSettingsFromConfig,
 } from "./pool-lines.js";
 import { planReloadOnlyUpdate, reloadHaproxy } from "./reload.js";
-import { createNoRuntimeSocketError, RunningHaproxy } from "./running-haproxy.js";
+import { createNoRuntimeSocketError, HaproxyInspector } from "./running-haproxy.js";
 import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 import { applyRuntimeSteps } from "./runtime-steps.js";
 import { renderServerLine } from "./server-lines.js";
 import {
-  buildServerStateTargets,
   filterServerStates,
+  listServersWithDesiredAdminState,
   removeServerStateFile,
   writeServerStateFile,
 } from "./server-state-file.js";
@@ -76,7 +76,7 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #pools: readonly string[];
   readonly #file: CachedFile;
   readonly #launchWatcher: HaproxyLaunchWatcher;
-  readonly #running: RunningHaproxy;
+  readonly #running: HaproxyInspector;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ParsedHaproxyConfig>();
   /**
@@ -113,7 +113,7 @@ export class HaproxyDriver implements ProxyDriver {
     this.#pools = config.pools.map(({ name }) => name);
     this.#file = new CachedFile(config.file);
     this.#launchWatcher = new HaproxyLaunchWatcher(config.file, deps.now);
-    this.#running = new RunningHaproxy(settings, deps.log, this.#launchWatcher);
+    this.#running = new HaproxyInspector(settings, deps.log, this.#launchWatcher);
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -138,7 +138,7 @@ export class HaproxyDriver implements ProxyDriver {
         isOutdated: this.#detectOutdatedProcess(config, snapshot?.modified ?? 0, observed),
       };
     } catch (error) {
-      return createFailedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
 
@@ -168,7 +168,7 @@ export class HaproxyDriver implements ProxyDriver {
     };
     const blocks = new Map<string, readonly string[]>();
     for (const pool of desired.pools) {
-      const lines = buildPoolLines(pool, request);
+      const lines = buildPoolServerLines(pool, request);
       const nodes = findNodesWithoutSlot(pool, lines);
       if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no free server slots");
       blocks.set(pool.name, lines.map(renderServerLine));
@@ -202,7 +202,9 @@ export class HaproxyDriver implements ProxyDriver {
   shape(text: string): string {
     const config = this.#parse(text);
     const kind = this.#lineMode(config);
-    return kind === "named" ? text : computeConfigShape(text, this.#locatePools(config), kind);
+    return kind === "named"
+      ? text
+      : stripRuntimeSettingsFromConfig(text, this.#locatePools(config), kind);
   }
 
   #shapeHash(config: ParsedHaproxyConfig): string {
@@ -316,7 +318,7 @@ export class HaproxyDriver implements ProxyDriver {
       return {
         pool: location.pool,
         backend: location.section.name,
-        lines: resolveLineOwners(location, pool),
+        lines: matchServerLinesToMembers(location, pool),
         desired: pool,
         exclusive: settings.exclusive !== undefined,
         drainLimit: settings.drainLimit,
@@ -417,14 +419,14 @@ export class HaproxyDriver implements ProxyDriver {
       const responses = await this.#running
         .runtimeSocket(this.#diskConfig)
         ?.send(["show servers state"]);
-      const targets = buildServerStateTargets(
+      const targets = listServersWithDesiredAdminState(
         next,
         this.#planPools(next, this.#locatePools(next), desired),
       );
       await writeServerStateFile(path, filterServerStates(responses?.[0] ?? "", targets));
     } catch (error) {
       this.#deps.log.warn(
-        { error: asOperatorError(error).message },
+        { error: asOperatorErrorOrRethrow(error).message },
         "failed to save server state before reload",
       );
       await removeServerStateFile(path);

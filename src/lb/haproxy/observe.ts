@@ -1,5 +1,5 @@
 import { normalizeIp } from "../../base/address.js";
-import { asOperatorError, ignoreOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
@@ -40,7 +40,7 @@ export async function observeHaproxy(
   try {
     return parseHaproxyObservation(pools, await socket.send(buildObservationCommands(pools)));
   } catch (error) {
-    return createFailedObservation(asOperatorError(error).message);
+    return createFailedObservation(asOperatorErrorOrRethrow(error).message);
   }
 }
 

@@ -11,9 +11,9 @@ import {
 } from "./parsed-config.js";
 import {
   buildNamedServerLines,
-  computeServerLineShape,
   parseServerLine,
   type ServerLine,
+  stripRuntimeSettingsFromServerLine,
 } from "./server-lines.js";
 import { assignSlots } from "./slots.js";
 
@@ -25,7 +25,7 @@ import { assignSlots } from "./slots.js";
  */
 export type ServerLineMode = "slots" | "dynamic" | "named";
 
-export interface PoolLinesRequest {
+export interface PoolServerLinesOptions {
   readonly config: BalancerConfig;
   /** Current locations of the pools. Pools that are not in the file yet are omitted. */
   readonly locations: readonly PoolLocation[];
@@ -45,9 +45,9 @@ export interface PoolLinesRequest {
 const slotCooldown = 60_000;
 
 /** Returns the server lines for a pool's managed block. */
-export function buildPoolLines(
+export function buildPoolServerLines(
   pool: DesiredPool,
-  request: PoolLinesRequest,
+  request: PoolServerLinesOptions,
 ): readonly ServerLine[] {
   const { config, kind, stateStore, locations, slots, canShrink } = request;
   const location = locations.find((candidate) => candidate.pool === pool.name);
@@ -135,7 +135,7 @@ export function rejectSharedBackends(locations: readonly PoolLocation[], file: s
  * Returns the structure of a config file: `text` without the values that the runtime API can
  * change. Switching between two texts with the same structure needs no reload.
  */
-export function computeConfigShape(
+export function stripRuntimeSettingsFromConfig(
   text: string,
   locations: readonly PoolLocation[],
   kind: ServerLineMode,
@@ -147,7 +147,7 @@ export function computeConfigShape(
       const server = numbers.has(index + 1) ? parseServerLine(line) : undefined;
       if (server === undefined) return [line];
       // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
-      return kind === "slots" ? [computeServerLineShape(server)] : [];
+      return kind === "slots" ? [stripRuntimeSettingsFromServerLine(server)] : [];
     })
     .join("\n");
 }
@@ -157,7 +157,7 @@ export function computeConfigShape(
  * template line without an owner is matched to a member by address, and is omitted as unmanaged if
  * none matches.
  */
-export function resolveLineOwners(
+export function matchServerLinesToMembers(
   location: PoolLocation,
   pool: DesiredPool,
 ): readonly ServerLine[] {

@@ -1,4 +1,4 @@
-import { asOperatorError, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { createFailedObservation, type ProxyObservation } from "../model.js";
@@ -18,7 +18,7 @@ import { type HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.
  * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps
  * no connection open.
  */
-export class RunningHaproxy {
+export class HaproxyInspector {
   readonly #settings: HaproxyConfig;
   readonly #log: StructuredLogger;
   readonly #launchWatcher: HaproxyLaunchWatcher;
@@ -89,7 +89,7 @@ export class RunningHaproxy {
       );
       return { ...combined, oldWorkers };
     } catch (error) {
-      return createFailedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
 
@@ -141,7 +141,7 @@ export class RunningHaproxy {
       this.#masterFailures = 0;
       return state;
     } catch (error) {
-      const { message: reason } = asOperatorError(error);
+      const { message: reason } = asOperatorErrorOrRethrow(error);
       this.#masterFailures += 1;
       if (this.#masterFailures === 1) return this.#masterState;
       if (this.#masterFailures === 2)

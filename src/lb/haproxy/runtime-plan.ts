@@ -2,7 +2,7 @@ import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type LiveServer, type ProxyPlan, receivesTraffic } from "../model.js";
 import {
-  buildSlots,
+  buildServerSlots,
   findUnsupportedAddServerOption,
   getSlotDrainTimeout,
   isSlotDraining,
@@ -62,7 +62,7 @@ function planPool(
   drains: DrainStartTimes,
 ) {
   const served = servers.filter((server) => server.pool === pool.pool);
-  const slots = buildSlots(pool, served);
+  const slots = buildServerSlots(pool, served);
   const actions: SlotAction[] = [];
   const waits: string[] = [];
   const drainStarts = new Map<string, Instant>();

@@ -53,7 +53,7 @@ export interface ServerSlot {
  * Returns the managed slots of a pool: live servers that are in the file or follow gossipd's naming
  * scheme, plus dynamic servers that must be added.
  */
-export function buildSlots(
+export function buildServerSlots(
   pool: PoolPlanInput,
   liveServers: readonly LiveServer[],
 ): readonly ServerSlot[] {

@@ -110,7 +110,7 @@ export function parseServerLines(lines: readonly string[]): readonly ServerLine[
  * Returns the structure of a server line, without the values that the runtime API can change.
  * Switching between lines with the same structure needs no reload.
  */
-export function computeServerLineShape(line: ServerLine): string {
+export function stripRuntimeSettingsFromServerLine(line: ServerLine): string {
   return `server ${line.name} ${line.options}`.trimEnd();
 }
 

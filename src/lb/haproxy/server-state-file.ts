@@ -13,7 +13,7 @@ import { drainStateMask, maintenanceStateMask } from "./responses.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
-export interface ServerStateTarget extends DeclaredServer {
+export interface ServerWithDesiredAdminState extends DeclaredServer {
   /**
    * The desired admin state, or undefined for an unmanaged server, whose runtime state is
    * preserved.
@@ -36,7 +36,7 @@ const disabledInConfigBit = 0x04;
  */
 export function filterServerStates(
   dump: string,
-  targets: readonly ServerStateTarget[],
+  targets: readonly ServerWithDesiredAdminState[],
 ): string | undefined {
   const [version, header = "", ...rows] = dump.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) return undefined;
@@ -57,7 +57,7 @@ export function filterServerStates(
 
 type CellReader = (name: string) => string;
 
-function isSameServer(cell: CellReader, { host, ip, port }: ServerStateTarget): boolean {
+function isSameServer(cell: CellReader, { host, ip, port }: ServerWithDesiredAdminState): boolean {
   if (Number(cell("srv_port")) !== port) return false;
   if (ip === undefined) return cell("srv_fqdn") === host;
   return normalizeIp(cell("srv_addr")) === ip;
@@ -69,7 +69,7 @@ function isSameServer(cell: CellReader, { host, ip, port }: ServerStateTarget): 
  */
 function computeOverrides(
   cell: CellReader,
-  target: ServerStateTarget,
+  target: ServerWithDesiredAdminState,
 ): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
   const isInMaintenance = (admin & maintenanceStateMask) !== 0;
@@ -134,10 +134,10 @@ export async function removeServerStateFile(path: string): Promise<void> {
 /**
  * Returns every server in the config with its desired admin state, for {@link filterServerStates}.
  */
-export function buildServerStateTargets(
+export function listServersWithDesiredAdminState(
   config: ParsedHaproxyConfig,
   pools: readonly PoolPlanInput[],
-): ServerStateTarget[] {
+): ServerWithDesiredAdminState[] {
   const stateByServer = new Map<string, AdminState>();
   for (const { backend, desired, lines } of pools) {
     const members = new Map(

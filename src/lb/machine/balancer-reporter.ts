@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
-import { type BalancerReconciledEvent, maxListedNodes } from "../../observe/agent-event.js";
+import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { MemberRejection, ProxyObservation } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
@@ -12,11 +12,11 @@ import type {
   ReconcileSummary,
 } from "../report/status.js";
 import {
-  findUnservedMembers,
-  findWaitingMembers,
-  formatUnservedMember,
+  findMembersAwaitingTraffic,
+  findMembersWithoutTraffic,
+  formatMemberWithoutTraffic,
 } from "../report/unserved-members.js";
-import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
 import type { Reconciler } from "./reconciler.js";
 
 /**
@@ -67,7 +67,7 @@ export class BalancerReporter {
     this.#since = ctx.host.wallClock();
   }
 
-  recordRun(run: ReconcileRun, result: ReconcileResult): void {
+  recordRun(run: ReconcileRecorder, result: ReconcileResult): void {
     const { config, host } = this.#ctx;
     const { cause, hasChanges, durations, rollback, summary, version, updateMethod, wrote } = run;
     const at = host.wallClock();
@@ -116,7 +116,7 @@ export class BalancerReporter {
     }
     for (const { pool, node, reason } of this.#waitLog.selectToLog(
       now,
-      findWaitingMembers(desired),
+      findMembersAwaitingTraffic(desired),
     )) {
       log.info({ balancer, pool, member: node, reason }, "member not yet in rotation");
     }
@@ -140,7 +140,7 @@ export class BalancerReporter {
     const proxyError = observed?.error;
     const reason = result?.kind === "failed" ? result.reason : (proxyError ?? null);
     const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
-    const unserved = findUnservedMembers(pools);
+    const unserved = findMembersWithoutTraffic(pools);
     const { holds } = file.effectiveDesired();
     const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
     let condition = toCondition(result);
@@ -162,7 +162,7 @@ export class BalancerReporter {
       last: this.#last ?? null,
       next: this.#describeNextAction(loopState),
       waits: [
-        ...unserved.slice(0, maxListedWaits).map(formatUnservedMember),
+        ...unserved.slice(0, maxListedWaits).map(formatMemberWithoutTraffic),
         ...(result?.kind === "confirmed" ? result.waits : []),
       ],
       pools,
@@ -175,7 +175,7 @@ export class BalancerReporter {
     };
   }
 
-  #logRun(run: ReconcileRun, error: string | null, isNew: boolean): void {
+  #logRun(run: ReconcileRecorder, error: string | null, isNew: boolean): void {
     const { log } = this.#ctx.host;
     const { version, cause, updateMethod, summary } = run;
     const fields = { balancer: this.#ctx.config.name, version, cause };
@@ -188,7 +188,7 @@ export class BalancerReporter {
     );
   }
 
-  #createAppliedEvent(run: ReconcileRun, error: string | null): BalancerReconciledEvent {
+  #createAppliedEvent(run: ReconcileRecorder, error: string | null): BalancerReconciledEvent {
     const { applied, updater } = this.#reconciler;
     const nodes = this.#collectChangedNodes(updater.observed);
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
@@ -201,7 +201,7 @@ export class BalancerReporter {
       way: updateMethod,
       took: run.durationMillis,
       cause: run.cause.slice(0, maxEventTextLength),
-      nodes: nodes.slice(0, maxListedNodes),
+      nodes: nodes.slice(0, maxMemberNamesPerEvent),
       count: nodes.length,
       ...(error === null && applied === run.version && { version: applied }),
       ...(error !== null && { failure: error.slice(0, maxEventTextLength) }),
@@ -274,7 +274,7 @@ function toCondition(result: ReconcileResult | undefined): BalancerCondition {
 }
 
 function toResultLabel(
-  { hasChanges }: ReconcileRun,
+  { hasChanges }: ReconcileRecorder,
   { kind }: ReconcileResult,
 ): ReconcileSummary["result"] {
   if (kind === "failed" || kind === "waiting") return kind;

@@ -2,7 +2,7 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerCommand, DrainResponse, ReconcilePreview } from "../host.js";
-import type { ClusterView, DesiredState } from "../model.js";
+import type { DesiredState, MembershipView } from "../model.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
@@ -62,7 +62,7 @@ export class Balancer {
   readonly #healthChecker: HealthChecker;
   readonly #loop: ReconcileLoop;
   #policy: BalancerPolicy;
-  #view: ClusterView | undefined;
+  #view: MembershipView | undefined;
   #decideAt = noDeadline;
   /** Earliest time of the next decision. Operator commands bypass it. */
   #cooldownUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -101,7 +101,7 @@ export class Balancer {
   }
 
   /** Sets a new cluster view. `stagger` delays reloads so that other balancers go first. */
-  update(view: ClusterView, stagger: Millis): void {
+  update(view: MembershipView, stagger: Millis): void {
     this.#view = view;
     this.#ctx.throttle.stagger = stagger;
     this.#decideSoon("membership changed");
@@ -138,7 +138,7 @@ export class Balancer {
   /**
    * Resolves when the proxy is in sync with `view`, a reconciliation fails, or `deadline` passes.
    */
-  async reconcileOnce(view: ClusterView, deadline: Instant): Promise<void> {
+  async reconcileOnce(view: MembershipView, deadline: Instant): Promise<void> {
     const before = this.#loop.result;
     this.#loop.isPaused = false;
     this.#applyViewNow(view);
@@ -156,7 +156,7 @@ export class Balancer {
    * Returns the changes that would be made for `view`. Rejects with OperatorError if the file
    * cannot be rendered.
    */
-  async preview(view: ClusterView): Promise<ReconcilePreview> {
+  async preview(view: MembershipView): Promise<ReconcilePreview> {
     this.#applyViewNow(view);
     await this.#scheduler.waitUntil(
       this.#shared.host.now() + previewTimeout,
@@ -187,7 +187,7 @@ export class Balancer {
   }
 
   /** Applies a view without the warm-up. The caller guarantees that the view is complete. */
-  #applyViewNow(view: ClusterView): void {
+  #applyViewNow(view: MembershipView): void {
     const settled = { settleTime: 0, settleLimit: 0 };
     if (this.#view === undefined) this.#policy = this.#restorePolicy(settled);
     else this.#policy = new BalancerPolicy(this.config, settled, this.#policy.serialize());

@@ -1,4 +1,4 @@
-import type { Timers } from "../../base/timers.js";
+import type { TimerScheduler } from "../../base/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   getHealthCheckKey,
@@ -48,7 +48,7 @@ const initialCheckState = {
 
 export interface HealthCheckerDeps {
   now(): Instant;
-  readonly timers: Timers;
+  readonly timers: TimerScheduler;
   readonly execute: TaskExecutor;
   /** Called when a service's result changes. */
   readonly onChange: () => void;

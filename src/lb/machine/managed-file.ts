@@ -1,11 +1,11 @@
 import { setLruEntry } from "../../base/collections.js";
 import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { DesiredState, PoolHold, ProxyObservation } from "../model.js";
+import type { ActiveSafeguard, DesiredState, ProxyObservation } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
-import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 import { computeRetryBackoff } from "./reload-throttle.js";
 
 /** Maximum time to wait before retrying a config that the proxy rejected. */
@@ -21,7 +21,7 @@ const maxShapes = 20;
  * Manages the proxy's config file during reconciliation. Validates, replaces and restores the file
  * and tracks its on-disk state.
  */
-export class ManagedFile {
+export class ManagedConfigFile {
   /** The file's contents as last read or written. */
   text: string | undefined;
   /** The desired state version that the file was written for. */
@@ -52,7 +52,7 @@ export class ManagedFile {
    * servers (see {@link applyTakeoverHolds}).
    */
   effectiveDesired(desired = this.#ctx.desired): DesiredState {
-    return applyTakeoverHolds(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);
+    return preserveHandWrittenServers(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);
   }
 
   clearFailures(): void {
@@ -68,7 +68,7 @@ export class ManagedFile {
    * Validates and writes `text`, unless the file already contains it. Throws if it cannot be
    * written.
    */
-  *write(run: ReconcileRun, desired: DesiredState, text: string): Coroutine<void> {
+  *write(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<void> {
     if (text !== this.text) {
       yield* this.#stageAndValidate(text);
       yield* this.#backUpManualEdits();
@@ -256,7 +256,7 @@ function asString(value: unknown): string | undefined {
  * contains hand-written servers, and records an active safeguard for each. This lets an operator
  * put markers around existing servers, which keep serving until the first member is ready.
  */
-export function applyTakeoverHolds(
+export function preserveHandWrittenServers(
   desired: DesiredState,
   text: string | undefined,
   proxy: Pick<ProxyDriver, "populatedPools">,
@@ -269,7 +269,7 @@ export function applyTakeoverHolds(
   const populated = runIgnoringOperatorError(() => proxy.populatedPools(text)) ?? new Set();
   const held = awaited.filter(({ name }) => populated.has(name) && !adopted.includes(name));
   if (held.length === 0) return desired;
-  const holds = held.map(({ name, servers }): PoolHold => {
+  const holds = held.map(({ name, servers }): ActiveSafeguard => {
     const nodes = [...new Set(servers.map(({ node }) => node))];
     const situation =
       nodes.length === 0

@@ -1,15 +1,20 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { LbHost } from "../host.js";
-import { type DesiredState, getServerKey, indexPoolServers, isMoreRestricted } from "../model.js";
+import type { LoadBalancerDeps } from "../host.js";
+import {
+  type DesiredState,
+  getServerKey,
+  hasStricterAdminState,
+  indexPoolServers,
+} from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
 import type { BalancerStatus } from "../report/status.js";
 import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
+  ReconcileRecorder,
   type ReconcileResult,
-  ReconcileRun,
   type ReconcilerContext,
   roundMillis,
 } from "./reconcile-run.js";
@@ -25,7 +30,7 @@ const defaultRecheckDelay: Millis = 500;
 /** Dependencies that all balancers in a process share. */
 export interface SharedBalancerDeps {
   readonly config: LbConfig;
-  readonly host: Pick<LbHost, "after" | "log" | "onReconciled" | "now" | "wallClock">;
+  readonly host: Pick<LoadBalancerDeps, "after" | "log" | "onReconciled" | "now" | "wallClock">;
   /** In "read-only" mode, the loop changes nothing and starts no jobs by itself. */
   readonly mode: "manage" | "read-only";
   readonly audit: Pick<AuditLog, "add">;
@@ -119,7 +124,7 @@ export class ReconcileLoop {
   reconcile(cause = this.#cause): void {
     if (this.running.has("reconcile")) return;
     const { config, host } = this.#shared;
-    const run = new ReconcileRun(cause);
+    const run = new ReconcileRecorder(cause);
     const startedAt = host.now();
     this.#ctx.throttle.onRunStart();
     // Schedule a recheck now, so that drains keep progressing even if config validation is slow.
@@ -266,7 +271,7 @@ function diffServers(before: DesiredState, after: DesiredState) {
       old.delete(key);
       if (previous?.weight !== server.weight || previous.admission !== server.admission)
         servers += 1;
-      if (previous !== undefined && isMoreRestricted(server, previous)) hasRemovals = true;
+      if (previous !== undefined && hasStricterAdminState(server, previous)) hasRemovals = true;
     }
     servers += old.size;
     if (old.size > 0) hasRemovals = true;

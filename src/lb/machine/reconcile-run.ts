@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { LbHost } from "../host.js";
+import type { LoadBalancerDeps } from "../host.js";
 import type { DesiredState, ProxyPlan, RuntimeStep } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
 import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
@@ -14,7 +14,7 @@ export interface ReconcilerContext {
   readonly proxy: Pick<ProxyDriver, "plan" | "populatedPools" | "shape">;
   readonly throttle: ReloadThrottle;
   readonly counters: BalancerCounters;
-  readonly host: Pick<LbHost, "log" | "onReconciled" | "now" | "wallClock">;
+  readonly host: Pick<LoadBalancerDeps, "log" | "onReconciled" | "now" | "wallClock">;
   readonly stateStore: StateStore;
   /** The latest desired state. Every decision replaces it, even during a reconciliation. */
   desired: DesiredState;
@@ -38,7 +38,7 @@ export type ReconcileResult =
 const maxSummaryLines = 20;
 
 /** Records the actions of one reconciliation for the status, the log and the audit log. */
-export class ReconcileRun {
+export class ReconcileRecorder {
   readonly cause: string;
   /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
   readonly summary: string[] = [];

@@ -3,8 +3,8 @@ import type { ReconcilePreview } from "../host.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
-import { ManagedFile } from "./managed-file.js";
-import type { ReconcileResult, ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import { ManagedConfigFile } from "./managed-file.js";
+import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
 import { Reloader } from "./reloader.js";
 import { type RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
@@ -21,7 +21,7 @@ const maxIdenticalPlans = 2;
  * proxy, verifies the result and rolls back on failure.
  */
 export class Reconciler {
-  readonly file: ManagedFile;
+  readonly file: ManagedConfigFile;
   readonly updater: RuntimeUpdater;
   /** The desired state version that the proxy was last confirmed to serve in full. */
   applied: string | undefined;
@@ -35,7 +35,7 @@ export class Reconciler {
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
-    this.file = new ManagedFile(ctx);
+    this.file = new ManagedConfigFile(ctx);
     this.updater = new RuntimeUpdater(ctx, this.file);
     this.#reloader = new Reloader(ctx, this.file, this.updater);
   }
@@ -55,7 +55,7 @@ export class Reconciler {
   }
 
   /** Runs one reconciliation. Never throws. */
-  *reconcile(run: ReconcileRun): Coroutine<ReconcileResult> {
+  *reconcile(run: ReconcileRecorder): Coroutine<ReconcileResult> {
     const { config, counters, desired, host } = this.#ctx;
     counters.passes += 1;
     run.version = desired.version;
@@ -110,7 +110,7 @@ export class Reconciler {
     return { balancer, file, before, after, desired, plan, observation };
   }
 
-  *#transact(run: ReconcileRun, requested: DesiredState): Coroutine<ReconcileResult> {
+  *#transact(run: ReconcileRecorder, requested: DesiredState): Coroutine<ReconcileResult> {
     const { file, updater } = this;
     if (requested.frozen) {
       yield* updater.observe();
@@ -148,7 +148,7 @@ export class Reconciler {
   }
 
   /** Updates the proxy repeatedly until an observation shows that it is in sync. */
-  *#apply(run: ReconcileRun, desired: DesiredState, text: string): Coroutine<ReconcileResult> {
+  *#apply(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<ReconcileResult> {
     const attemptsByPlan = new Map<string, number>();
     for (let iteration = 0; iteration < maxIterations; iteration += 1) {
       const update = yield* this.updater.step(run, desired);
@@ -177,7 +177,7 @@ export class Reconciler {
   }
 
   *#confirm(
-    run: ReconcileRun,
+    run: ReconcileRecorder,
     { observed, plan }: RuntimeUpdateResult,
     isComplete: boolean,
   ): Coroutine<ReconcileResult> {

@@ -4,8 +4,8 @@ import type { DesiredState, ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
-import type { ManagedFile } from "./managed-file.js";
-import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { ManagedConfigFile } from "./managed-file.js";
+import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
 import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
@@ -16,12 +16,12 @@ const busyRetryDelay: Millis = seconds(1);
 export class Reloader {
   isReloading = false;
   readonly #ctx: ReconcilerContext;
-  readonly #file: ManagedFile;
+  readonly #file: ManagedConfigFile;
   readonly #updater: RuntimeUpdater;
   /** The next step of an unfinished rollback. */
   #pendingRollbackStep: "restore" | "reload" | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedFile, updater: RuntimeUpdater) {
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, updater: RuntimeUpdater) {
     this.#ctx = ctx;
     this.#file = file;
     this.#updater = updater;
@@ -32,7 +32,7 @@ export class Reloader {
    * wait.
    */
   *reload(
-    run: ReconcileRun,
+    run: ReconcileRecorder,
     update: RuntimeUpdateResult,
     reason: string,
     text: string,
@@ -87,7 +87,12 @@ export class Reloader {
    * Restores the managed blocks immediately, because a proxy whose reload failed may exit at any
    * time. Errors in unmanaged lines are left for the operator to fix.
    */
-  *#rollBack(run: ReconcileRun, goal: DesiredState, text: string, reason: string): Coroutine<void> {
+  *#rollBack(
+    run: ReconcileRecorder,
+    goal: DesiredState,
+    text: string,
+    reason: string,
+  ): Coroutine<void> {
     const { counters, host, config } = this.#ctx;
     this.#file.reject(text, reason);
     this.#pendingRollbackStep = "restore";

@@ -3,16 +3,16 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type DesiredState,
   getServerKey,
+  hasStricterAdminState,
   indexPoolServers,
-  isMoreRestricted,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
 } from "../model.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
-import type { ManagedFile } from "./managed-file.js";
-import type { ReconcileRun, ReconcilerContext } from "./reconcile-run.js";
+import type { ManagedConfigFile } from "./managed-file.js";
+import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 
 /**
  * Average number of servers per second that drift checks may fetch from the proxy. For example, a
@@ -57,13 +57,13 @@ export class RuntimeUpdater {
   recheckAfter: Millis | undefined;
   readonly drainTracker = new DrainTracker();
   readonly #ctx: ReconcilerContext;
-  readonly #file: ManagedFile;
+  readonly #file: ManagedConfigFile;
   readonly #mutex = new Mutex();
   #observedAt: Instant = 0;
   /** Version of the desired state for which {@link evictDeadServers} last ran. */
   #evictedVersion: string | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedFile) {
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile) {
     this.#ctx = ctx;
     this.#file = file;
   }
@@ -74,7 +74,7 @@ export class RuntimeUpdater {
    * nothing if an eviction has already handled the version and process in `handled`. Never throws.
    */
   *evictDeadServers(
-    run?: ReconcileRun,
+    run?: ReconcileRecorder,
     handled?: { version: string; process: string },
   ): Coroutine<void> {
     const isDone = (): boolean =>
@@ -87,7 +87,7 @@ export class RuntimeUpdater {
     yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
   }
 
-  *#evictLocked(run: ReconcileRun | undefined, isDone: () => boolean): Coroutine<void> {
+  *#evictLocked(run: ReconcileRecorder | undefined, isDone: () => boolean): Coroutine<void> {
     if (isDone()) return;
     const { config, host } = this.#ctx;
     const shouldApply = ({ urgent }: RuntimeStep): boolean =>
@@ -111,7 +111,7 @@ export class RuntimeUpdater {
    * Runs one update cycle towards `planned`, the desired state that the reconciliation started
    * with.
    */
-  *step(run: ReconcileRun, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
+  *step(run: ReconcileRecorder, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
     return yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
   }
 
@@ -121,7 +121,7 @@ export class RuntimeUpdater {
    */
   *#stepLocked(
     shouldApply: (step: RuntimeStep) => boolean,
-    run?: ReconcileRun,
+    run?: ReconcileRecorder,
     planned?: DesiredState,
   ): Coroutine<RuntimeUpdateResult> {
     const observed = yield* this.observe();
@@ -202,7 +202,7 @@ function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredStat
     const clamped = servers.flatMap((server) => {
       const latest = wanted.get(getServerKey(server));
       if (latest === undefined) return [];
-      return isMoreRestricted(latest, server) ? [latest] : [server];
+      return hasStricterAdminState(latest, server) ? [latest] : [server];
     });
     return { name, servers: clamped };
   });

@@ -1,11 +1,11 @@
-import { type TimerCallback, TimerQueue, type Timers } from "../../base/timers.js";
+import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/timers.js";
 import { type Instant, maxTimerDelay } from "../../base/units.js";
-import type { LbHost } from "../host.js";
+import type { LoadBalancerDeps } from "../host.js";
 
 /** A deadline that never arrives. */
 export const noDeadline: Instant = Number.POSITIVE_INFINITY;
 
-type SchedulerHost = Pick<LbHost, "after" | "now">;
+type SchedulerHost = Pick<LoadBalancerDeps, "after" | "now">;
 
 /** A recurring job that computes its own next due time. */
 interface PeriodicJob {
@@ -14,7 +14,7 @@ interface PeriodicJob {
 }
 
 /** Multiplexes a balancer's periodic jobs, one-shot timers and waiters onto a single host timer. */
-export class Scheduler implements Timers {
+export class Scheduler implements TimerScheduler {
   isStopped = false;
   readonly #host: SchedulerHost;
   readonly #timers = new TimerQueue();

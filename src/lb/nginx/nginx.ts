@@ -1,6 +1,10 @@
 import { stat } from "node:fs/promises";
 import { redactUrl } from "../../base/address.js";
-import { asOperatorError, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  OperatorError,
+  runIgnoringOperatorError,
+} from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -105,7 +109,7 @@ export class NginxDriver implements ProxyDriver {
       this.#loadedAtObservation.set(observation, loaded);
       return observation;
     } catch (error) {
-      return createFailedObservation(asOperatorError(error).message);
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
 

@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ClusterView, LbMember } from "../model.js";
+import type { LbMember, MembershipView } from "../model.js";
 
 /**
  * How long a member stays evicted after another takes over its gossip address, unless the cluster
@@ -35,7 +35,7 @@ export class AddressOwnerTracker {
    * Updates ownership from a view. Returns the names of the members whose address another member
    * has taken over.
    */
-  update(now: Instant, { members, self }: ClusterView): ReadonlySet<string> {
+  update(now: Instant, { members, self }: MembershipView): ReadonlySet<string> {
     const present = new Map(members.map((member) => [member.name, member]));
     // The local member can never be evicted.
     present.delete(self);

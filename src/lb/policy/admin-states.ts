@@ -3,21 +3,21 @@ import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
   addDesiredServer,
-  addPoolHold,
-  getEffectiveState,
   getHealthCheckTarget,
   getHealthCheckTimeout,
   getServerRemovalDelay,
   type PoolContext,
+  recordActiveSafeguard,
   requestHealthCheck,
+  resolveRequestedState,
 } from "./pool-context.js";
 import {
   compareEntriesByKey,
   type DownPoolEntry,
-  getEntryEndpoint,
+  getPoolEntryEndpoint,
   isServerDown,
-  type PoolEntries,
   type PoolEntry,
+  type PoolEntryTable,
 } from "./pool-entries.js";
 import { getDrainDeadline } from "./server-failure.js";
 
@@ -51,7 +51,7 @@ const maxAwareness = 3;
  */
 export function assignAdminStates(
   ctx: PoolContext,
-  entries: PoolEntries,
+  entries: PoolEntryTable,
   { alive, disputed }: ClassifiedPoolServers,
 ): boolean {
   const held = entries.held();
@@ -90,7 +90,7 @@ function addFailedServer(ctx: PoolContext, entry: DownPoolEntry): void {
  */
 function addDrainingServers(ctx: PoolContext): void {
   for (const [key, candidate] of ctx.candidates.byKey) {
-    const requested = getEffectiveState(ctx, candidate);
+    const requested = resolveRequestedState(ctx, candidate);
     if (ctx.servers.has(key) || requested === "ready" || requested === "failed") continue;
     const override = ctx.overrides.get(candidate.node);
     if (override === undefined) addDesiredServer(ctx, candidate, "drain", requested);
@@ -200,7 +200,7 @@ function selectDampedServers(
   deadlines.push(until);
   const reason =
     'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
-  addPoolHold(ctx, "damped", damped.map(getEntryEndpoint), reason, until);
+  recordActiveSafeguard(ctx, "damped", damped.map(getPoolEntryEndpoint), reason, until);
   return new Set(damped);
 }
 

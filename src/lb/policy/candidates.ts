@@ -1,17 +1,17 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import { pluralize } from "../../base/format-text.js";
-import { getMemberState } from "../../base/member.js";
+import { getMemberServiceState } from "../../base/member.js";
 import type { PoolConfig } from "../config/config.js";
 import {
-  type ClusterView,
   type DesiredServer,
   getServerKey,
   type LbMember,
   type MemberRejection,
+  type MembershipView,
 } from "../model.js";
 import { matchesSelector } from "../selector.js";
 import {
-  filterTemplateTags,
+  filterSafeMemberTags,
   quoteUntrusted,
   sanitizeLine,
   type ValidationResult,
@@ -93,7 +93,7 @@ type MembersByName = ReadonlyMap<string, IndexedMember>;
  * member.
  */
 export function indexMembersByName(
-  { members, self }: ClusterView,
+  { members, self }: MembershipView,
   evicted?: ReadonlySet<string>,
 ): MembersByName {
   const sorted = [...members].sort(
@@ -268,7 +268,7 @@ function validateCandidate(
   if (errors.length > 0 || node === undefined || ip === undefined || port === undefined) {
     return { error: errors.join("; ") };
   }
-  entry.tags ??= filterTemplateTags(member.tags);
+  entry.tags ??= filterSafeMemberTags(member.tags);
   const { tags } = entry;
   const key = getServerKey({ node, ip, port });
   const requestedState = getRequestedState(member, weight);
@@ -321,6 +321,6 @@ export function getRequestedState(
 ): RequestedServerState {
   if (status === "failed") return "failed";
   if (status !== "alive") return "left";
-  const state = getMemberState(tags);
+  const state = getMemberServiceState(tags);
   return state === "ready" && weight === 0 ? "draining" : state;
 }

@@ -5,14 +5,14 @@ import type { PoolConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import {
   addDesiredServer,
-  addPoolHold,
-  getEffectiveState,
   getHealthCheckTarget,
   getHealthCheckTimeout,
   getServerRemovalDelay,
   type PoolContext,
   type PoolPolicy,
+  recordActiveSafeguard,
   requestHealthCheck,
+  resolveRequestedState,
 } from "./pool-context.js";
 import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
 
@@ -77,11 +77,15 @@ export class ExclusivePoolPolicy implements PoolPolicy {
 
   decide(ctx: PoolContext): boolean {
     const candidates = [...ctx.candidates.byKey.values()];
-    const failed = candidates.filter((candidate) => getEffectiveState(ctx, candidate) === "failed");
+    const failed = candidates.filter(
+      (candidate) => resolveRequestedState(ctx, candidate) === "failed",
+    );
     this.#failedSince = new Map(
       failed.map(({ key }) => [key, this.#failedSince.get(key) ?? ctx.now]),
     );
-    const claims = candidates.filter((candidate) => getEffectiveState(ctx, candidate) === "ready");
+    const claims = candidates.filter(
+      (candidate) => resolveRequestedState(ctx, candidate) === "ready",
+    );
     const { winner, problem } = this.#elect(ctx, claims);
     const last = this.#current;
     if (winner !== undefined) this.#promote(ctx, winner);
@@ -92,10 +96,11 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       if (cause === "held") {
         const unclaimed =
           "no member claims to be the primary; keeping the previous primary until a member claims the role";
-        addPoolHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
+        recordActiveSafeguard(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
       }
     }
-    if (problem && ctx.holds.length === 0) addPoolHold(ctx, "no single primary", claims, problem);
+    if (problem && ctx.holds.length === 0)
+      recordActiveSafeguard(ctx, "no single primary", claims, problem);
     this.#addNonPrimaries(ctx);
     this.#addRetired(ctx);
     return winner !== undefined;
@@ -172,7 +177,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       return undefined;
     }
     const state = candidate
-      ? getEffectiveState(ctx, candidate)
+      ? resolveRequestedState(ctx, candidate)
       : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
     // A member that left, is draining or was overridden is removed deliberately, so it is not kept.
@@ -210,7 +215,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     );
     for (const [key, candidate] of ctx.candidates.byKey) {
       if (ctx.servers.has(key)) continue;
-      const requested = getEffectiveState(ctx, candidate);
+      const requested = resolveRequestedState(ctx, candidate);
       const override = ctx.overrides.get(candidate.node);
       if (requested === "failed") {
         const end = (this.#failedSince.get(key) ?? ctx.now) + getServerRemovalDelay(ctx.pool);

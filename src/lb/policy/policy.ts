@@ -5,12 +5,12 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import {
-  type ClusterView,
+  type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
-  isMoreRestricted,
+  hasStricterAdminState,
   type MemberRejection,
-  type PoolHold,
+  type MembershipView,
 } from "../model.js";
 import { hashText } from "../text-hash.js";
 import { sanitizeLine } from "../validation.js";
@@ -25,8 +25,8 @@ import type {
 } from "./decision.js";
 import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { FlapDamping } from "./flap-damping.js";
-import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
-import { PoolEntries } from "./pool-entries.js";
+import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
+import { PoolEntryTable } from "./pool-entries.js";
 import { SharedPoolPolicy } from "./shared-pool.js";
 import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
 
@@ -77,7 +77,7 @@ export class BalancerPolicy {
     this.#elapsed = Math.max(0, elapsed);
   }
 
-  decide(now: Instant, view: ClusterView, healthChecks: HealthCheckResults): PolicyDecision {
+  decide(now: Instant, view: MembershipView, healthChecks: HealthCheckResults): PolicyDecision {
     this.#initialize(now);
     this.#warmUp.update(now, view);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
@@ -87,7 +87,7 @@ export class BalancerPolicy {
     const frozen = endedAt === undefined;
     const pools: DesiredPool[] = [];
     const refused: MemberRejection[] = [];
-    const holds: PoolHold[] = [];
+    const holds: ActiveSafeguard[] = [];
     const checkTargets = new Map<string, HealthCheckTarget>();
     const deadlines = [this.#warmUp.deadline, ...this.#addressOwners.deadlines];
     deadlines.push(...this.#overrides.expire(now));
@@ -194,12 +194,13 @@ export class BalancerPolicy {
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
-    if (!ctx.holds.some(({ kind }) => kind === "warm-up")) addPoolHold(ctx, "warm-up", [], reason);
+    if (!ctx.holds.some(({ kind }) => kind === "warm-up"))
+      recordActiveSafeguard(ctx, "warm-up", [], reason);
   }
 
   #createPool(pool: PoolConfig, savedAt: Instant, savedState: unknown): PoolPolicy {
     if (pool.exclusive !== undefined) return new ExclusivePoolPolicy(pool, savedAt, savedState);
-    return new SharedPoolPolicy(new PoolEntries(pool, this.#config.guard, savedAt, savedState));
+    return new SharedPoolPolicy(new PoolEntryTable(pool, this.#config.guard, savedAt, savedState));
   }
 
   #releaseHeld(now: Instant, poolName: string | undefined): string {
@@ -228,7 +229,7 @@ function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServ
   for (const server of sorted) {
     const address = getAddressKey(server);
     const before = best.get(address);
-    if (before === undefined || isMoreRestricted(before, server)) best.set(address, server);
+    if (before === undefined || hasStricterAdminState(before, server)) best.set(address, server);
   }
   if (best.size === sorted.length) return sorted;
   return sorted.filter((server) => best.get(getAddressKey(server)) === server);

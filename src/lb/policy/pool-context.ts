@@ -1,7 +1,7 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { HealthCheckConfig, PoolConfig, PoolSafeguardConfig } from "../config/config.js";
-import type { AdminState, AdminStateCause, DesiredServer, PoolHold } from "../model.js";
+import type { ActiveSafeguard, AdminState, AdminStateCause, DesiredServer } from "../model.js";
 import type { AdminOverrides } from "./admin-overrides.js";
 import type {
   PoolCandidate,
@@ -45,7 +45,7 @@ export interface PoolContext {
 
   /** The desired servers by key, in no particular order. */
   readonly servers: Map<string, DesiredServer>;
-  readonly holds: PoolHold[];
+  readonly holds: ActiveSafeguard[];
   /** The requested health checks, by {@link getHealthCheckKey}. */
   readonly checkTargets: Map<string, HealthCheckTarget>;
   /** Times at which the decision may change without new input. Past times are ignored. */
@@ -82,9 +82,9 @@ export function addDesiredServer(
  * Records a {@link PoolHold}, which explains in the status and the log why a safeguard is
  * overriding cluster membership for `servers`.
  */
-export function addPoolHold(
+export function recordActiveSafeguard(
   ctx: PoolContext,
-  kind: PoolHold["kind"],
+  kind: ActiveSafeguard["kind"],
   servers: readonly ServiceEndpoint[],
   reason: string,
   until?: Instant,
@@ -94,7 +94,7 @@ export function addPoolHold(
 }
 
 /** Returns a member's requested state with any operator override applied. */
-export function getEffectiveState(
+export function resolveRequestedState(
   { overrides }: PoolContext,
   { node, requestedState }: PoolCandidate,
 ): RequestedServerState {

@@ -4,7 +4,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import { PanicThreshold } from "./panic-threshold.js";
-import { getEffectiveState, getServerRemovalDelay, type PoolContext } from "./pool-context.js";
+import { getServerRemovalDelay, type PoolContext, resolveRequestedState } from "./pool-context.js";
 import {
   parseSavedDuration,
   parseSavedEndpoint,
@@ -83,13 +83,13 @@ export type DownPoolEntry = PoolEntry & { readonly downState: DownState };
  * Failures within this window count as one incident. When the panic threshold is reached, servers
  * that failed earlier in the same incident are returned to rotation too.
  */
-export const failureIncidentWindow: Millis = 60_000;
+export const correlatedFailureWindow: Millis = 60_000;
 
 /**
  * Tracks a pool's servers across decisions. It holds one entry per candidate, plus entries for held
  * or recently failed servers that are no longer candidates.
  */
-export class PoolEntries {
+export class PoolEntryTable {
   readonly panicThreshold: PanicThreshold;
   /** Keys of the servers in the last decision, including draining servers. */
   listed: ReadonlySet<string> = new Set();
@@ -181,7 +181,7 @@ export class PoolEntries {
   ): void {
     entry.seenSinceStart = true;
     entry.forced = ctx.overrides.get(entry.endpoint.node) === "ready";
-    switch (getEffectiveState(ctx, candidate)) {
+    switch (resolveRequestedState(ctx, candidate)) {
       case "ready":
         entry.endpoint = candidate;
         entry.wasInPool = true;
@@ -193,7 +193,7 @@ export class PoolEntries {
       case "failed":
         markDown(entry, ctx.now, "failed");
         if (candidate.evicted && entry.downState?.final === false)
-          markServerReleased(entry.downState, ctx.now, true);
+          markServerOutOfRotation(entry.downState, ctx.now, true);
         return;
       case "left":
         departing.push(entry);
@@ -218,7 +218,7 @@ export class PoolEntries {
         // unless it had already failed.
         if (downState?.reason !== "failed") this.removeGracefully(now, entry);
         else if (downState.phase === "released") downState.final = true;
-        else markServerReleased(downState, now, true);
+        else markServerOutOfRotation(downState, now, true);
         return;
       case "left":
       case "unmatched":
@@ -245,14 +245,14 @@ export class PoolEntries {
     else {
       entry.seenSinceStart = now >= restoreGraceUntil;
       entry.downState = {
-        ...createDownState("vanished", now),
+        ...createServerDownState("vanished", now),
         phase: entry.seenSinceStart ? "fresh" : "held",
       };
     }
   }
 
   #addEntry(candidate: PoolCandidate, ctx: PoolContext): void {
-    const requested = getEffectiveState(ctx, candidate);
+    const requested = resolveRequestedState(ctx, candidate);
     if (requested !== "ready" && requested !== "failed") return;
     const entry = new PoolEntry(ctx.pool, candidate);
     this.#byKey.set(candidate.key, entry);
@@ -261,7 +261,7 @@ export class PoolEntries {
     if (requested === "ready") return;
     entry.wasInPool = false;
     entry.downState = {
-      ...createDownState("failed", ctx.now),
+      ...createServerDownState("failed", ctx.now),
       phase: "released",
       final: true,
       counted: true,
@@ -269,7 +269,7 @@ export class PoolEntries {
   }
 
   #pruneReleased(ctx: PoolContext): void {
-    const retention = Math.max(failureIncidentWindow, getServerRemovalDelay(ctx.pool));
+    const retention = Math.max(correlatedFailureWindow, getServerRemovalDelay(ctx.pool));
     for (const [key, { downState }] of this.#byKey) {
       if (downState?.phase !== "released" || ctx.now < downState.releasedAt + retention) continue;
       // Keep the entry while the member is still a candidate. Otherwise the next decision would
@@ -282,19 +282,19 @@ export class PoolEntries {
 export const isServerDown = (entry: PoolEntry): entry is DownPoolEntry =>
   entry.downState !== undefined;
 
-export const getEntryEndpoint = ({ endpoint }: PoolEntry): ServiceEndpoint => endpoint;
+export const getPoolEntryEndpoint = ({ endpoint }: PoolEntry): ServiceEndpoint => endpoint;
 
 export function compareEntriesByKey(a: PoolEntry, b: PoolEntry): number {
   return compareStrings(a.endpoint.key, b.endpoint.key);
 }
 
-export function markServerReleased(downState: DownState, now: Instant, final: boolean): void {
+export function markServerOutOfRotation(downState: DownState, now: Instant, final: boolean): void {
   downState.phase = "released";
   downState.releasedAt = now;
   if (final) downState.final = true;
 }
 
-export function createDownState(reason: DownState["reason"], now: Instant): DownState {
+export function createServerDownState(reason: DownState["reason"], now: Instant): DownState {
   return {
     reason,
     at: now,
@@ -309,7 +309,7 @@ export function createDownState(reason: DownState["reason"], now: Instant): Down
 
 function markDown(entry: PoolEntry, now: Instant, reason: DownState["reason"]): void {
   if (entry.downState === undefined)
-    entry.downState = { ...createDownState(reason, now), checkFailed: entry.checkFailed };
+    entry.downState = { ...createServerDownState(reason, now), checkFailed: entry.checkFailed };
   else if (entry.downState.reason !== "left" || reason === "failed")
     entry.downState.reason = reason;
 }

@@ -1,7 +1,7 @@
 import { asNumberInRange, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import { getServerKey } from "../model.js";
-import { filterTemplateTags, parseAddressAndWeight, validateNodeName } from "../validation.js";
+import { filterSafeMemberTags, parseAddressAndWeight, validateNodeName } from "../validation.js";
 import type { ServiceEndpoint } from "./candidates.js";
 
 // Helpers for the policy state that persists across restarts. Saved state is validated like
@@ -30,5 +30,5 @@ export function parseSavedEndpoint(item: unknown): ServiceEndpoint | undefined {
   const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
   const stringTags = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
   const server = { node, ...values };
-  return { key: getServerKey(server), ...server, tags: filterTemplateTags(new Map(stringTags)) };
+  return { key: getServerKey(server), ...server, tags: filterSafeMemberTags(new Map(stringTags)) };
 }

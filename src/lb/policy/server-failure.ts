@@ -35,7 +35,7 @@ const reconnectGrace: Millis = seconds(3);
  * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
  * servers of the pool.
  */
-export function evaluateFailureDispute(
+export function crossCheckFailureWithHealthChecks(
   ctx: PoolContext,
   entry: DownPoolEntry,
   held: readonly DownPoolEntry[],
@@ -61,7 +61,7 @@ export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry)
  * pool keeps such servers in rotation while it is below its panic threshold, so that a gossip
  * outage does not empty the backend. `healthy` is the number of servers that are known to be up.
  */
-export function mayBeFalsePositive(
+export function isPossibleFalseFailure(
   { guard, isolated, now }: PoolContext,
   { downState }: DownPoolEntry,
   healthy: number,

@@ -2,22 +2,22 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
-import { addPoolHold, type PoolContext, type PoolPolicy } from "./pool-context.js";
+import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import {
   compareEntriesByKey,
-  createDownState,
+  correlatedFailureWindow,
+  createServerDownState,
   type DownPoolEntry,
-  failureIncidentWindow,
-  getEntryEndpoint,
+  getPoolEntryEndpoint,
   isServerDown,
-  markServerReleased,
-  type PoolEntries,
+  markServerOutOfRotation,
   type PoolEntry,
+  type PoolEntryTable,
 } from "./pool-entries.js";
 import {
-  evaluateFailureDispute,
+  crossCheckFailureWithHealthChecks,
   hasPassedAllHealthChecks,
-  mayBeFalsePositive,
+  isPossibleFalseFailure,
 } from "./server-failure.js";
 
 /**
@@ -29,14 +29,14 @@ import {
  * suspended already.
  */
 export class SharedPoolPolicy implements PoolPolicy {
-  readonly #entries: PoolEntries;
+  readonly #entries: PoolEntryTable;
   /**
    * Set while the pool is back above its panic threshold but still has held servers. They are
    * removed at `end`, and the timer restarts whenever the server `counts` change.
    */
   #recovery: { readonly counts: string; readonly end: Instant } | undefined;
 
-  constructor(entries: PoolEntries) {
+  constructor(entries: PoolEntryTable) {
     this.#entries = entries;
   }
 
@@ -69,7 +69,7 @@ export class SharedPoolPolicy implements PoolPolicy {
       const { downState } = entry;
       entry.seenSinceStart = true;
       if (downState.reason === "failed" || downState.reason === "refused")
-        markServerReleased(downState, now, true);
+        markServerOutOfRotation(downState, now, true);
       else this.#entries.removeGracefully(now, entry);
     }
     this.#entries.panicThreshold.reset(
@@ -90,7 +90,7 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const entry of this.#entries.all()) {
       if (departing.has(entry)) continue;
       if (!isServerDown(entry)) alive.push(entry);
-      else if (evaluateFailureDispute(ctx, entry, held)) {
+      else if (crossCheckFailureWithHealthChecks(ctx, entry, held)) {
         disputed.push(entry);
         // Once the dispute ends, the failure is evaluated like any other.
         entry.downState.phase = "fresh";
@@ -108,7 +108,9 @@ export class SharedPoolPolicy implements PoolPolicy {
   #evaluateFailures(ctx: PoolContext, { down, present }: ClassifiedPoolServers): boolean {
     const { isolated, now } = ctx;
     const healthy = present + down.filter((entry) => hasPassedAllHealthChecks(ctx, entry)).length;
-    const unconfirmed = new Set(down.filter((entry) => mayBeFalsePositive(ctx, entry, healthy)));
+    const unconfirmed = new Set(
+      down.filter((entry) => isPossibleFalseFailure(ctx, entry, healthy)),
+    );
     const unreleased = [...unconfirmed].filter(
       ({ downState }) => downState.phase !== "released",
     ).length;
@@ -120,11 +122,11 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const entry of down) {
       const { downState } = entry;
       const isSameIncident =
-        (hasNewFailure || isolated) && now < downState.at + failureIncidentWindow;
+        (hasNewFailure || isolated) && now < downState.at + correlatedFailureWindow;
       if (!unconfirmed.has(entry)) {
-        if (downState.phase !== "released") markServerReleased(downState, now, false);
+        if (downState.phase !== "released") markServerOutOfRotation(downState, now, false);
       } else if (!isPanicking) {
-        if (downState.phase === "fresh") markServerReleased(downState, now, false);
+        if (downState.phase === "fresh") markServerOutOfRotation(downState, now, false);
       } else if (downState.phase !== "released" || isSameIncident) downState.phase = "held";
     }
     return isPanicking;
@@ -136,7 +138,8 @@ export class SharedPoolPolicy implements PoolPolicy {
     const capacity = Math.max(1, pool.maxServers - present);
     if (held.length <= capacity) return;
     held.sort((a, b) => a.downState.at - b.downState.at || compareEntriesByKey(a, b));
-    for (const { downState } of held.slice(0, -capacity)) markServerReleased(downState, now, true);
+    for (const { downState } of held.slice(0, -capacity))
+      markServerOutOfRotation(downState, now, true);
   }
 
   /**
@@ -154,7 +157,7 @@ export class SharedPoolPolicy implements PoolPolicy {
     else if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
     if (this.#recovery === undefined || now < this.#recovery.end) return;
     this.#recovery = undefined;
-    for (const { downState } of held) markServerReleased(downState, now, false);
+    for (const { downState } of held) markServerOutOfRotation(downState, now, false);
   }
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
@@ -175,7 +178,7 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
     if (last === undefined) return;
     last.downState = {
-      ...createDownState("left", now),
+      ...createServerDownState("left", now),
       at: last.downState?.at ?? now,
       phase: "held",
       counted: true,
@@ -193,18 +196,20 @@ export class SharedPoolPolicy implements PoolPolicy {
     const held = this.#entries.held();
     if (held.length === 0) return;
     deadlines.push(panicThreshold.nextChange(now));
-    const restored = held.filter(isAwaitingRejoin).map(getEntryEndpoint);
+    const restored = held.filter(isAwaitingRejoin).map(getPoolEntryEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
       const reason =
         "keeping previously configured servers until their members are rediscovered after the restart";
-      addPoolHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
+      recordActiveSafeguard(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
-    const left = held.filter(({ downState }) => downState.reason === "left").map(getEntryEndpoint);
+    const left = held
+      .filter(({ downState }) => downState.reason === "left")
+      .map(getPoolEntryEndpoint);
     if (left.length > 0) {
       const reason =
         'all members have left; keeping the last servers until a member joins or you run "gossipd lb accept" (set allow_empty to allow an empty pool)';
-      addPoolHold(ctx, "last server", left, reason);
+      recordActiveSafeguard(ctx, "last server", left, reason);
     }
     const failed = held.filter(
       (entry) => !isAwaitingRejoin(entry) && entry.downState.reason !== "left",
@@ -214,15 +219,15 @@ export class SharedPoolPolicy implements PoolPolicy {
       if (downState.reason === "vanished") deadlines.push(downState.at + guard.window);
     }
     deadlines.push(this.#recovery?.end);
-    const endpoints = failed.map(getEntryEndpoint);
+    const endpoints = failed.map(getPoolEntryEndpoint);
     const releaseCondition =
       'until they recover or leave, enough other members join, or you run "gossipd lb accept"';
     if (ctx.isolated) {
       const reason =
         "this node cannot reach any other member; keeping all servers because its view of the cluster may be inaccurate";
-      addPoolHold(ctx, "isolated", endpoints, reason);
+      recordActiveSafeguard(ctx, "isolated", endpoints, reason);
     } else if (present === 0 && endpoints.length === 1) {
-      addPoolHold(
+      recordActiveSafeguard(
         ctx,
         "last server",
         endpoints,
@@ -231,10 +236,10 @@ export class SharedPoolPolicy implements PoolPolicy {
     } else if (this.#recovery !== undefined) {
       const reason =
         "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";
-      addPoolHold(ctx, "mass loss", endpoints, reason, this.#recovery.end);
+      recordActiveSafeguard(ctx, "mass loss", endpoints, reason, this.#recovery.end);
     } else {
       const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present}, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
-      addPoolHold(ctx, "mass loss", endpoints, reason);
+      recordActiveSafeguard(ctx, "mass loss", endpoints, reason);
     }
   }
 }

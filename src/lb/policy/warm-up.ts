@@ -1,6 +1,6 @@
 import type { Instant } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { ClusterView } from "../model.js";
+import type { MembershipView } from "../model.js";
 
 /**
  * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not
@@ -36,7 +36,7 @@ export class WarmUpGate {
     return Math.min(this.#stableSince + settleTime, this.#start + settleLimit);
   }
 
-  update(now: Instant, view: Pick<ClusterView, "joined" | "members">): void {
+  update(now: Instant, view: Pick<MembershipView, "joined" | "members">): void {
     if (this.endedAt !== undefined) return;
     this.#start ??= now;
     const seen = new Set(view.members.map(({ name, status }) => `${status} ${name}`));

@@ -1,7 +1,7 @@
 import { rename, rm, writeFile } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LbHost } from "../host.js";
+import type { LoadBalancerDeps } from "../host.js";
 import type { LbStatus } from "./status.js";
 
 /** Minimum interval between writes. Changes within it are coalesced. */
@@ -13,7 +13,7 @@ const heartbeatInterval: Millis = seconds(10);
 /** Writes the status to a file (mode 0600) whenever it changes. */
 export class StatusFile {
   readonly #path: string;
-  readonly #host: LbHost;
+  readonly #host: LoadBalancerDeps;
   readonly #status: () => LbStatus;
   #writtenAt: Instant = Number.NEGATIVE_INFINITY;
   #due: Instant | undefined;
@@ -22,7 +22,7 @@ export class StatusFile {
   #isActive = true;
   #hasLoggedError = false;
 
-  constructor(path: string, host: LbHost, status: () => LbStatus) {
+  constructor(path: string, host: LoadBalancerDeps, status: () => LbStatus) {
     this.#path = path;
     this.#host = host;
     this.#status = status;

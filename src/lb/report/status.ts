@@ -1,9 +1,9 @@
 import type {
+  ActiveSafeguard,
   AdminState,
   AdminStateCause,
   LiveServer,
   MemberRejection,
-  PoolHold,
 } from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
 import type { VirtualIpState } from "../vip-claim.js";
@@ -114,7 +114,7 @@ export interface BalancerStatus {
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
-  readonly holds: readonly WithWallClock<PoolHold>[];
+  readonly holds: readonly WithWallClock<ActiveSafeguard>[];
   readonly refused: readonly MemberRejection[];
   readonly damped: readonly WithWallClock<DampedMember>[];
   /** ID of the serving process, or null if the proxy is unreachable. */

@@ -6,7 +6,7 @@ import type { PoolStatus } from "./status.js";
  * A member that matches a pool's selector but receives no traffic, although it was not deliberately
  * taken out of rotation.
  */
-export interface UnservedMember extends MemberRejection {
+export interface MemberWithoutTraffic extends MemberRejection {
   /** Suggested fix for the operator. */
   readonly remedy: string;
 }
@@ -45,9 +45,11 @@ function explainUnserved(server: Omit<DesiredServer, "tags" | "weight">) {
  * Returns the members of `pools` that unexpectedly receive no traffic, based on the desired state
  * and the health checks of the proxy itself.
  */
-export function findUnservedMembers(pools: readonly PoolStatus[]): readonly UnservedMember[] {
+export function findMembersWithoutTraffic(
+  pools: readonly PoolStatus[],
+): readonly MemberWithoutTraffic[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.flatMap(({ desired, ip, node, port, served }): readonly UnservedMember[] => {
+    servers.flatMap(({ desired, ip, node, port, served }): readonly MemberWithoutTraffic[] => {
       if (desired === null) return [];
       const { admission: adminState, cause } = desired;
       const explanation = explainUnserved({ node, ip, port, admission: adminState, cause });
@@ -62,7 +64,7 @@ export function findUnservedMembers(pools: readonly PoolStatus[]): readonly Unse
 }
 
 /** Formats a status line that explains why a member receives no traffic. */
-export function formatUnservedMember({ node, reason, remedy }: UnservedMember): string {
+export function formatMemberWithoutTraffic({ node, reason, remedy }: MemberWithoutTraffic): string {
   return `${node}: ${reason} (${remedy})`;
 }
 
@@ -70,7 +72,10 @@ export function formatUnservedMember({ node, reason, remedy }: UnservedMember): 
  * Returns the members that are in a pool's desired state but receive no traffic yet, each with the
  * reason. Returns an empty list during warm-up.
  */
-export function findWaitingMembers({ frozen, pools }: DesiredState): readonly MemberRejection[] {
+export function findMembersAwaitingTraffic({
+  frozen,
+  pools,
+}: DesiredState): readonly MemberRejection[] {
   if (frozen) return [];
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap((server) => {

@@ -1,7 +1,7 @@
-import { getMemberState, stateTag } from "../../base/member.js";
+import { getMemberServiceState, stateTagName } from "../../base/member.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
-import type { ClusterView, LbMember } from "../model.js";
+import type { LbMember, MembershipView } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import {
   compareVipClaims,
@@ -46,7 +46,7 @@ const noQuorumReason = "no quorum: fewer than half of the members are reachable"
 
 /** The inputs to one election decision. */
 export interface ElectionInput {
-  readonly view: ClusterView;
+  readonly view: MembershipView;
   /** Whether the local proxies are reachable. */
   readonly isProxyReachable: boolean;
   /** Whether the virtual IP is on a local interface. */
@@ -134,7 +134,7 @@ export class VirtualIpElection {
     const { view } = input;
     this.quorum.update(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossWindow);
-    const peers = findPeerClaimants(view, stripPrefixLength(this.#config));
+    const peers = findPeersClaimingVip(view, stripPrefixLength(this.#config));
     this.holder = peers.filter(isPresentHolder).sort(compareVipClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // Without quorum our view of the peers is stale, so restart the settle time.
@@ -173,7 +173,10 @@ export class VirtualIpElection {
    * Adopts an address that was already on the interface at startup, left by our previous run or
    * added manually.
    */
-  #adoptExistingAddress({ self, members, joined }: ClusterView, peers: readonly Claimant[]): void {
+  #adoptExistingAddress(
+    { self, members, joined }: MembershipView,
+    peers: readonly Claimant[],
+  ): void {
     if (this.#term > 0 || !joined) return;
     const ownClaim = parseVipClaim(
       members.find(({ name }) => name === self)?.tags.get(vipClaimTag),
@@ -306,8 +309,8 @@ export class VirtualIpElection {
 }
 
 /** Returns the peers that publish a claim for `address`. */
-export function findPeerClaimants(
-  { members, self }: ClusterView,
+export function findPeersClaimingVip(
+  { members, self }: MembershipView,
   address: string,
 ): readonly Claimant[] {
   return members.flatMap((member) => {
@@ -332,6 +335,7 @@ function canTakeOver(claimant: Claimant): boolean {
 function getYieldReason({ isProxyReachable, view }: ElectionInput): string | undefined {
   if (!isProxyReachable) return "the local proxy is unreachable";
   const localMember = view.members.find(({ name }) => name === view.self);
-  if (localMember === undefined || getMemberState(localMember.tags) === "ready") return undefined;
-  return `this node's state is ${localMember.tags.get(stateTag)}`;
+  if (localMember === undefined || getMemberServiceState(localMember.tags) === "ready")
+    return undefined;
+  return `this node's state is ${localMember.tags.get(stateTagName)}`;
 }

@@ -13,7 +13,7 @@ import {
 import { runProgram } from "../run-program.js";
 
 /** The public interface of {@link InterfaceAddress}, so that tests can replace it. */
-export type VirtualIpAddressManager = Pick<InterfaceAddress, keyof InterfaceAddress>;
+export type VirtualIpAddressManager = Pick<InterfaceAddressManager, keyof InterfaceAddressManager>;
 
 /** Timeout for the `ip` and `arping` commands. */
 const commandTimeout: Millis = seconds(3);
@@ -45,7 +45,7 @@ function listAssignedAddresses() {
 }
 
 /** Adds an IP address to a local interface and removes it, using `ip`. Requires CAP_NET_ADMIN. */
-export class InterfaceAddress {
+export class InterfaceAddressManager {
   readonly #ip: string;
   readonly #network: Ipv4Network;
   readonly #configuredInterface: string | undefined;

@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ClusterView, LbMember } from "../model.js";
+import type { LbMember, MembershipView } from "../model.js";
 
 /** Members that have been down for this long no longer count towards the quorum. */
 const memberExpiry: Millis = seconds(60);
@@ -17,7 +17,7 @@ export class QuorumTracker {
   readonly #lastSeenAlive = new Map<string, Instant>();
   isLost = false;
 
-  update(now: Instant, { self, members, health }: ClusterView): void {
+  update(now: Instant, { self, members, health }: MembershipView): void {
     const known = new Set(members.map(({ name }) => name));
     for (const name of this.#lastSeenAlive.keys())
       if (!known.has(name)) this.#lastSeenAlive.delete(name);

@@ -2,14 +2,14 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
 import { runHealthCheck } from "../health-check.js";
-import type { LbHost } from "../host.js";
-import type { ClusterView } from "../model.js";
+import type { LoadBalancerDeps } from "../host.js";
+import type { MembershipView } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import { formatVipClaim, holdsVirtualIp, type VipClaimState } from "../vip-claim.js";
 import {
   type ElectionConfig,
   type ElectionDecision,
-  findPeerClaimants,
+  findPeersClaimingVip,
   VirtualIpElection,
 } from "./election.js";
 import type { VirtualIpAddressManager } from "./interface-address.js";
@@ -23,7 +23,7 @@ const announceDelays: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5
 export interface VirtualIpDeps {
   readonly config: ElectionConfig;
   readonly address: VirtualIpAddressManager;
-  readonly host: LbHost;
+  readonly host: LoadBalancerDeps;
   /** Returns true if the local proxies are reachable. */
   readonly isProxyReachable: () => boolean;
   /** Called when the status changes. */
@@ -35,7 +35,7 @@ export class VirtualIpController {
   readonly #deps: VirtualIpDeps;
   readonly #ip: string;
   readonly #election: VirtualIpElection;
-  #view: ClusterView | undefined;
+  #view: MembershipView | undefined;
   #decision: ElectionDecision | undefined;
   #error: string | undefined;
   #publishedClaim = "";
@@ -61,7 +61,7 @@ export class VirtualIpController {
   }
 
   /** Sets a new cluster view and re-evaluates the election. */
-  update(view: ClusterView): void {
+  update(view: MembershipView): void {
     const before = this.#deps.address.isAssigned() ? this.#peerHolders().length : 0;
     this.#view = view;
     this.evaluate();
@@ -270,7 +270,7 @@ export class VirtualIpController {
   }
 
   #peerClaimants() {
-    return this.#view === undefined ? [] : findPeerClaimants(this.#view, this.#ip);
+    return this.#view === undefined ? [] : findPeersClaimingVip(this.#view, this.#ip);
   }
 
   /** Returns the alive peers that claim to hold the address. */

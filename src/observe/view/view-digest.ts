@@ -3,7 +3,7 @@ import { compareByName, sortEntriesByKey } from "../../base/compare-strings.js";
 import { fmix32 } from "../../base/random.js";
 
 /** The fields of a member on which all agents should agree. */
-export interface MemberViewEntry {
+export interface MemberDigestEntry {
   readonly name: string;
   /** Gossip address, as `ip:port`. */
   readonly address: string;
@@ -21,7 +21,7 @@ export function isAliveOrLeaving(status: string): boolean {
  * Number of hash buckets. The members of a bucket are compared individually only if the bucket
  * digests differ.
  */
-export const viewBucketCount = 64;
+export const memberListBucketCount = 64;
 
 /**
  * Length of a bucket digest in characters, chosen so that all buckets fit in one query response.
@@ -32,7 +32,7 @@ const bucketDigestLength = 8;
  * An order-independent digest of an agent's member list. Two agents have equal digests if they
  * agree on the name, address, status and tags of every member.
  */
-export class ViewDigest {
+export class MemberListDigest {
   /** Digest of all members, as 16 hex digits. */
   readonly digest: string;
   /**
@@ -45,10 +45,10 @@ export class ViewDigest {
   /** Number of known members, including failed and left ones. */
   readonly members: number;
   /** The entries of each bucket, sorted by name. */
-  readonly #entries: readonly (readonly MemberViewEntry[])[];
+  readonly #entries: readonly (readonly MemberDigestEntry[])[];
 
-  constructor(entries: Iterable<MemberViewEntry>) {
-    const sorted: Fingerprint[][] = Array.from({ length: viewBucketCount }, () => []);
+  constructor(entries: Iterable<MemberDigestEntry>) {
+    const sorted: Fingerprint[][] = Array.from({ length: memberListBucketCount }, () => []);
     for (const entry of entries) {
       const fingerprint = getFingerprint(entry);
       sorted[fingerprint.bucket]?.push(fingerprint);
@@ -64,7 +64,7 @@ export class ViewDigest {
   }
 
   /** Returns the members in the given buckets, sorted by name. */
-  entriesIn(buckets: Iterable<number>): MemberViewEntry[] {
+  entriesIn(buckets: Iterable<number>): MemberDigestEntry[] {
     return [...new Set(buckets)]
       .flatMap((bucket) => this.#entries[bucket] ?? [])
       .sort(compareByName);
@@ -79,20 +79,20 @@ export function computeTagsDigest(tags: ReadonlyMap<string, string>): string {
 /** Derived values that are memoised per entry. */
 interface Fingerprint {
   /** The entry after invalid UTF-8 has been normalised by {@link normalizeEntry}. */
-  readonly entry: MemberViewEntry;
+  readonly entry: MemberDigestEntry;
   readonly bucket: number;
   readonly digest: string;
 }
 
-const getFingerprint = weakMemoize((raw: MemberViewEntry): Fingerprint => {
+const getFingerprint = weakMemoize((raw: MemberDigestEntry): Fingerprint => {
   const entry = normalizeEntry(raw);
   const { name, address, status, tags } = entry;
-  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % viewBucketCount;
+  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % memberListBucketCount;
   return { entry, bucket, digest: hashStrings([name, address, status, computeTagsDigest(tags)]) };
 });
 
 /** Normalises invalid UTF-8, which the gossip and RPC decoders represent differently. */
-function normalizeEntry(entry: MemberViewEntry): MemberViewEntry {
+function normalizeEntry(entry: MemberDigestEntry): MemberDigestEntry {
   const { name, address, status, tags } = entry;
   let isPlain = !mayHaveInvalidUtf8(name);
   for (const [key, value] of tags) {

@@ -3,9 +3,9 @@ import { tryParseJsonObject } from "../../base/json-object.js";
 import {
   computeTagsDigest,
   isAliveOrLeaving,
-  type MemberViewEntry,
-  type ViewDigest,
-  viewBucketCount,
+  type MemberDigestEntry,
+  type MemberListDigest,
+  memberListBucketCount,
 } from "./view-digest.js";
 
 /**
@@ -13,14 +13,14 @@ import {
  * respond to it. The response's `v` field is the digest format version (default 1), and digests of
  * different versions are not comparable (docs/reference/formats.md).
  */
-export const viewQueryName = "gossipd-view";
+export const memberListQueryName = "gossipd-view";
 
 /**
  * The payload of a `gossipd-view` query. The client first requests the digest from all members.
  * From a member that differs it then requests the bucket digests, and finally pages through the
  * members of the differing buckets.
  */
-export type ViewRequest =
+export type MemberListQueryRequest =
   | { readonly ask: "digest" }
   | { readonly ask: "buckets" }
   | {
@@ -30,21 +30,21 @@ export type ViewRequest =
       readonly after?: string | undefined;
     };
 
-export type ViewDigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
+export type MemberListDigestResponse = Pick<MemberListDigest, "digest" | "present" | "members">;
 
 /** A member in a list response. Its tags are omitted if they do not fit. */
-export interface ViewListEntry extends Omit<MemberViewEntry, "tags"> {
+export interface MemberListPageEntry extends Omit<MemberDigestEntry, "tags"> {
   readonly tags: ReadonlyMap<string, string> | undefined;
   readonly tagsDigest: string;
 }
 
-export interface ViewListResponse {
-  readonly entries: readonly ViewListEntry[];
+export interface MemberListPageResponse {
+  readonly entries: readonly MemberListPageEntry[];
   /** Whether another page follows. */
   readonly more: boolean;
 }
 
-export function encodeViewRequest(request: ViewRequest): string {
+export function encodeMemberListRequest(request: MemberListQueryRequest): string {
   return JSON.stringify(request);
 }
 
@@ -52,13 +52,13 @@ export function encodeViewRequest(request: ViewRequest): string {
  * Returns the response to the request in `text`, limited to `maxBytes` of UTF-8, or undefined if
  * the request is not recognised.
  */
-export function handleViewRequest(
+export function handleMemberListRequest(
   text: string,
-  view: ViewDigest,
+  view: MemberListDigest,
   maxBytes: number,
 ): string | undefined {
   const { after, ask: requestType, buckets } = tryParseJsonObject(text) ?? {};
-  if (requestType === "digest") return JSON.stringify(toViewDigestResponse(view));
+  if (requestType === "digest") return JSON.stringify(toMemberListDigestResponse(view));
   if (requestType === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
   if (requestType !== "list" || !Array.isArray(buckets)) return undefined;
   const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
@@ -66,11 +66,15 @@ export function handleViewRequest(
   return encodeListPage(rest, maxBytes);
 }
 
-export function toViewDigestResponse({ digest, members, present }: ViewDigest): ViewDigestResponse {
+export function toMemberListDigestResponse({
+  digest,
+  members,
+  present,
+}: MemberListDigest): MemberListDigestResponse {
   return { digest, present, members };
 }
 
-export function parseViewDigestResponse(text: string): ViewDigestResponse | undefined {
+export function parseMemberListDigestResponse(text: string): MemberListDigestResponse | undefined {
   const { digest, members, present } = parseResponse(text) ?? {};
   if (!isDigest(digest) || !isDigest(present)) return undefined;
   return { digest, present, members: Number.isSafeInteger(members) ? Number(members) : 0 };
@@ -81,21 +85,21 @@ function isDigest(value: unknown): value is string {
 }
 
 /** Returns the digest of each bucket, or undefined if the response is malformed. */
-export function parseViewBucketsResponse(text: string): readonly string[] | undefined {
+export function parseBucketDigestsResponse(text: string): readonly string[] | undefined {
   const { buckets } = parseResponse(text) ?? {};
   if (typeof buckets !== "string") return undefined;
   const digests = buckets.match(/[0-9a-f]{8}/g) ?? [];
-  return digests.length === viewBucketCount ? digests : undefined;
+  return digests.length === memberListBucketCount ? digests : undefined;
 }
 
 /** Parses a list response, skipping malformed entries. */
-export function parseViewListResponse(text: string): ViewListResponse | undefined {
+export function parseMemberListPageResponse(text: string): MemberListPageResponse | undefined {
   const { entries, more } = parseResponse(text) ?? {};
   if (!Array.isArray(entries)) return undefined;
   return { entries: entries.flatMap(parseEntry), more: more === true };
 }
 
-function parseEntry(entry: unknown): ViewListEntry[] {
+function parseEntry(entry: unknown): MemberListPageEntry[] {
   if (!Array.isArray(entry)) return [];
   const [name, address, status, digest, tags] = entry as readonly unknown[];
   if (typeof name !== "string" || typeof address !== "string") return [];
@@ -109,7 +113,7 @@ function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
 }
 
 /** Encodes as many members as fit in `maxBytes`, but at least one. */
-function encodeListPage(rest: readonly MemberViewEntry[], maxBytes: number): string {
+function encodeListPage(rest: readonly MemberDigestEntry[], maxBytes: number): string {
   const page: string[] = [];
   let remainingBytes = maxBytes - utf8Length('{"entries":[],"more":false}');
   for (const entry of rest) {
@@ -121,7 +125,7 @@ function encodeListPage(rest: readonly MemberViewEntry[], maxBytes: number): str
   return `{"entries":[${page.join(",")}],"more":${page.length < rest.length}}`;
 }
 
-function encodeEntry({ name, address, status, tags }: MemberViewEntry, maxBytes: number): string {
+function encodeEntry({ name, address, status, tags }: MemberDigestEntry, maxBytes: number): string {
   const head = [name, address, status, computeTagsDigest(tags)];
   const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
   return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
@@ -142,7 +146,7 @@ function parseResponse(text: string): Readonly<Record<string, unknown>> | undefi
 }
 
 /** A difference between two agents' member list entries for the same member. */
-export interface ViewDifference {
+export interface MemberListDifference {
   readonly member: string;
   readonly what: "status" | "address" | "tags";
   /**
@@ -160,10 +164,10 @@ export interface ViewDifference {
 }
 
 /** Returns the differences between the local and remote member lists, sorted by member name. */
-export function diffViews(
-  local: readonly MemberViewEntry[],
-  remote: readonly ViewListEntry[],
-): ViewDifference[] {
+export function findMemberListDifferences(
+  local: readonly MemberDigestEntry[],
+  remote: readonly MemberListPageEntry[],
+): MemberListDifference[] {
   const localByName = new Map(local.map((entry) => [entry.name, entry]));
   const remoteByName = new Map(remote.map((entry) => [entry.name, entry]));
   const names = [...new Set([...localByName.keys(), ...remoteByName.keys()])].sort(compareStrings);
@@ -172,17 +176,17 @@ export function diffViews(
 
 function diffMember(
   member: string,
-  local: MemberViewEntry | undefined,
-  remote: ViewListEntry | undefined,
-): ViewDifference[] {
+  local: MemberDigestEntry | undefined,
+  remote: MemberListPageEntry | undefined,
+): MemberListDifference[] {
   if (local === undefined || remote === undefined) {
     const statuses = { here: local?.status ?? null, there: remote?.status ?? null };
     const isTombstoneOnly = !isAliveOrLeaving(statuses.here ?? statuses.there ?? "");
     return [{ member, what: "status", ...statuses, remembered: isTombstoneOnly }];
   }
-  const differences: ViewDifference[] = [];
+  const differences: MemberListDifference[] = [];
   const add = (
-    field: ViewDifference["what"],
+    field: MemberListDifference["what"],
     localValue: string | null,
     remoteValue: string | null,
   ): void => {
@@ -203,7 +207,10 @@ function diffMember(
 }
 
 /** Formats the tags that are missing from `baseline` or have a different value there. */
-function formatTagDiff(tags: MemberViewEntry["tags"], baseline: MemberViewEntry["tags"]): string {
+function formatTagDiff(
+  tags: MemberDigestEntry["tags"],
+  baseline: MemberDigestEntry["tags"],
+): string {
   const differing = sortEntriesByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
   return differing.map(([key, value]) => `${key}=${value}`).join(",");
 }

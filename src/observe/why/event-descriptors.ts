@@ -1,7 +1,7 @@
 import { pluralize } from "../../base/format-text.js";
 import { isNonNegativeInteger as count } from "../../base/json-object.js";
 import { memberEventKinds } from "../../base/member.js";
-import { type AgentEvent, type AgentEventOfKind, maxListedNodes } from "../agent-event.js";
+import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.js";
 import type { ExplanationFormatter } from "./diagnosis.js";
 import { isValidEventAge as time } from "./member-report.js";
 
@@ -43,7 +43,7 @@ const isBoolean = (value: unknown): value is boolean => typeof value === "boolea
 const isTrue = (value: unknown): value is true => value === true;
 
 const isNameList = (value: unknown): value is readonly string[] =>
-  Array.isArray(value) && value.length <= maxListedNodes && value.every(isShortString);
+  Array.isArray(value) && value.length <= maxMemberNamesPerEvent && value.every(isShortString);
 
 function oneOf<const T extends string>(...allowed: readonly T[]): FieldCheck<T> {
   return (value): value is T => allowed.some((candidate) => candidate === value);

@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import type { ProbeReportObservation } from "../../swim/observation.js";
+import type { ProbeTimeoutObservation } from "../../swim/observation.js";
 import type { AgentEvent } from "../agent-event.js";
 import type { WallTime } from "../event-history.js";
 import { getEventStartTime, type Incident } from "./incident.js";
@@ -48,12 +48,12 @@ export class IncidentEvidence {
   }
 
   /** Returns the probes of the subject that had the given outcome. */
-  getProbes(outcome: ProbeReportObservation["outcome"]): ReportedEvent<"probe">[] {
+  getProbes(outcome: ProbeTimeoutObservation["outcome"]): ReportedEvent<"probe">[] {
     return this.getEvents("probe").filter(({ deed: event }) => event.outcome === outcome);
   }
 
   /** Returns the failed probes whose TCP fallback had one of the given outcomes. */
-  getFailedProbes(...tcp: readonly ProbeReportObservation["tcp"][]): ReportedEvent<"probe">[] {
+  getFailedProbes(...tcp: readonly ProbeTimeoutObservation["tcp"][]): ReportedEvent<"probe">[] {
     return this.getProbes("lost").filter(({ deed: event }) => tcp.includes(event.tcp));
   }
 

@@ -14,11 +14,11 @@ import {
   diagnosePartition,
 } from "./causes/network.js";
 import {
-  diagnoseFaultyAccuser,
   diagnoseLossyPaths,
   diagnosePairwiseLoss,
   diagnoseRefutedSuspicion,
   diagnoseUdpBlocked,
+  diagnoseUnhealthyProber,
 } from "./causes/paths.js";
 import {
   diagnoseForeignListener,
@@ -46,7 +46,7 @@ const departureRules: readonly DiagnosisRule[] = [
   diagnoseProcessDown,
   diagnoseStall,
   diagnoseForeignListener,
-  diagnoseFaultyAccuser,
+  diagnoseUnhealthyProber,
   diagnosePairwiseLoss,
   diagnosePartition,
   diagnoseOutboundLoss,

@@ -6,7 +6,7 @@ import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js
  * Name of the query that `gossipd why` uses to collect every member's observations of one member.
  * Serf agents treat it as an ordinary query and pass it to their handlers.
  */
-export const whyQueryName = "gossipd-why";
+export const memberReportQueryName = "gossipd-why";
 
 /**
  * Maximum event age accepted from a peer. It is longer than any agent's history, but small enough
@@ -22,7 +22,7 @@ export function isValidEventAge(value: unknown): value is Millis {
  * Maximum number of response pages per member. If the events do not fit, the least relevant and
  * oldest are dropped.
  */
-export const maxWhyPages = 8;
+export const maxMemberReportPages = 8;
 
 /** A history entry, or several consecutive equivalent entries merged into one. */
 export interface MergedHistoryEntry extends EventHistoryEntry {

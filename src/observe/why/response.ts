@@ -6,7 +6,7 @@ import {
   isValidEventAge,
   type MemberReport,
   type MergedHistoryEntry,
-  maxWhyPages,
+  maxMemberReportPages,
   type PeerFailure,
 } from "./member-report.js";
 import type { WhyReportItem } from "./select-report-items.js";
@@ -15,7 +15,7 @@ import type { WhyReportItem } from "./select-report-items.js";
  * One page of a member's response to a `gossipd why` query. Times are sent as ages so that clocks
  * need not be synchronised; the querying agent subtracts them from the time of receipt.
  */
-export interface WhyResponse {
+export interface WhyResponsePage {
   /** Age of the oldest entry in the responder's history. */
   readonly reach: Millis;
   /** Whether another page follows. */
@@ -33,7 +33,7 @@ const maxLookback: Millis = 366 * 24 * 3_600_000;
 const maxNameLength = 128;
 
 /** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
-export function encodeWhyResponse(response: WhyResponse, node: string, now: WallTime): string {
+export function encodeWhyResponse(response: WhyResponsePage, node: string, now: WallTime): string {
   const { items, more, reach: historyAge } = response;
   return JSON.stringify({
     v: 1,
@@ -74,7 +74,7 @@ export function parseWhyResponse(
   value: unknown,
   node: string,
   now: WallTime,
-): WhyResponse | undefined {
+): WhyResponsePage | undefined {
   if (
     !isObject(value) ||
     value.v !== 1 ||
@@ -126,7 +126,8 @@ function parseItem(
 export function parseWhyRequest(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
-  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxWhyPages) return undefined;
+  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxMemberReportPages)
+    return undefined;
   if (!isValidEventAge(within) || within > maxLookback) return undefined;
   return { node, within, page };
 }

@@ -1,13 +1,13 @@
 import type { Address } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
-import { EventQueue } from "../../base/event-queue.js";
+import { DeadlineQueue } from "../../base/event-queue.js";
 import { SeededRandom } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { timingProfiles } from "../../swim/config.js";
-import { addressToInt, HostTable, type SimNode } from "./host-table.js";
+import { addressToInt, type SimNode, SimNodeTable } from "./host-table.js";
 import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
 import { SharedSerfState } from "./shared-member-list.js";
 import { SimProcess, type SimProcessOptions } from "./sim-process.js";
@@ -75,11 +75,11 @@ export class ClusterSimulator {
   now: Instant = 0;
   readonly network: SimulatedNetwork;
   readonly #history: TraceRecorder | undefined;
-  readonly #hosts = new HostTable();
+  readonly #hosts = new SimNodeTable();
   readonly nodes: readonly SimNode[] = this.#hosts.nodes;
   observer: SimulationObserver | undefined;
   readonly #options: SimulatorOptions;
-  readonly #events = new EventQueue<ScheduledItem>();
+  readonly #events = new DeadlineQueue<ScheduledItem>();
   readonly #tcp: SimulatedTcp;
   readonly #random: SeededRandom;
 

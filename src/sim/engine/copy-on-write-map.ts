@@ -1,10 +1,10 @@
-import type { RecordMap } from "../../base/record-map.js";
+import type { MemberRecordTable } from "../../base/record-map.js";
 
 /**
  * A map layered over a shared, immutable base map. It uses memory only for entries that differ from
  * the base.
  */
-export class CopyOnWriteMap<Value> implements RecordMap<Value> {
+export class CopyOnWriteMap<Value> implements MemberRecordTable<Value> {
   readonly #base: ReadonlyMap<string, Value>;
   /** Entries that were added or that replace a base entry. */
   readonly #overrides = new Map<string, Value>();

@@ -6,7 +6,7 @@ import { bytesEqualNative, concatBytes } from "../../wire/bytes.js";
  * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are
  * encoded once, sent without copying, and recognized by a byte comparison when a peer sends them.
  */
-export class EncodedList {
+export class PreEncodedList {
   readonly #bytes: Bytes;
   /** Start offset of each value, followed by the end offset of the last one. */
   readonly #offsets: Float64Array;
@@ -31,7 +31,7 @@ export class EncodedList {
    * Returns the encoded list as chunks, with `changes` applied. The changes must be sorted by
    * index.
    */
-  withChanges(changes: readonly EncodedListChange[]): Bytes[] {
+  withChanges(changes: readonly PreEncodedListPatch[]): Bytes[] {
     const chunks: Bytes[] = [];
     let from = 0;
     for (const { bytes, index } of changes) {
@@ -51,7 +51,7 @@ export class EncodedList {
 }
 
 /** Replaces the value at one index of a {@link PreEncodedList}. Empty `bytes` remove the value. */
-export interface EncodedListChange {
+export interface PreEncodedListPatch {
   readonly index: number;
   readonly bytes: Bytes;
 }
@@ -61,8 +61,8 @@ export interface EncodedListChange {
  * be skipped without decoding. The values are expected in list order, but the peer may have
  * inserted or replaced some.
  */
-export class EncodedListMatcher {
-  readonly #list: EncodedList;
+export class PreEncodedListMatcher {
+  readonly #list: PreEncodedList;
   readonly #indexOf: (name: string) => number | undefined;
   /**
    * Ascending indexes at which the local state differs from the list. The values there must be
@@ -74,7 +74,7 @@ export class EncodedListMatcher {
   #index = 0;
 
   constructor(
-    list: EncodedList,
+    list: PreEncodedList,
     indexOf: (name: string) => number | undefined,
     changed: readonly number[],
   ) {

@@ -21,7 +21,7 @@ export interface SimNode {
 }
 
 /** The nodes of a simulation, indexed by address. */
-export class HostTable {
+export class SimNodeTable {
   readonly nodes: SimNode[] = [];
   /** Nodes by numeric address, including their former addresses. */
   readonly #byAddress = new Map<number, SimNode>();

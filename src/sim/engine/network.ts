@@ -29,7 +29,7 @@ export const defaultNetworkConditions: NetworkConditions = {
 };
 
 /** The links that a fault affects: from any node in `from` to any node in `to`. */
-export interface FaultLinks {
+export interface AffectedLinks {
   readonly from: readonly number[];
   readonly to: readonly number[];
   /** Whether the reverse direction is affected too. */
@@ -42,15 +42,15 @@ export type NetworkFault =
    * Drops all packets. With a non-zero `period`, the link flaps: down for one period, then up for
    * one.
    */
-  | ({ readonly kind: "partition"; readonly period: Millis } & FaultLinks)
+  | ({ readonly kind: "partition"; readonly period: Millis } & AffectedLinks)
   /** Drops all packets of one protocol. */
-  | ({ readonly kind: "filter"; readonly protocol: Protocol } & FaultLinks)
-  | ({ readonly kind: "loss"; readonly rate: number } & FaultLinks)
-  | ({ readonly kind: "delay"; readonly extra: Millis } & FaultLinks)
-  | ({ readonly kind: "duplication"; readonly rate: number } & FaultLinks)
-  | ({ readonly kind: "reordering"; readonly rate: number; readonly time: Millis } & FaultLinks)
+  | ({ readonly kind: "filter"; readonly protocol: Protocol } & AffectedLinks)
+  | ({ readonly kind: "loss"; readonly rate: number } & AffectedLinks)
+  | ({ readonly kind: "delay"; readonly extra: Millis } & AffectedLinks)
+  | ({ readonly kind: "duplication"; readonly rate: number } & AffectedLinks)
+  | ({ readonly kind: "reordering"; readonly rate: number; readonly time: Millis } & AffectedLinks)
   /** Flips bits in datagrams or truncates them. */
-  | ({ readonly kind: "corruption"; readonly rate: number } & FaultLinks)
+  | ({ readonly kind: "corruption"; readonly rate: number } & AffectedLinks)
   /**
    * Limits each node's outbound bytes per second. Packets that would queue for too long are
    * dropped.

@@ -9,11 +9,11 @@ import {
 } from "../../serf/membership-record.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
-import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
+import type { MemberStore, ProbeOrderList } from "../../swim/member-store.js";
 import { CopyOnWriteMap } from "./copy-on-write-map.js";
-import { EncodedList } from "./encoded-list.js";
+import { PreEncodedList } from "./encoded-list.js";
 import {
-  createEncodedMemberStates,
+  createMemberStateEncodingCache,
   createSharedPushPullCodec,
   createSharedSerfStateCodec,
   encodeMemberState,
@@ -29,7 +29,7 @@ export class SharedMemberList {
   /** The shared records. They are frozen; a node copies a record before changing it. */
   readonly records: readonly Readonly<MemberRecord>[];
   readonly #byName: ReadonlyMap<string, MemberRecord>;
-  readonly #states: EncodedList;
+  readonly #states: PreEncodedList;
   readonly #indices: ReadonlyMap<string, number>;
 
   constructor(members: readonly Omit<SwimMember, "state">[]) {
@@ -37,7 +37,7 @@ export class SharedMemberList {
       Object.freeze({ ...member, state: "alive", suspicion: undefined } as const),
     );
     this.#byName = new Map(this.records.map((record) => [record.name, record]));
-    this.#states = new EncodedList(
+    this.#states = new PreEncodedList(
       this.records.map((record) => encodeMemberState(toPushNodeState(record))),
     );
     this.#indices = new Map(this.records.map((record, index) => [record.name, index]));
@@ -49,7 +49,7 @@ export class SharedMemberList {
   /** Creates one node's copy-on-write member store. */
   createStore(): MemberStore {
     const records = new CopyOnWriteMap(this.#byName);
-    const states = createEncodedMemberStates(records, {
+    const states = createMemberStateEncodingCache(records, {
       list: this.#states,
       indexOf: this.indexOf,
       encode: (record) => encodeMemberState(toPushNodeState(record)),
@@ -83,7 +83,7 @@ export class SharedSerfState {
   /** The last event emitted for each member. */
   readonly #lastEmitted = new Map<string, EmittedMemberState>();
   /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
-  readonly #ltimes: EncodedList;
+  readonly #ltimes: PreEncodedList;
 
   /**
    * Creates the state of a cluster whose members all have the same configuration and have been
@@ -110,7 +110,7 @@ export class SharedSerfState {
       this.#membership.set(record.name, joined);
       this.#lastEmitted.set(record.name, { presence: "here", member });
     }
-    this.#ltimes = new EncodedList(
+    this.#ltimes = new PreEncodedList(
       Array.from(this.#membership, ([name, { statusLtime }]) =>
         encodeStatusLtime(name, statusLtime),
       ),
@@ -120,7 +120,7 @@ export class SharedSerfState {
   /** Creates one node's copy-on-write Serf stores. */
   createStores(): SerfStores {
     const membership = new CopyOnWriteMap<MembershipRecord>(this.#membership);
-    const ltimes = createEncodedMemberStates(membership, {
+    const ltimes = createMemberStateEncodingCache(membership, {
       list: this.#ltimes,
       indexOf: this.#swim.indexOf,
       encode: ({ statusLtime }, name) => encodeStatusLtime(name, statusLtime),
@@ -140,7 +140,7 @@ export class SharedSerfState {
  * A probe ring over the shared member list that stores only the positions that differ from the
  * shared order.
  */
-class SharedRing implements ProbeRing {
+class SharedRing implements ProbeOrderList {
   length: number;
   /** True once the node has learned of a member that was not in its table. */
   hasAddedMembers = false;

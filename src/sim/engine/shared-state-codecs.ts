@@ -23,7 +23,11 @@ import {
 import { encodeWithLayout, type FieldLayout, StructLayout } from "../../wire/struct.js";
 import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
 import type { CopyOnWriteMap } from "./copy-on-write-map.js";
-import { type EncodedList, type EncodedListChange, EncodedListMatcher } from "./encoded-list.js";
+import {
+  type PreEncodedList,
+  PreEncodedListMatcher,
+  type PreEncodedListPatch,
+} from "./encoded-list.js";
 
 /*
  * Push/pull codecs for simulated nodes that share one member list (`SharedMemberList`).
@@ -45,12 +49,12 @@ interface EncodedMemberStates {
   /** Returns the encoded entries as chunks of arbitrary length. */
   encoded(): Bytes[];
   /** Returns a matcher for incoming entries that equal ours and need not be decoded. */
-  createMatcher(): EncodedListMatcher;
+  createMatcher(): PreEncodedListMatcher;
 }
 
 /** Describes how one pre-encoded list is derived from a node's records. */
 interface ListEncoding<T> {
-  readonly list: EncodedList;
+  readonly list: PreEncodedList;
   /** Returns the index of `name` in the list, or undefined if it is absent. */
   indexOf(name: string): number | undefined;
   encode(record: T, name: string): Bytes;
@@ -168,7 +172,7 @@ function unsupported(): never {
 function readChangedLtimes(
   reader: MsgpackReader,
   bytes: Bytes,
-  known: EncodedListMatcher,
+  known: PreEncodedListMatcher,
 ): Map<string, LamportTime> {
   const times = new Map<string, LamportTime>();
   let remaining = enforceCountLimit(reader.map(), maxPushPullMembers);
@@ -190,13 +194,13 @@ function readChangedLtimes(
  * entries of a peer's state that need no decoding. While all nodes have the same state, encoding
  * reuses one buffer and merging takes a single byte comparison.
  */
-export function createEncodedMemberStates<T>(
+export function createMemberStateEncodingCache<T>(
   records: CopyOnWriteMap<T>,
   encoding: ListEncoding<T>,
 ): EncodedMemberStates {
   const { encode, isShared, list, indexOf } = encoding;
-  const ownChanges = (): EncodedListChange[] => {
-    const changes: EncodedListChange[] = [];
+  const ownChanges = (): PreEncodedListPatch[] => {
+    const changes: PreEncodedListPatch[] = [];
     for (const [name, record] of records.ownEntries()) {
       const index = indexOf(name);
       if (index === undefined || isShared(record, index)) continue;
@@ -220,7 +224,7 @@ export function createEncodedMemberStates<T>(
     },
     createMatcher: () => {
       const changed = ownChanges().map(({ index }) => index);
-      return new EncodedListMatcher(list, indexOf, changed);
+      return new PreEncodedListMatcher(list, indexOf, changed);
     },
   };
 }

@@ -3,7 +3,7 @@ import { assert } from "../../base/errors.js";
 import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
-import type { HostTable } from "./host-table.js";
+import type { SimNodeTable } from "./host-table.js";
 import type { SimulatedNetwork } from "./network.js";
 import type { SimProcess } from "./sim-process.js";
 
@@ -54,12 +54,12 @@ const resetReason = "connection reset by peer";
  */
 export class SimulatedTcp {
   readonly #world: TcpDeps;
-  readonly #hosts: HostTable;
+  readonly #hosts: SimNodeTable;
   readonly #random: RandomSource;
   /** The open endpoints of each running process. */
   readonly #ends = new Map<SimProcess, Map<StreamId, StreamEnd>>();
 
-  constructor(world: TcpDeps, hosts: HostTable, random: RandomSource) {
+  constructor(world: TcpDeps, hosts: SimNodeTable, random: RandomSource) {
     this.#world = world;
     this.#hosts = hosts;
     this.#random = random;

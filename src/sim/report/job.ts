@@ -6,7 +6,7 @@ import type { ClusterSizeSummary } from "../engine/scenario/summary.js";
 export type ProfileName = keyof typeof timingProfiles;
 
 /** The parameters that differ between the compared clusters. */
-export type ClusterSizeParams = Pick<
+export type PerClusterScenarioParams = Pick<
   Scenario,
   "nodes" | "killed" | "hostsLost" | "leaving" | "stalled" | "start"
 >;
@@ -14,10 +14,10 @@ export type ClusterSizeParams = Pick<
 /** A simulation job, which runs every size with every seed. */
 export interface SimulationJob {
   /** The profile is passed by name, so that the CLI need not import the core. */
-  readonly common: Omit<Scenario, keyof ClusterSizeParams | "seed" | "timing"> & {
+  readonly common: Omit<Scenario, keyof PerClusterScenarioParams | "seed" | "timing"> & {
     readonly profile: ProfileName;
   };
-  readonly sizes: readonly ClusterSizeParams[];
+  readonly sizes: readonly PerClusterScenarioParams[];
   readonly seeds: readonly [number, ...number[]];
 }
 
@@ -26,7 +26,7 @@ export interface SimulationJob {
  * member per second.
  */
 export interface ClusterSizeResult extends ClusterSizeSummary {
-  readonly scenario: SimulationJob["common"] & ClusterSizeParams;
+  readonly scenario: SimulationJob["common"] & PerClusterScenarioParams;
   readonly cost: SimulationCost;
 }
 

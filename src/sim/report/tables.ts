@@ -2,7 +2,7 @@ import type { DetectionSummary, DisseminationSummary } from "../engine/scenario/
 import type { ClusterSizeResult } from "./job.js";
 import {
   formatCount,
-  formatMedianRange,
+  formatMedianWithRange,
   formatMemory,
   formatSignificant,
   formatSimTime,
@@ -60,7 +60,7 @@ function disseminationTable(results: readonly ClusterSizeResult[]): ReportTable 
 
 function disseminationCells({ all, half, missed, most }: DisseminationSummary): string[] {
   return [
-    ...[half, most, all].map((value) => formatMedianRange(value, formatSimTime)),
+    ...[half, most, all].map((value) => formatMedianWithRange(value, formatSimTime)),
     formatCount(missed),
   ];
 }
@@ -110,11 +110,11 @@ function trafficTable(results: readonly ClusterSizeResult[], compression: boolea
     columns: ["members", "steady: packets", "UDP", "TCP", "overall: packets", "UDP", "TCP"],
     rows: results.map(({ nodes, overall, steady }) => {
       const cells = [steady, overall].flatMap(({ packets, tcpBytes, udpBytes }) => [
-        formatMedianRange(packets, (value) =>
+        formatMedianWithRange(packets, (value) =>
           value === undefined ? missingValuePlaceholder : formatSignificant(value),
         ),
-        formatMedianRange(udpBytes, formatTrafficBytes),
-        formatMedianRange(tcpBytes, formatTrafficBytes),
+        formatMedianWithRange(udpBytes, formatTrafficBytes),
+        formatMedianWithRange(tcpBytes, formatTrafficBytes),
       ]);
       return [formatCount(nodes), ...cells];
     }),
@@ -156,7 +156,7 @@ function costTable(results: readonly ClusterSizeResult[]): ReportTable {
     note: "Virtual time is reported per run. CPU time and memory usage are measured across all runs for each cluster size.",
     ...buildRows(results, ({ cost, seeds, virtualTime }) => ({
       runs: formatCount(seeds.length),
-      "virtual time": formatMedianRange(virtualTime, formatSimTime),
+      "virtual time": formatMedianWithRange(virtualTime, formatSimTime),
       "CPU time": formatSimTime(cost.cpu),
       memory: formatMemory(cost.memoryBytes),
     })),

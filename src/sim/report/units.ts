@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import type { MedianRange } from "../engine/scenario/quantiles.js";
+import type { MedianMinMax } from "../engine/scenario/quantiles.js";
 
 /** Placeholder for a missing value. */
 export const missingValuePlaceholder = "–";
@@ -46,8 +46,8 @@ export function formatSignificant(value: number): string {
 }
 
 /** Formats the median, plus the range if the runs differ: `168 ms (108–258 ms)`. */
-export function formatMedianRange(
-  { least, median, most }: MedianRange,
+export function formatMedianWithRange(
+  { least, median, most }: MedianMinMax,
   format: (value: number | undefined) => string,
 ): string {
   const [from, to] = [format(least), format(most)];

@@ -4,7 +4,12 @@ import { timingProfiles } from "../../swim/config.js";
 import { sumBy } from "../engine/scenario/quantiles.js";
 import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
 import { summariseRuns } from "../engine/scenario/summary.js";
-import type { ClusterSizeParams, ClusterSizeResult, SimulationJob, WorkerMessage } from "./job.js";
+import type {
+  ClusterSizeResult,
+  PerClusterScenarioParams,
+  SimulationJob,
+  WorkerMessage,
+} from "./job.js";
 
 /** Minimum interval between progress messages, in wall-clock milliseconds. */
 const progressInterval = 100;
@@ -17,7 +22,7 @@ let peakMemory = 0;
 
 post({ kind: "result", results: sizes.map(runSize) });
 
-function runSize(size: ClusterSizeParams): ClusterSizeResult {
+function runSize(size: PerClusterScenarioParams): ClusterSizeResult {
   const before = process.cpuUsage();
   const [first, ...otherSeeds] = seeds;
   peakMemory = 0;
@@ -27,7 +32,7 @@ function runSize(size: ClusterSizeParams): ClusterSizeResult {
   return { scenario: { ...common, ...size }, ...summariseRuns(reports), cost };
 }
 
-function runOne(size: ClusterSizeParams, seed: number): ScenarioReport {
+function runOne(size: PerClusterScenarioParams, seed: number): ScenarioReport {
   const scenario = { ...common, ...size, seed, timing: timingProfiles[common.profile] };
   const work = estimateWork(size);
   const report = runScenario(scenario, (fraction) => {
@@ -52,6 +57,6 @@ function post(message: WorkerMessage): void {
  * Estimates the relative cost of a run. A cold start is quadratic because every node learns of
  * every other.
  */
-function estimateWork({ nodes, start }: ClusterSizeParams): number {
+function estimateWork({ nodes, start }: PerClusterScenarioParams): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
 }

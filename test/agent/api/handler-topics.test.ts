@@ -2,14 +2,14 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js";
+import { registerHandlerIntrospectionMethods } from "../../../src/agent/api/handler-topics.js";
 import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { HandlerStatus } from "../../../src/observe/handler-run.js";
 import type {
-  IntrospectionTopicName,
-  IntrospectionTopics,
+  IntrospectionMethodName,
+  IntrospectionMethods,
 } from "../../../src/observe/introspection-topics.js";
 import {
   createRecordingLog,
@@ -36,7 +36,7 @@ function setUpTopics(
   });
   const fixture = createTestHub(handlers, { journal, members: () => members });
   const topics = new IntrospectionRouter();
-  registerHandlerTopics(topics, { hub: fixture.hub, members: () => members });
+  registerHandlerIntrospectionMethods(topics, { hub: fixture.hub, members: () => members });
   return {
     ...fixture,
     journal,
@@ -47,11 +47,11 @@ function setUpTopics(
     clearMembers: () => {
       members = undefined;
     },
-    request: async <Name extends IntrospectionTopicName>(
+    request: async <Name extends IntrospectionMethodName>(
       topic: Name,
-      params: IntrospectionTopics[Name]["ask"],
-    ): Promise<IntrospectionTopics[Name]["answer"]> =>
-      (await topics.dispatch(topic, params)) as IntrospectionTopics[Name]["answer"],
+      params: IntrospectionMethods[Name]["ask"],
+    ): Promise<IntrospectionMethods[Name]["answer"]> =>
+      (await topics.dispatch(topic, params)) as IntrospectionMethods[Name]["answer"],
   };
 }
 
@@ -126,7 +126,7 @@ test("filters the run log by ID, script, member, result, age and limit", async (
   await waitForRuns(2);
   hub.dispatch(joined("y"));
   await waitForRuns(3);
-  const findRuns = async (filter: IntrospectionTopics["handlers-log"]["ask"]) =>
+  const findRuns = async (filter: IntrospectionMethods["handlers-log"]["ask"]) =>
     (await request("handlers-log", filter)).runs.map(
       ({ event, nodes }) => `${event} ${nodes.join()}`,
     );
@@ -138,7 +138,7 @@ test("filters the run log by ID, script, member, result, age and limit", async (
   expect(await findRuns({ limit: 0 })).toEqual([]);
   expect(await findRuns({ within: -1 })).toEqual([]);
   expect(await findRuns({ id: 99 })).toEqual([]);
-  const invalid = { node: 1 } as unknown as IntrospectionTopics["handlers-log"]["ask"];
+  const invalid = { node: 1 } as unknown as IntrospectionMethods["handlers-log"]["ask"];
   await expect(request("handlers-log", invalid)).rejects.toThrow('"node" must be a string');
 });
 

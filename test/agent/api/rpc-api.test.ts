@@ -4,13 +4,13 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { createRpcApi } from "../../../src/agent/api/rpc-api.js";
 import { LogRouter } from "../../../src/agent/log/log-router.js";
-import { LocalTags } from "../../../src/agent/member/local-tags.js";
+import { LocalTagStore } from "../../../src/agent/member/local-tags.js";
 import { compileMemberFilter } from "../../../src/agent/member/member-list.js";
 import { monotonicNow } from "../../../src/agent/net/driver.js";
-import { createJoiner } from "../../../src/agent/net/join-targets.js";
+import { createJoinFunction } from "../../../src/agent/net/join-targets.js";
 import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
+import { ClusterEventDispatcher } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type {
   AgentStreamEvent,
@@ -25,9 +25,9 @@ import { tempDir } from "../temp-dir.js";
 interface ApiUnderTest {
   readonly api: RpcApi;
   readonly member: LoopbackMember;
-  readonly tags: LocalTags;
+  readonly tags: LocalTagStore;
   readonly logs: LogRouter;
-  readonly hub: EventHub;
+  readonly hub: ClusterEventDispatcher;
 }
 
 async function startApi(
@@ -47,7 +47,7 @@ async function startApi(
   const { driver, serf } = member;
   const logs = new LogRouter("err", () => {});
   const log = logs.forComponent("agent");
-  const hub = new EventHub({
+  const hub = new ClusterEventDispatcher({
     log,
     now: monotonicNow,
     self: () => serf.local,
@@ -56,12 +56,12 @@ async function startApi(
     handlerTimeout: 1_000,
     environment: () => ({}),
   });
-  const joinAll = createJoiner({
+  const joinAll = createJoinFunction({
     log,
     bindPort: member.address.port,
     contact: (targets) => member.join(...targets),
   });
-  const tags = new LocalTags({
+  const tags = new LocalTagStore({
     serf,
     driver,
     protocol: 5,

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { type AgentConfig, loadConfig } from "../../../src/agent/config/config.js";
 import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { readEnvironmentLayer } from "../../../src/agent/config/environment-layer.js";
-import { type PartialSettings, settingOptions } from "../../../src/agent/config/settings.js";
+import { type PartialSettings, settingDefinitions } from "../../../src/agent/config/settings.js";
 import { secretEnvVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -19,8 +19,8 @@ function loadTestConfig(environment: Variables, ...flagPairs: [string, string][]
 
 describe("environment variables for options", () => {
   test("maps every option to a distinct environment variable", () => {
-    const variables = settingOptions.map((option) => option.variable);
-    expect(new Set(variables).size).toBe(settingOptions.length);
+    const variables = settingDefinitions.map((option) => option.variable);
+    expect(new Set(variables).size).toBe(settingDefinitions.length);
     expect(variables).toEqual(
       expect.arrayContaining([
         "GOSSIPD_NODE_NAME",
@@ -35,7 +35,9 @@ describe("environment variables for options", () => {
   });
 
   test("removes the variables of all secret options from the handler environment", () => {
-    const secret = settingOptions.filter((option) => option.secret === true).map((o) => o.variable);
+    const secret = settingDefinitions
+      .filter((option) => option.secret === true)
+      .map((o) => o.variable);
     expect([...secretEnvVariables].sort()).toEqual(secret.sort());
   });
 
@@ -51,9 +53,9 @@ describe("environment variables for options", () => {
       tags: "k=v",
       object: '{"a":{}}',
     };
-    const all = settingOptions.map((option) => [option.variable, samples[option.kind]]);
+    const all = settingDefinitions.map((option) => [option.variable, samples[option.kind]]);
     const values = readValues(Object.fromEntries(all) as Variables);
-    expect(Object.keys(values).sort()).toEqual(settingOptions.map(({ field }) => field).sort());
+    expect(Object.keys(values).sort()).toEqual(settingDefinitions.map(({ field }) => field).sort());
   });
 });
 

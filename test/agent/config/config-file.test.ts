@@ -5,7 +5,7 @@ import { throwConfigError } from "../../../src/agent/config/config-errors.js";
 import { decodeConfigObject, readConfigPaths } from "../../../src/agent/config/config-file.js";
 import { getUnknownVariableWarnings } from "../../../src/agent/config/environment-layer.js";
 import { mergeConfigLayers } from "../../../src/agent/config/merge.js";
-import { settingOptions } from "../../../src/agent/config/settings.js";
+import { settingDefinitions } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
@@ -23,7 +23,7 @@ describe("decodeConfigObject", () => {
       tags: { k: "v" },
       object: { a: {} },
     };
-    const keyed = settingOptions.filter(({ key }) => key !== undefined);
+    const keyed = settingDefinitions.filter(({ key }) => key !== undefined);
     const object: Record<string, unknown> = {};
     for (const { key, kind } of keyed) {
       const [outer, inner] = (key as string).split(".") as [string, string | undefined];
@@ -231,7 +231,7 @@ describe("flag names used as keys", () => {
   });
 
   test("suggests the config key when a flag name that differs from it is used as a key", () => {
-    for (const { flag, key } of settingOptions) {
+    for (const { flag, key } of settingDefinitions) {
       if (flag === undefined || key === undefined || flag === key) continue;
       expect(decodeConfigObject({ [flag]: "" }).errors[0]).toContain(
         `did you mean "${key.split(".").at(-1)}"`,

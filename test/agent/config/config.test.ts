@@ -18,7 +18,7 @@ import {
 import {
   type PartialSettings,
   type Settings,
-  settingOptions,
+  settingDefinitions,
 } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -42,17 +42,19 @@ function loadSettings(files: readonly object[], ...pairs: [string, string][]): S
 
 describe("option table", () => {
   test("the option table has no duplicate flags, config keys or fields", () => {
-    const flagNames = settingOptions
+    const flagNames = settingDefinitions
       .flatMap(({ flag, alias }) => [flag, alias?.flag])
       .filter(Boolean);
-    const keys = settingOptions.flatMap(({ key }) => key?.toLowerCase() ?? []);
+    const keys = settingDefinitions.flatMap(({ key }) => key?.toLowerCase() ?? []);
     expect(new Set(flagNames).size).toBe(flagNames.length);
     expect(new Set(keys).size).toBe(keys.length);
-    expect(new Set(settingOptions.map(({ field }) => field)).size).toBe(settingOptions.length);
+    expect(new Set(settingDefinitions.map(({ field }) => field)).size).toBe(
+      settingDefinitions.length,
+    );
   });
 
   test("declares the expected set of agent flags", () => {
-    const flagNames = settingOptions
+    const flagNames = settingDefinitions
       .flatMap(({ flag, alias }) => [flag, alias?.flag])
       .filter(Boolean);
     expect(flagNames.sort()).toEqual(

@@ -5,7 +5,7 @@ import {
   mergeReloadableSettings,
 } from "../../../src/agent/config/live-settings.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
-import { type PartialSettings, settingOptions } from "../../../src/agent/config/settings.js";
+import { type PartialSettings, settingDefinitions } from "../../../src/agent/config/settings.js";
 import { formatLogLine } from "../../../src/agent/log/log-router.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
@@ -86,7 +86,7 @@ test("keeps the running value of a setting that needs a restart and warns about 
 });
 
 test("marks the expected set of settings as reloadable", () => {
-  const reloadable = settingOptions.filter((option) => option.reloadable === true);
+  const reloadable = settingDefinitions.filter((option) => option.reloadable === true);
   expect(reloadable.map(({ field }) => field).sort()).toEqual([
     "dnsAllow",
     "dnsDomain",

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isRpcExposed } from "../../../src/agent/config/rpc-exposure.js";
+import { isRpcExposedWithoutAuth } from "../../../src/agent/config/rpc-exposure.js";
 
 test.for([
   ["127.0.0.1:7373", false],
@@ -15,7 +15,7 @@ test.for([
 ] as const)(
   "isRpcExposed for the address '%s' without an auth token returns %s",
   ([rpcAddr, isOpen]) => {
-    expect(isRpcExposed({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
-    expect(isRpcExposed({ rpcAddr, rpcAuth: "token" })).toBe(false);
+    expect(isRpcExposedWithoutAuth({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
+    expect(isRpcExposedWithoutAuth({ rpcAddr, rpcAuth: "token" })).toBe(false);
   },
 );

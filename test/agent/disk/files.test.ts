@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import {
-  readAgentFiles,
+  loadInitialTagsAndKeyring,
   readTagsFile,
   writeTagsFile,
 } from "../../../src/agent/disk/agent-files.js";
@@ -72,17 +72,19 @@ describe("tags file", () => {
 
   test("loads the initial tags from the tags file if it exists", () => {
     const tagsFile = join(tempDir({ "tags.json": '{"a":"1"}' }), "tags.json");
-    expect(readAgentFiles({ ...defaultSettings, tagsFile }).tags).toEqual(new Map([["a", "1"]]));
-    expect(readAgentFiles({ ...defaultSettings, tagsFile: `${tagsFile}x` }).tags).toEqual(
-      new Map(),
+    expect(loadInitialTagsAndKeyring({ ...defaultSettings, tagsFile }).tags).toEqual(
+      new Map([["a", "1"]]),
     );
+    expect(
+      loadInitialTagsAndKeyring({ ...defaultSettings, tagsFile: `${tagsFile}x` }).tags,
+    ).toEqual(new Map());
   });
 
   test("rejects a configuration that sets both tags and a tags file", () => {
     const tags = new Map([["a", "1"]]);
-    expect(() => readAgentFiles({ ...defaultSettings, tags, tagsFile: "/tmp/x" })).toThrow(
-      "Tags config not allowed while using tag files",
-    );
+    expect(() =>
+      loadInitialTagsAndKeyring({ ...defaultSettings, tags, tagsFile: "/tmp/x" }),
+    ).toThrow("Tags config not allowed while using tag files");
   });
 });
 

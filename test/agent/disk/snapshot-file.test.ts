@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync 
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { systemSnapshotDisk } from "../../../src/agent/disk/snapshot-disk.js";
+import { nodeSnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
 import { openSnapshot, type RecoveredSnapshot } from "../../../src/agent/disk/snapshot-recovery.js";
 import { formatAddress } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -522,7 +522,7 @@ test("does not lose a corrupt snapshot's content if the process crashes at any p
 
 function openOnRealDisk(file: string): RecoveredSnapshot & { readonly log: RecordedLog } {
   const log = new RecordedLog();
-  const deps = { disk: systemSnapshotDisk, log, now: () => 0, schedule: () => () => {} };
+  const deps = { disk: nodeSnapshotFileSystem, log, now: () => 0, schedule: () => () => {} };
   return { ...openSnapshot(file, false, deps), log };
 }
 

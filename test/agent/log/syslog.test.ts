@@ -5,7 +5,7 @@ import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LogRouter } from "../../../src/agent/log/log-router.js";
-import { createLoggerTransport, SyslogWriter } from "../../../src/agent/log/syslog.js";
+import { createSyslogCommandTransport, SyslogWriter } from "../../../src/agent/log/syslog.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -118,12 +118,12 @@ function readIfExists(directory: string, file: string): string {
 
 test("starts one logger process per priority when logger is not from util-linux", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
-  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"));
+  const syslog = new SyslogWriter(16, createSyslogCommandTransport("/no/log", "serf[7]"));
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
   syslog.write("warn", "two");
   syslog.write("info", "three");
-  const cron = new SyslogWriter(9, createLoggerTransport("/no/log", "serf[7]"));
+  const cron = new SyslogWriter(9, createSyslogCommandTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
   await eventually("all are written", () => readIfExists(directory, "serf[7] cron.err") !== "", {
@@ -140,7 +140,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
-  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"), 300);
+  const syslog = new SyslogWriter(16, createSyslogCommandTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
   await eventually("the logger process has exited", () => readIfExists(directory, "out") !== "", {
@@ -161,7 +161,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
 
 test("drops lines instead of blocking when the logger process does not read", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
-  const syslog = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"));
+  const syslog = new SyslogWriter(16, createSyslogCommandTransport("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
   onTestFinished(() => syslog.close());
   const line = "x".repeat(1_000);
@@ -172,7 +172,7 @@ test("drops lines instead of blocking when the logger process does not read", ()
 
 test("throws when the logger program is missing", async () => {
   process.env.PATH = tempDir();
-  expect(() => createLoggerTransport("/no/log", "serf[7]")).toThrow(
+  expect(() => createSyslogCommandTransport("/no/log", "serf[7]")).toThrow(
     '/no/log is a datagram socket, which requires the "logger" program',
   );
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { JoinState } from "../../../src/agent/member/join-state.js";
+import { InitialJoinTracker } from "../../../src/agent/member/join-state.js";
 import type { Member } from "../../../src/base/member.js";
 import { member } from "../../handlers/handler-events.js";
 
@@ -14,7 +14,7 @@ function createJoinState(
   const env = { now: 0, suspect: 0 };
   const instances = () => ({ alive: 1, suspect: env.suspect, dead: 0, left: 0 });
   const serf = { local: member("me"), members: () => members, countByState: instances };
-  const joinState = new JoinState(
+  const joinState = new InitialJoinTracker(
     serf,
     { ...noSeeds, ...settings },
     snapshotMembers,

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { LocalTags } from "../../../src/agent/member/local-tags.js";
+import { LocalTagStore } from "../../../src/agent/member/local-tags.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
@@ -13,7 +13,7 @@ async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
   const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
   const file = join(tempDir(), "tags.json");
-  const tags = new LocalTags({
+  const tags = new LocalTagStore({
     serf,
     driver,
     protocol: 5,

@@ -4,14 +4,14 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import {
-  type MetricServer,
+  type MetricSinkAddress,
   openStatsdSink,
   openStatsiteSink,
 } from "../../../src/agent/metrics/metric-servers.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
-function serverAt(ip: string, port: number): MetricServer {
+function serverAt(ip: string, port: number): MetricSinkAddress {
   return { host: ip, ip, port };
 }
 

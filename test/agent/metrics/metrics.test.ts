@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
-import { parseMetricServers } from "../../../src/agent/metrics/metric-servers.js";
+import { parseMetricSinkAddresses } from "../../../src/agent/metrics/metric-servers.js";
 import { type MetricSink, MetricsAggregator } from "../../../src/agent/metrics/metrics.js";
 
 /** 2026-11-21 14:22:40 UTC, which is the start of an interval. */
@@ -119,16 +119,16 @@ test.for([
   { address: "10.0.0.1:99999", fault: "address 99999: invalid port" },
   { address: ":::", fault: "address :::: too many colons in address" },
 ])("rejects the metrics server address $address", ({ address, fault }) => {
-  expect(() => parseMetricServers({ statsdAddr: address, statsiteAddr: "" })).toThrow(
+  expect(() => parseMetricSinkAddresses({ statsdAddr: address, statsiteAddr: "" })).toThrow(
     `Invalid statsd_addr: ${fault}`,
   );
-  expect(() => parseMetricServers({ statsdAddr: "", statsiteAddr: address })).toThrow(
+  expect(() => parseMetricSinkAddresses({ statsdAddr: "", statsiteAddr: address })).toThrow(
     `Invalid statsite_addr: ${fault}`,
   );
 });
 
 test("parses metrics servers given by IP address or with an empty host", () => {
-  expect(parseMetricServers({ statsdAddr: "[::1]:8125", statsiteAddr: ":8126" })).toEqual({
+  expect(parseMetricSinkAddresses({ statsdAddr: "[::1]:8125", statsiteAddr: ":8126" })).toEqual({
     statsd: { host: "::1", ip: "::1", port: 8_125 },
     statsite: { host: "localhost", ip: undefined, port: 8_126 },
   });

@@ -2,15 +2,15 @@ import { networkInterfaces } from "node:os";
 import { describe, expect, test } from "vitest";
 import {
   resolveAdvertisedAddress,
-  resolveAdvertiseSpec,
+  resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostPort,
-  toLocalClientAddress,
+  toLocalDialAddress,
 } from "../../../src/agent/net/addresses.js";
 import { chooseAdvertiseIp } from "../../../src/agent/net/interfaces.js";
 import { isPublicIp } from "../../../src/agent/net/ip-ranges.js";
 import {
-  findSelfSeedWarnings,
+  getSelfJoinWarnings,
   parseJoinTarget,
   resolveJoinTargets,
 } from "../../../src/agent/net/join-targets.js";
@@ -108,21 +108,21 @@ describe("advertise address", () => {
   ])(
     "fills in the missing parts of the advertise address '$text' from the bind address",
     async ({ text, advertised }) => {
-      const choice = await resolveAdvertiseSpec(text);
+      const choice = await resolveAdvertiseFlag(text);
       expect(formatAddress(resolveAdvertisedAddress(choice, bound))).toBe(advertised);
     },
   );
 
   test("keeps an explicit IPv4 advertise address in its 4-byte form", async () => {
-    const choice = await resolveAdvertiseSpec("10.0.0.1");
+    const choice = await resolveAdvertiseFlag("10.0.0.1");
     expect(resolveAdvertisedAddress(choice, bound).ip).toEqual(ip("10.0.0.1"));
-    expect(resolveAdvertisedAddress(await resolveAdvertiseSpec(""), bound).ip).toEqual(
+    expect(resolveAdvertisedAddress(await resolveAdvertiseFlag(""), bound).ip).toEqual(
       ip("127.0.0.5"),
     );
   });
 
   test("includes the option name in the error for an invalid advertise address", async () => {
-    await expect(resolveAdvertiseSpec("127.0.0.1:abc")).rejects.toThrow(
+    await expect(resolveAdvertiseFlag("127.0.0.1:abc")).rejects.toThrow(
       "Invalid advertise address: address tcp/abc: unknown port",
     );
   });
@@ -180,7 +180,7 @@ describe("join targets", () => {
   test("suggests the default port when a seed resolves to the agent's own address and non-default port", () => {
     const seeds = ["127.0.0.1", "n/localhost", "10.0.0.1", "10.0.0.2", "web1", "127.0.0.1:7946"];
     const suggestions = (port: number) =>
-      findSelfSeedWarnings(seeds, { ip: ip("10.0.0.1"), port }).map(
+      getSelfJoinWarnings(seeds, { ip: ip("10.0.0.1"), port }).map(
         (line) => /mean (\S+)\?/.exec(line)?.[1],
       );
     expect(suggestions(7947)).toEqual(["127.0.0.1:7946", "localhost:7946", "10.0.0.1:7946"]);
@@ -217,5 +217,5 @@ test.for([
   { host: "2001:db8::5", address: "[2001:db8::5]:7373" },
   { host: "localhost", address: "localhost:7373" },
 ])("maps the listen host '$host' to the client address $address", ({ host, address }) => {
-  expect(toLocalClientAddress(host, 7373)).toBe(address);
+  expect(toLocalDialAddress(host, 7373)).toBe(address);
 });

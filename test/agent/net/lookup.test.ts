@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { isNodeBinary, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
+import { DnsLookupSubprocess, isNodeBinary, lookupHost } from "../../../src/agent/net/lookup.js";
 
 test("resolves concurrent and repeated lookups in a child process", async () => {
-  const lookupProcess = new LookupProcess();
+  const lookupProcess = new DnsLookupSubprocess();
   const [first, second] = await Promise.all([
     lookupProcess.lookup("localhost"),
     lookupProcess.lookup("localhost"),

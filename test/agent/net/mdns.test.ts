@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createMdnsMemberFinder } from "../../../src/agent/net/mdns.js";
+import { createMdnsPeerDiscovery } from "../../../src/agent/net/mdns.js";
 import {
   createMdnsResponder,
   extractMdnsPeers,
@@ -7,7 +7,7 @@ import {
 } from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
-import type { DnsRecord, RecordTypeName } from "../../../src/dns/records.js";
+import type { DnsRecord, DnsRecordTypeName } from "../../../src/dns/records.js";
 import { parseTestIp } from "../loopback-member.js";
 
 const service = "_serf_mycl._tcp.local";
@@ -31,7 +31,7 @@ const text: DnsRecord = { name: instance, type: "TXT", ttl: 120, data: ["Serf 'm
 const enumerationName = "_services._dns-sd._udp.local";
 const enumeration: DnsRecord = { name: enumerationName, type: "PTR", ttl: 120, data: service };
 
-test.for<{ name: string; type: RecordTypeName; records: DnsRecord[] }>([
+test.for<{ name: string; type: DnsRecordTypeName; records: DnsRecord[] }>([
   { name: service, type: "PTR", records: [pointer, server, address, text] },
   { name: service, type: "ANY", records: [pointer, server, address, text] },
   { name: "_SERF_mycl._tcp.local.", type: "PTR", records: [pointer, server, address, text] },
@@ -112,7 +112,7 @@ describe("extractMdnsPeers", () => {
 
 /** Polls for peers, with each of `ips` responding immediately. */
 function findPeers(...ips: string[]) {
-  const find = createMdnsMemberFinder(announcement, async (queried, onRecords) => {
+  const find = createMdnsPeerDiscovery(announcement, async (queried, onRecords) => {
     expect(queried).toBe(service);
     for (const ip of ips) onRecords([server, { ...address, data: parseTestIp(ip) } as DnsRecord]);
   });
@@ -125,7 +125,7 @@ test("deduplicates discovered peers and excludes the local agent", async () => {
 });
 
 test("rejects with an error that gives the cause when no mDNS query can be sent", async () => {
-  const find = createMdnsMemberFinder(announcement, () =>
+  const find = createMdnsPeerDiscovery(announcement, () =>
     Promise.reject(new Error("no interface")),
   );
   await expect(find()).rejects.toThrow("Failed to poll for new hosts: no interface");

@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
 import {
-  createNetworkPathCheck,
+  createAdvertiseAddressCheck,
   diagnoseNetworkPath,
-  type PathProbeFindings,
+  type NetworkPathDiagnostics,
 } from "../../../src/agent/net/path-check.js";
-import type { PathProbeResult } from "../../../src/agent/net/reachability-probe.js";
+import type { NetworkPathProbeResult } from "../../../src/agent/net/reachability-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
 import type { PingOutcome } from "../../../src/observe/reachability.js";
-import type { ProbeReportObservation } from "../../../src/swim/observation.js";
+import type { ProbeTimeoutObservation } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 
 function ip(text: string): Bytes {
@@ -19,12 +19,12 @@ function ip(text: string): Bytes {
   return bytes;
 }
 
-function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): PathProbeResult {
+function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): NetworkPathProbeResult {
   const reach = { address: "10.0.0.2:7946", tcp, udp };
   return { reach, seenAs: seenAs === undefined ? undefined : ip(seenAs) };
 }
 
-function findings(probed: PathProbeResult, receivedUdp = false): PathProbeFindings {
+function findings(probed: NetworkPathProbeResult, receivedUdp = false): NetworkPathDiagnostics {
   const advertised = { ip: ip("::ffff:172.17.0.2"), port: 7946 };
   const localIps = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
   return { ...probed, member: "b", advertised, localIps, receivedUdp };
@@ -69,7 +69,7 @@ describe("diagnoseNetworkPath", () => {
 });
 
 /** Creates a path check that records its probes and warnings. */
-function setUpPathCheck(probed: PathProbeResult) {
+function setUpPathCheck(probed: NetworkPathProbeResult) {
   let now = 0;
   const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];
@@ -87,13 +87,16 @@ function setUpPathCheck(probed: PathProbeResult) {
   const local = { ...serf.local, address: findings(probed).advertised };
   const member = (name: string) => (name === "gone" ? undefined : peer);
   const files = { tags: new Map(), keyring: undefined };
-  createNetworkPathCheck({ history: chronicle, files, log, serf: { local, member } }, async () => {
-    probes.push(now);
-    return probed;
-  });
+  createAdvertiseAddressCheck(
+    { history: chronicle, files, log, serf: { local, member } },
+    async () => {
+      probes.push(now);
+      return probed;
+    },
+  );
   const recordProbe = async (
     node: string,
-    outcome: ProbeReportObservation["outcome"] = "tcp",
+    outcome: ProbeTimeoutObservation["outcome"] = "tcp",
   ): Promise<void> => {
     chronicle.observe({
       kind: "probe",

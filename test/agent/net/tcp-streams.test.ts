@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { TcpStreams } from "../../../src/agent/net/tcp-streams.js";
+import { TcpStreamTransport } from "../../../src/agent/net/tcp-streams.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { parseTestIp, tcpLimits } from "../loopback-member.js";
@@ -14,7 +14,7 @@ interface CloseEvent {
 
 /** Dials `host`, writes one byte and returns how the stream was closed. */
 async function dialUntilClosed(host: string, port: number): Promise<CloseEvent> {
-  const tcp = await TcpStreams.listen(
+  const tcp = await TcpStreamTransport.listen(
     { ip: parseTestIp("127.0.0.1"), port: 0 },
     tcpLimits,
     new RecordedLog(),
@@ -52,7 +52,11 @@ test("does not report a connection as refused when it is reset after being accep
 test("evicts the least recently active connection at the connection limit", async () => {
   const log = new RecordedLog();
   const limits = { gossip: 2, dialled: 1 };
-  const tcp = await TcpStreams.listen({ ip: parseTestIp("127.0.0.1"), port: 0 }, limits, log);
+  const tcp = await TcpStreamTransport.listen(
+    { ip: parseTestIp("127.0.0.1"), port: 0 },
+    limits,
+    log,
+  );
   onTestFinished(() => tcp.stop());
   let streams = 0;
   const ended: number[] = [];

@@ -3,17 +3,17 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import { probePath, probeReachability } from "../../../src/agent/net/reachability-probe.js";
+import { probeNetworkPath, probeReachability } from "../../../src/agent/net/reachability-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
-import { createIntrospection } from "../../../src/agent/queries/introspection.js";
+import { createIntrospectionServices } from "../../../src/agent/queries/introspection.js";
 import type { Address } from "../../../src/base/address.js";
-import type { AgentSetup, ApplicationStatus } from "../../../src/observe/agent-setup.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../../../src/observe/agent-setup.js";
 import type { Reachability, ReachabilityResponse } from "../../../src/observe/reachability.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { closedPort } from "../../support/ports.js";
 import { type LoopbackMember, parseTestIp, startMember } from "../loopback-member.js";
 
-const setup: AgentSetup = {
+const setup: AgentDiagnosticInfo = {
   name: "a",
   pid: 1,
   bound: "",
@@ -56,7 +56,7 @@ test("gets acks over TCP and UDP from members with and without encryption", asyn
 
 test("reads the local node's externally visible address from the peer's TCP ack", async () => {
   const member = await startMember("a", "127.0.0.1");
-  const path = await probePath({ address: member.address, keyring: undefined, timeout });
+  const path = await probeNetworkPath({ address: member.address, keyring: undefined, timeout });
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: parseTestIp("127.0.0.1") });
 });
 
@@ -109,7 +109,7 @@ test("reports UDP as silent and TCP as answering when only UDP is dropped", asyn
  * application.
  */
 function setUpDoctor(members: readonly LoopbackMember[] = [], application?: ApplicationStatus) {
-  const introspection = createIntrospection();
+  const introspection = createIntrospectionServices();
   const known = members.map(({ serf, address }) => ({ ...serf.local, address }));
   registerDoctorQueries(introspection, {
     ...baseDeps,
@@ -158,7 +158,7 @@ test.for([
   ["a negative application offset", '{"application":-1}'],
   ["an oversized payload", JSON.stringify({ node: "x".repeat(2_000) })],
 ])("ignores an invalid reachability query: %s", async ([, text]) => {
-  const introspection = createIntrospection();
+  const introspection = createIntrospectionServices();
   registerDoctorQueries(introspection, {
     ...baseDeps,
     members: () => [],

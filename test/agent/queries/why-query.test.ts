@@ -1,10 +1,13 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { handleWhyQuery, type WhyQueryDeps } from "../../../src/agent/queries/why-query.js";
+import {
+  handleMemberHistoryQuery,
+  type MemberHistoryQueryDeps,
+} from "../../../src/agent/queries/why-query.js";
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
-import { maxWhyPages } from "../../../src/observe/why/member-report.js";
+import { maxMemberReportPages } from "../../../src/observe/why/member-report.js";
 import { parseWhyResponse, whyCompressionDictionary } from "../../../src/observe/why/response.js";
 import type { WhyReportItem } from "../../../src/observe/why/select-report-items.js";
 import { compressJson, decompressJson } from "../../../src/rpc/compressed-json.js";
@@ -16,7 +19,7 @@ const dictionary = encodeText(whyCompressionDictionary);
 class FakeResponder {
   now = 1_000_000;
   readonly chronicle = new EventHistory(() => this.now);
-  readonly #deps: WhyQueryDeps;
+  readonly #deps: MemberHistoryQueryDeps;
 
   constructor(responseLimit = 1_024) {
     const { chronicle } = this;
@@ -35,7 +38,7 @@ class FakeResponder {
     within = 3_600_000,
   ): { bytes: number; more: boolean; items: readonly WhyReportItem[] } {
     const request = encodeText(JSON.stringify({ node: "web", within, page }));
-    const bytes = handleWhyQuery(this.#deps, request, "asker");
+    const bytes = handleMemberHistoryQuery(this.#deps, request, "asker");
     const response =
       bytes === undefined
         ? undefined
@@ -53,12 +56,12 @@ class FakeResponder {
     for (let page = 0; ; page += 1) {
       const response = this.query(page);
       items.push(...response.items);
-      if (!response.more || page >= maxWhyPages) return { pages: page + 1, items };
+      if (!response.more || page >= maxMemberReportPages) return { pages: page + 1, items };
     }
   }
 
   handleRaw(payload: Uint8Array): Uint8Array | undefined {
-    return handleWhyQuery(this.#deps, payload, "asker");
+    return handleMemberHistoryQuery(this.#deps, payload, "asker");
   }
 }
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { parseDnsPlan } from "../../../src/agent/config/dns-plan.js";
+import { parseDnsServerConfig } from "../../../src/agent/config/dns-plan.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import type { Settings } from "../../../src/agent/config/settings.js";
 import { DnsComponent } from "../../../src/agent/services/dns-component.js";
@@ -38,7 +38,7 @@ async function startDns(overrides: Partial<Settings> = {}) {
       health: () => ({ isolated: cluster.isIsolated, awareness: 0 }),
     },
     isJoined: () => true,
-    plan: await parseDnsPlan(settings),
+    plan: await parseDnsServerConfig(settings),
   });
   await dns.listen();
   onTestFinished(() => dns.stop());
@@ -88,5 +88,5 @@ test.for([
   },
 ])("rejects invalid DNS settings with: $fault", async ({ fault, ...invalid }) => {
   const settings = { ...defaultSettings, dnsAddr: ["53"], ...invalid };
-  await expect(parseDnsPlan(settings)).rejects.toThrow(fault);
+  await expect(parseDnsServerConfig(settings)).rejects.toThrow(fault);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { IdleGc, processHeapControl } from "../../../src/agent/services/idle-gc.js";
+import { IdleGcScheduler, v8GcHooks } from "../../../src/agent/services/idle-gc.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 
 const megabyte = 2 ** 20;
@@ -10,7 +10,7 @@ function createFakeProcess() {
   let due: { readonly at: number; readonly run: () => void } | undefined;
   const memory = { held: 20 * megabyte, needed: 10 * megabyte };
   const collections: number[] = [];
-  const idleGc = new IdleGc({
+  const idleGc = new IdleGcScheduler({
     now: () => at,
     schedule: (delay, run) => {
       const timer = { at: at + delay, run };
@@ -109,8 +109,8 @@ test("releases unreachable objects with the real garbage collector", () => {
   const fill = (): void =>
     void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
   fill();
-  const before = processHeapControl.committedBytes();
+  const before = v8GcHooks.committedBytes();
   retained.clear();
-  processHeapControl.collect();
-  expect(processHeapControl.committedBytes()).toBeLessThan(before - 2 * megabyte);
+  v8GcHooks.collect();
+  expect(v8GcHooks.committedBytes()).toBeLessThan(before - 2 * megabyte);
 });

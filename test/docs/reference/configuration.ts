@@ -1,11 +1,11 @@
 import {
-  type SettingOption,
-  settingOptions,
-  toDisplayValue,
+  type SettingDefinition,
+  settingDefinitions,
+  toRedactedConfigValue,
 } from "../../../src/agent/config/settings.js";
 import { blocks, code, prose, type Sections } from "./markdown.js";
 
-const typeNames: Readonly<Record<SettingOption["kind"], string>> = {
+const typeNames: Readonly<Record<SettingDefinition["kind"], string>> = {
   text: "string",
   integer: "integer",
   duration: "duration",
@@ -18,8 +18,8 @@ const typeNames: Readonly<Record<SettingOption["kind"], string>> = {
 };
 
 export function renderConfiguration(): Sections {
-  const sortKey = ({ name }: SettingOption): string => name.toLowerCase();
-  const keys = settingOptions
+  const sortKey = ({ name }: SettingDefinition): string => name.toLowerCase();
+  const keys = settingDefinitions
     .filter(({ key }) => key !== undefined)
     .toSorted((a, b) => (sortKey(a) < sortKey(b) ? -1 : 1));
   const reloadable = keys.filter((option) => option.reloadable);
@@ -30,9 +30,9 @@ export function renderConfiguration(): Sections {
   };
 }
 
-function renderKey(option: SettingOption): string {
+function renderKey(option: SettingDefinition): string {
   const { flag, help, kind, name, negated, reloadable, variable } = option;
-  const defaultValue = JSON.stringify(toDisplayValue(option, option.default));
+  const defaultValue = JSON.stringify(toRedactedConfigValue(option, option.default));
   // An empty or zero default often stands for a computed one, which the help text describes.
   const isEmpty = ['""', "[]", "{}", "null"].includes(defaultValue);
   const isUnset = isEmpty || (kind === "duration" && option.default === 0);

@@ -1,17 +1,17 @@
 import { formatDuration } from "../../../src/base/duration.js";
 import { isObject } from "../../../src/base/json-object.js";
 import {
-  balancerKeys,
-  exclusivePoolKeys,
-  flapDampingKeys,
-  healthCheckKeys,
-  keysByProxyKind,
-  lbTopLevelKeys,
+  balancerConfigSchema,
+  configSchemaByProxyKind,
+  exclusivePoolConfigSchema,
+  flapDampingConfigSchema,
+  healthCheckConfigSchema,
+  lbTopLevelConfigSchema,
   maxBalancers,
-  poolKeys,
-  poolSafeguardKeys,
-  reloadThrottleKeys,
-  virtualIpKeys,
+  poolConfigSchema,
+  poolSafeguardConfigSchema,
+  reloadThrottleConfigSchema,
+  virtualIpConfigSchema,
 } from "../../../src/lb/config/config-keys.js";
 import {
   type ConfigKey,
@@ -23,28 +23,28 @@ import { capitalise, code, prose, type Sections, table } from "./markdown.js";
 export function renderLbJson(): Sections {
   // "balancers" and "kind" select the schema for the other keys, so no schema declares them.
   return {
-    "top-level": renderKeys(lbTopLevelKeys, [
+    "top-level": renderKeys(lbTopLevelConfigSchema, [
       "`balancers`",
       `A list of 1 to ${maxBalancers} objects`,
       "Required",
       "List of [balancers](#balancer-keys). Define one balancer for each proxy.",
     ]),
-    balancer: renderKeys(balancerKeys, [
+    balancer: renderKeys(balancerConfigSchema, [
       "`kind`",
       formatExpectedValue('"haproxy", "nginx" or "command"'),
       "`command` if `reload` is set, otherwise detected from the content or name of `config`",
       "Type of proxy that the balancer manages.",
     ]),
-    haproxy: renderKeys(keysByProxyKind.haproxy),
-    nginx: renderKeys(keysByProxyKind.nginx),
-    command: renderKeys(keysByProxyKind.command),
-    pool: renderKeys(poolKeys),
-    probe: renderKeys(healthCheckKeys),
-    exclusive: renderKeys(exclusivePoolKeys),
-    governor: renderKeys(reloadThrottleKeys),
-    guard: renderKeys(poolSafeguardKeys),
-    damping: renderKeys(flapDampingKeys),
-    "virtual-ip": renderKeys(virtualIpKeys),
+    haproxy: renderKeys(configSchemaByProxyKind.haproxy),
+    nginx: renderKeys(configSchemaByProxyKind.nginx),
+    command: renderKeys(configSchemaByProxyKind.command),
+    pool: renderKeys(poolConfigSchema),
+    probe: renderKeys(healthCheckConfigSchema),
+    exclusive: renderKeys(exclusivePoolConfigSchema),
+    governor: renderKeys(reloadThrottleConfigSchema),
+    guard: renderKeys(poolSafeguardConfigSchema),
+    damping: renderKeys(flapDampingConfigSchema),
+    "virtual-ip": renderKeys(virtualIpConfigSchema),
   };
 }
 

@@ -7,7 +7,7 @@ import {
   parseStateHandlerSpec,
   type StateHandlerSpec,
 } from "../../../src/handlers/dispatch/handler-spec.js";
-import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
+import { StateHandlerRunner } from "../../../src/handlers/dispatch/state-handlers.js";
 import {
   type HandlerWorkerContext,
   Semaphore,
@@ -92,7 +92,7 @@ function createHarness(...specTexts: string[]) {
         }),
     },
   };
-  const handlers = new StateHandlers({ ...context, members: () => members });
+  const handlers = new StateHandlerRunner({ ...context, members: () => members });
   handlers.replace(specTexts.map(spec));
   /** Waits until pending promise callbacks have run. */
   const flushPromises = () => new Promise((resolve) => setImmediate(resolve));

@@ -1,5 +1,5 @@
 import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
-import type { ClusterView, DesiredServer, LbMember } from "../../../src/lb/model.js";
+import type { DesiredServer, LbMember, MembershipView } from "../../../src/lb/model.js";
 import type {
   HealthCheckResults,
   PolicyCommand,
@@ -103,8 +103,8 @@ export function webMembers(count: number, overrides: MemberOverrides = {}): LbMe
 
 export function createView(
   members: readonly LbMember[],
-  changes: Partial<ClusterView> = {},
-): ClusterView {
+  changes: Partial<MembershipView> = {},
+): MembershipView {
   return {
     self: "lb1",
     members,
@@ -118,7 +118,7 @@ export function createView(
 export class PolicyHarness {
   now = 1_000_000;
   policy: BalancerPolicy;
-  view: ClusterView = createView([]);
+  view: MembershipView = createView([]);
   /** Health check results by `ip:port`. Other addresses are "unknown". */
   readonly checkResults = new Map<string, "yes" | "no">();
   /** Service fingerprints by `ip:port`. */
@@ -148,7 +148,7 @@ export class PolicyHarness {
   }
 
   /** Sets the cluster view and returns the resulting decision. */
-  setMembers(members: readonly LbMember[], changes: Partial<ClusterView> = {}): PolicyDecision {
+  setMembers(members: readonly LbMember[], changes: Partial<MembershipView> = {}): PolicyDecision {
     this.view = createView(members, changes);
     return this.decide();
   }

@@ -1,6 +1,6 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
-import type { ClusterView, LbMember } from "../../../src/lb/model.js";
+import type { LbMember, MembershipView } from "../../../src/lb/model.js";
 import type { VirtualIpAddressManager } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIpController } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
@@ -267,7 +267,7 @@ export class VipCluster {
     if (machine.isAlive) machine.virtualIp?.update(this.#buildView(machine));
   }
 
-  #buildView(machine: Machine): ClusterView {
+  #buildView(machine: Machine): MembershipView {
     const members = this.#machines.map((peer): LbMember => {
       const lostAt = machine.unreachableSince.get(peer.name);
       const downFor = lostAt === undefined ? 0 : this.now - lostAt;

@@ -1,6 +1,6 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
-import { createExecutor, ReloadQueue } from "../../../src/lb/executor.js";
+import { createBalancerTaskExecutor, ReloadQueue } from "../../../src/lb/executor.js";
 import { Balancer } from "../../../src/lb/machine/balancer.js";
 import type { LbMember } from "../../../src/lb/model.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
@@ -86,7 +86,7 @@ export class VirtualBalancer {
       directory: "/state/edge",
       reloads: new ReloadQueue(host),
     };
-    const execute = createExecutor(this.config, this.proxy, writeAccess, host);
+    const execute = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
     this.balancer = new Balancer(this.config, shared, { proxy: this.proxy, stateStore, execute });
     return this.balancer;
   }

@@ -1,6 +1,6 @@
 import { type RandomSource, randomIntBelow, SeededRandom } from "#base/random.js";
 import { hours, type Instant, type Millis, seconds } from "#base/units.js";
-import type { FaultLinks, NetworkConditions } from "#sim/network.js";
+import type { AffectedLinks, NetworkConditions } from "#sim/network.js";
 import type { DiskStateAfterCrash } from "#sim/virtual-disk.js";
 import type { Fault, TrialStep } from "./faults.js";
 
@@ -213,7 +213,7 @@ function drawFault(random: RandomSource, kind: Kind, index: number, size: number
  * Picks the links between a random subset and the other nodes or all nodes, in one or both
  * directions.
  */
-function drawLinks(random: RandomSource, size: number): FaultLinks {
+function drawLinks(random: RandomSource, size: number): AffectedLinks {
   const [subset, rest] = splitNodes(random, size);
   // Sometimes affect only one other node, because the invariants are stricter for nodes without
   // faults.

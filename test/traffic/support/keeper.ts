@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
-import type { ClusterView, LbMember } from "#lb/model.js";
+import type { LbMember, MembershipView } from "#lb/model.js";
 
 /**
  * Usage: `keeper.js CONFIG MEMBERS [CRASH_AT]`
@@ -36,7 +36,7 @@ const balancer = await LoadBalancer.open(readLbConfig(config), {
   },
 });
 
-function readClusterView(): ClusterView {
+function readClusterView(): MembershipView {
   const lines = readFileSync(members, "utf8").split("\n").filter(Boolean);
   const list = lines.map((line): LbMember => {
     const { name, ip, port } = JSON.parse(line);

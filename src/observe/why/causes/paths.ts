@@ -6,7 +6,7 @@ import { countEventOccurrences, getReporterNames, type ReportedEvent } from "../
  * Matches a false positive: only one peer suspected the diagnosed member, and that peer was itself
  * stalled or isolated.
  */
-export const diagnoseFaultyAccuser: DiagnosisRule = (evidence, fmt, name) => {
+export const diagnoseUnhealthyProber: DiagnosisRule = (evidence, fmt, name) => {
   const accusers = evidence.accusers;
   const [accuserName] = accusers;
   if (accuserName === undefined || accusers.length > 1) return undefined;

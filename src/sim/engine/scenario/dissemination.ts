@@ -2,7 +2,7 @@ import type { Instant } from "../../../base/units.js";
 import { computeQuantile, sumBy, toPercentileCurve } from "./quantiles.js";
 
 export type DisseminationReport = ReturnType<DisseminationTracker["report"]>;
-export type CombinedDisseminationReport = ReturnType<typeof combineDisseminations>;
+export type CombinedDisseminationReport = ReturnType<typeof aggregateDisseminationStats>;
 
 /** Tracks the dissemination of one update: which members have received it, and after how long. */
 export class DisseminationTracker {
@@ -63,7 +63,7 @@ export class DisseminationTracker {
  * one value per departed member; `missed` and `curve` cover all pairs of departed member and
  * observer.
  */
-export function combineDisseminations(trackers: readonly DisseminationTracker[]) {
+export function aggregateDisseminationStats(trackers: readonly DisseminationTracker[]) {
   const reports = trackers.map((tracker) => tracker.report());
   const audience = sumBy(reports, (report) => report.audience);
   const missed = sumBy(reports, (report) => report.missed);

@@ -25,13 +25,13 @@ export function toPercentileCurve(
   return Array.from({ length: 101 }, (_, percent) => computeQuantile(sorted, percent / 100, total));
 }
 
-export type MedianRange = ReturnType<typeof computeMedianRange>;
+export type MedianMinMax = ReturnType<typeof computeMedianMinMax>;
 
 /**
  * Returns the median, minimum and maximum of several runs. Missing values count as infinitely
  * large.
  */
-export function computeMedianRange(values: readonly (number | undefined)[]) {
+export function computeMedianMinMax(values: readonly (number | undefined)[]) {
   const sorted = sortDefinedValues(values);
   return {
     median: computeQuantile(sorted, 0.5, values.length),
@@ -41,7 +41,7 @@ export function computeMedianRange(values: readonly (number | undefined)[]) {
 }
 
 /** Returns the main percentiles of `values`. Missing values count as infinitely large. */
-export function computeDistribution(values: readonly (number | undefined)[]) {
+export function computePercentiles(values: readonly (number | undefined)[]) {
   const sorted = sortDefinedValues(values);
   const count = values.length;
   return {

@@ -8,7 +8,7 @@ import { encodeText } from "../../../wire/text.js";
 import { ClusterSimulator, type SimNode } from "../cluster-simulator.js";
 import type { NetworkConditions } from "../network.js";
 import type { SimProcess } from "../sim-process.js";
-import { combineDisseminations, type DisseminationTracker } from "./dissemination.js";
+import { aggregateDisseminationStats, type DisseminationTracker } from "./dissemination.js";
 import { ScenarioMetrics } from "./metrics.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
 
@@ -139,7 +139,9 @@ class ScenarioRun {
     this.#observeFaults();
     this.#progress(1);
     const reportCrashes = (members: readonly number[]) =>
-      combineDisseminations(members.flatMap((member) => metrics.trackers.end.get(member) ?? []));
+      aggregateDisseminationStats(
+        members.flatMap((member) => metrics.trackers.end.get(member) ?? []),
+      );
     return {
       nodes,
       seed,
@@ -147,7 +149,7 @@ class ScenarioRun {
       join: start === "cold" ? metrics.join.report() : undefined,
       userEvent: userEvent.report(),
       tags: tags.report(),
-      leaves: combineDisseminations([...metrics.trackers.leave.values()]),
+      leaves: aggregateDisseminationStats([...metrics.trackers.leave.values()]),
       killed: reportCrashes(this.#roles.killed),
       hostsLost: reportCrashes(this.#roles.hostsLost),
       ...metrics.reportFalsePositives(),

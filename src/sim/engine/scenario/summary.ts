@@ -1,7 +1,7 @@
 import type { CombinedDisseminationReport, DisseminationReport } from "./dissemination.js";
 import {
-  computeDistribution,
-  computeMedianRange,
+  computeMedianMinMax,
+  computePercentiles,
   type PercentileCurve,
   sortDefinedValues,
   sumBy,
@@ -33,7 +33,7 @@ export function summariseRuns(reports: readonly [ScenarioReport, ...ScenarioRepo
     falseAlarms: {
       members: sumBy(reports, ({ falseAlarms }) => falseAlarms.members),
       views: sumBy(reports, ({ falseAlarms }) => falseAlarms.views),
-      believedFor: computeDistribution(
+      believedFor: computePercentiles(
         reports.flatMap(({ falseAlarms }) => falseAlarms.believedFor),
       ),
     },
@@ -44,23 +44,23 @@ export function summariseRuns(reports: readonly [ScenarioReport, ...ScenarioRepo
       leavingViews: sumBy(excused, ({ leavingViews }) => leavingViews),
     },
     steady: mapTrafficMetrics((metric) =>
-      computeMedianRange(reports.map(({ steady }) => steady[metric])),
+      computeMedianMinMax(reports.map(({ steady }) => steady[metric])),
     ),
     overall: mapTrafficMetrics((metric) =>
-      computeMedianRange(reports.map(({ overall }) => overall[metric])),
+      computeMedianMinMax(reports.map(({ overall }) => overall[metric])),
     ),
     timeline: first.timeline,
     phases: first.phases,
-    virtualTime: computeMedianRange(reports.map(({ virtualTime }) => virtualTime)),
+    virtualTime: computeMedianMinMax(reports.map(({ virtualTime }) => virtualTime)),
   };
 }
 
 /** Summarises how long updates took to reach half, 99 % and all of their audience. */
 function summariseDissemination(reports: readonly DisseminationReport[]) {
   return {
-    half: computeMedianRange(reports.map(({ half }) => half)),
-    most: computeMedianRange(reports.map(({ most }) => most)),
-    all: computeMedianRange(reports.map(({ all }) => all)),
+    half: computeMedianMinMax(reports.map(({ half }) => half)),
+    most: computeMedianMinMax(reports.map(({ most }) => most)),
+    all: computeMedianMinMax(reports.map(({ all }) => all)),
     missed: sumBy(reports, ({ missed }) => missed),
     curve: medianCurve(reports.map(({ curve }) => curve)),
   };
@@ -74,8 +74,8 @@ function summariseDetection(reports: readonly CombinedDisseminationReport[]) {
   const first = reports.flatMap((report) => report.first);
   const all = reports.flatMap((report) => report.all);
   return {
-    first: computeDistribution(first),
-    all: computeDistribution(all),
+    first: computePercentiles(first),
+    all: computePercentiles(all),
     missed: sumBy(reports, ({ missed }) => missed),
     firstTimes: sortDefinedValues(first),
     allTimes: sortDefinedValues(all),
@@ -87,6 +87,6 @@ function summariseDetection(reports: readonly CombinedDisseminationReport[]) {
 function medianCurve(curves: readonly PercentileCurve[]): PercentileCurve {
   const [first = []] = curves;
   return first.map(
-    (_, percent) => computeMedianRange(curves.map((curve) => curve[percent])).median,
+    (_, percent) => computeMedianMinMax(curves.map((curve) => curve[percent])).median,
   );
 }
