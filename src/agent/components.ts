@@ -3,7 +3,7 @@ import { stateTagName } from "../base/member.js";
 import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
-import { registerHandlerIntrospectionMethods } from "./api/handler-topics.js";
+import { registerHandlerIntrospectionMethods } from "./api/handler-introspection.js";
 import { createHttpComponent } from "./api/http-service.js";
 import { createRpcListener } from "./api/rpc-listener.js";
 import type { AgentComponent } from "./component.js";

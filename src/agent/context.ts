@@ -11,12 +11,12 @@ import type { JoinResult } from "../swim/join.js";
 import type { Environment } from "../system/process-group.js";
 import { scheduleTimeout } from "../system/timers.js";
 import type { SupervisedApp } from "./component.js";
-import { ReloadableSettings } from "./config/live-settings.js";
+import { ReloadableSettings } from "./config/reloadable-settings.js";
 import type { InitialTagsAndKeyring } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import type { LogRouter } from "./log/log-router.js";
-import { InitialJoinTracker } from "./member/join-state.js";
+import { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
 import type { MetricsAggregator } from "./metrics/metrics.js";
 import { AddressMonitor } from "./net/address-monitor.js";
@@ -27,7 +27,7 @@ import { createJoinFunction, type JoinOutcome } from "./net/join-targets.js";
 import { MdnsComponent } from "./net/mdns-component.js";
 import { generateNonce } from "./net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "./net/sockets.js";
-import { type AgentStartupConfig, buildSerfConfig } from "./preflight/agent-plan.js";
+import { type AgentStartupConfig, buildSerfConfig } from "./preflight/startup-config.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import {
   createIntrospectionServices,

@@ -27,7 +27,7 @@ import { parseLogFormat } from "./log/log-format.js";
 import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
-import { resolveStartupConfig } from "./preflight/agent-plan.js";
+import { resolveStartupConfig } from "./preflight/startup-config.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */

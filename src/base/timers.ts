@@ -1,4 +1,4 @@
-import { DeadlineQueue } from "./event-queue.js";
+import { DeadlineQueue } from "./deadline-queue.js";
 import type { Instant, Millis } from "./units.js";
 
 /**

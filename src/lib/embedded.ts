@@ -10,7 +10,7 @@ import {
 import { loadInitialTagsAndKeyring } from "../agent/disk/agent-files.js";
 import { logLevels } from "../agent/log/log-levels.js";
 import { LogRouter } from "../agent/log/log-router.js";
-import { resolveStartupConfig } from "../agent/preflight/agent-plan.js";
+import { resolveStartupConfig } from "../agent/preflight/startup-config.js";
 import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
 import { findClosestMatch } from "../base/suggest.js";

@@ -1,5 +1,5 @@
 import type { StructuredLogger } from "../base/log.js";
-import { type MetricsRecorder, noopMetricsRecorder } from "../base/meter.js";
+import { type MetricsRecorder, noopMetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
 import { TimerQueue, type TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";

@@ -1,7 +1,7 @@
 import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { LocalNameConflict } from "../swim/host.js";
-import type { PreviousAddress } from "../swim/local-member.js";
+import type { PreviousAddress } from "../swim/local-state-broadcaster.js";
 import { isDeadOrLeft } from "../swim/member.js";
 import {
   type ConflictingAddress,

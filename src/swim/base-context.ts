@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import type { MetricsRecorder } from "../base/meter.js";
+import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";

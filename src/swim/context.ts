@@ -4,7 +4,7 @@ import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import type { SwimDelegate, SwimHost } from "./host.js";
 import { JoinStormSync } from "./join-storm-sync.js";
-import { LocalStateBroadcaster } from "./local-member.js";
+import { LocalStateBroadcaster } from "./local-state-broadcaster.js";
 import { NodeIdentityProbe } from "./name-probe.js";
 import { PacketSender } from "./packet-sender.js";
 import { StreamManager } from "./stream-manager.js";

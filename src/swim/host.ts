@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { StructuredLogger } from "../base/log.js";
-import type { MetricsRecorder } from "../base/meter.js";
+import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
 import type { TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";

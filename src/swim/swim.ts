@@ -17,7 +17,7 @@ import { Gossiper } from "./gossiper.js";
 import type { StreamId, SwimDelegate, SwimHost } from "./host.js";
 import { IsolationRecovery } from "./isolation-recovery.js";
 import { type JoinResult, joinSequentially } from "./join.js";
-import type { LocalStateBroadcaster } from "./local-member.js";
+import type { LocalStateBroadcaster } from "./local-state-broadcaster.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
 import type { NodeIdentityProbe } from "./name-probe.js";

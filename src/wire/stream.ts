@@ -28,7 +28,11 @@ import {
 import { compressFrame, decompressFrame } from "./lzw.js";
 import { MsgpackScanner } from "./msgpack-scanner.js";
 import { sharedMsgpackWriter } from "./msgpack-writer.js";
-import { createDecodeLimitError, type StreamParser, StreamReadBuffer } from "./stream-input.js";
+import {
+  createDecodeLimitError,
+  type StreamParser,
+  StreamReadBuffer,
+} from "./stream-read-buffer.js";
 import { encodeWithLayout, type FieldLayout, StructLayout } from "./struct.js";
 import {
   ackLayout,

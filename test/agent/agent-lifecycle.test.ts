@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../src/agent/component.js";
-import { ReloadableSettings } from "../../src/agent/config/live-settings.js";
+import { ReloadableSettings } from "../../src/agent/config/reloadable-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
 import { MetricsAggregator } from "../../src/agent/metrics/metrics.js";
 import { MetricsPoller } from "../../src/agent/metrics/metrics-poller.js";

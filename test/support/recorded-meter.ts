@@ -1,4 +1,4 @@
-import type { MetricsRecorder } from "../../src/base/meter.js";
+import type { MetricsRecorder } from "../../src/base/metrics-recorder.js";
 
 /** A `Meter` that records every value for assertions. */
 export class RecordedMeter implements MetricsRecorder {

@@ -7,7 +7,7 @@ import {
 import type { StructuredLogger } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { AgentComponent } from "../component.js";
-import type { ReloadableSettings } from "../config/live-settings.js";
+import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import {
   type ListenAddresses,

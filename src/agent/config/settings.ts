@@ -1,6 +1,6 @@
+import type { CompletionHint } from "../../base/completion-hint.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
-import type { CompletionHint } from "../../base/value-hint.js";
 import { logFormats } from "../log/log-format.js";
 
 /**

@@ -1,5 +1,5 @@
 import type { StructuredLogger } from "../../base/log.js";
-import type { MetricsRecorder } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import {

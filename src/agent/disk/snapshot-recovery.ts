@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { MetricsRecorder } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import {

@@ -13,7 +13,7 @@ import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-pol
 import { wrapSystemError } from "../../system/system-errors.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "../config/config.js";
 import { tryOrReportError } from "../config/config-errors.js";
-import { parseDnsServerConfig } from "../config/dns-plan.js";
+import { parseDnsServerConfig } from "../config/dns-server-config.js";
 import { loadLbConfig } from "../config/lb-config.js";
 import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
@@ -33,7 +33,7 @@ import {
   splitHostAndRequiredPort,
 } from "../net/addresses.js";
 import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
-import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./agent-plan.js";
+import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./startup-config.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {

@@ -14,7 +14,7 @@ import {
   type DnsServerConfig,
   parseDnsNamingConfig,
   parseDnsServerConfig,
-} from "../config/dns-plan.js";
+} from "../config/dns-server-config.js";
 import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
 import type { DnsServer, DnsStats } from "../net/dns-server.js";

@@ -10,7 +10,7 @@ import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
-import type { ReloadableSettings } from "../config/live-settings.js";
+import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LocalTagStore } from "../member/local-tags.js";
 import { monotonicNow } from "../net/driver.js";
 import type { LbComponent } from "./lb-component.js";

@@ -6,15 +6,15 @@ import { type EventHistory, formatIsoTime } from "../../observe/event-history.js
 import type { LocalAgentInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
 import type { AgentComponent } from "../component.js";
-import type { ReloadableSettings } from "../config/live-settings.js";
+import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
-import type { InitialJoinTracker } from "../member/join-state.js";
+import type { InitialJoinTracker } from "../member/initial-join-tracker.js";
 import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
-import type { AgentStartupConfig } from "../preflight/agent-plan.js";
+import type { AgentStartupConfig } from "../preflight/startup-config.js";
 import type { DnsComponent } from "../services/dns-component.js";
 import type { LbComponent } from "../services/lb-component.js";
 import { createMemberInfoProvider } from "./member-info.js";

@@ -5,7 +5,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
-import { type AgentWatchState, watchAgent } from "../live/agent-feed.js";
+import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import { escapeControlCharacters } from "../output.js";
 import {
   connectAgentFromFlags,

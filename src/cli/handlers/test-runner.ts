@@ -26,8 +26,8 @@ import {
   diffDirectorySnapshots,
   snapshotDirectories,
 } from "./directory-snapshot.js";
-import { ShellInjectionFixture, type ShellQuotingFlaws } from "./hostile-members.js";
 import { runScriptUnderTest, type ScriptTestRunResult } from "./script-trial.js";
+import { ShellInjectionFixture, type ShellQuotingFlaws } from "./shell-injection-fixture.js";
 import { findUnwatchedFileChanges } from "./unwatched-changes.js";
 import { backUpChangedFiles, type WatchedFileChange } from "./watched-changes.js";
 

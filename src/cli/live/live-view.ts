@@ -3,8 +3,8 @@ import { createDeferred } from "../../base/deferred.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
-import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "./agent-feed.js";
 import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "./watch-agent.js";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
 export interface ScreenFrame {

@@ -2,7 +2,6 @@ import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";
-import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "../live/agent-feed.js";
 import {
   compareMemberStatusSeverity,
   createStatusCell,
@@ -11,6 +10,7 @@ import {
   type ScreenFrame,
 } from "../live/live-view.js";
 import { createColorizer, renderTable, type TableCell, truncateToWidth } from "../live/table.js";
+import { type AgentWatchOptions, type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,

@@ -1,7 +1,7 @@
 import { catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import type { MetricsRecorder } from "../../base/meter.js";
+import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";

@@ -1,15 +1,15 @@
 import type { Address } from "../../base/address.js";
+import { DeadlineQueue } from "../../base/deadline-queue.js";
 import { assert } from "../../base/errors.js";
-import { DeadlineQueue } from "../../base/event-queue.js";
 import { SeededRandom } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { timingProfiles } from "../../swim/config.js";
-import { addressToInt, type SimNode, SimNodeTable } from "./host-table.js";
 import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
 import { SharedSerfState } from "./shared-member-list.js";
+import { addressToInt, type SimNode, SimNodeTable } from "./sim-node-table.js";
 import { SimProcess, type SimProcessOptions } from "./sim-process.js";
 import { SimulatedTcp } from "./tcp.js";
 import type { DiskStateAfterCrash } from "./virtual-disk.js";

@@ -3,8 +3,8 @@ import { assert } from "../../base/errors.js";
 import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
-import type { SimNodeTable } from "./host-table.js";
 import type { SimulatedNetwork } from "./network.js";
+import type { SimNodeTable } from "./sim-node-table.js";
 import type { SimProcess } from "./sim-process.js";
 
 /** The simulator services that the TCP model depends on. */

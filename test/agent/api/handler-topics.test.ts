@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { registerHandlerIntrospectionMethods } from "../../../src/agent/api/handler-topics.js";
+import { registerHandlerIntrospectionMethods } from "../../../src/agent/api/handler-introspection.js";
 import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
+import { defaultSettings } from "../../../src/agent/config/merge.js";
 import {
   logSettingChanges,
   logTagChanges,
   mergeReloadableSettings,
-} from "../../../src/agent/config/live-settings.js";
-import { defaultSettings } from "../../../src/agent/config/merge.js";
+} from "../../../src/agent/config/reloadable-settings.js";
 import { type PartialSettings, settingDefinitions } from "../../../src/agent/config/settings.js";
 import { formatLogLine } from "../../../src/agent/log/log-router.js";
 import { RecordedLog } from "../../support/recorded-log.js";

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { parseDnsServerConfig } from "../../../src/agent/config/dns-plan.js";
+import { parseDnsServerConfig } from "../../../src/agent/config/dns-server-config.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import type { Settings } from "../../../src/agent/config/settings.js";
 import { DnsComponent } from "../../../src/agent/services/dns-component.js";

@@ -5,7 +5,7 @@ import {
   type AgentWatchOptions,
   type AgentWatchState,
   watchAgent,
-} from "../../src/cli/live/agent-feed.js";
+} from "../../src/cli/live/watch-agent.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";

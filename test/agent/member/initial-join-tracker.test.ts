@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { InitialJoinTracker } from "../../../src/agent/member/join-state.js";
+import { InitialJoinTracker } from "../../../src/agent/member/initial-join-tracker.js";
 import type { Member } from "../../../src/base/member.js";
 import { member } from "../../handlers/handler-events.js";
 

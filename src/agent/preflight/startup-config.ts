@@ -8,7 +8,7 @@ import { type TimingProfile, timingProfiles } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { AgentConfig } from "../config/config.js";
-import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-plan.js";
+import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-server-config.js";
 import { loadLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
 import { createKeyringFromKey } from "../disk/keyring-file.js";
