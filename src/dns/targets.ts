@@ -20,7 +20,7 @@ export interface DnsTarget {
   readonly weight: number;
   /** The DNS name that resolves to {@link ip}. */
   readonly target: string;
-  /** The member's position on the hash ring, from {@link hashToRing}. */
+  /** The member's position on the hash ring, from {@link computeHashRingPosition}. */
   readonly hash: number;
   /** Whether the member is currently suspected. */
   readonly suspected: boolean;

@@ -25,11 +25,11 @@ export interface BalancerDrainAck {
   readonly done: boolean;
 }
 
-/** The cluster operations that `waitForBalancerAcks` needs. */
+/** The cluster operations that `waitForBalancerDrainAcks` needs. */
 export interface BalancerDrainAckDeps {
   now(): Instant;
   sleep(delay: Millis): Promise<void>;
-  /** Returns the members that are currently alive and have the {@link balancerTag} tag. */
+  /** Returns the members that are currently alive and have the {@link balancerTagName} tag. */
   balancers(): readonly BalancerMember[] | Promise<readonly BalancerMember[]>;
   /** Sends the query. Resolves when all awaited members have responded or the query times out. */
   query(query: DrainQuery, onResponse: (response: DrainQueryResponse) => void): Promise<void>;

@@ -18,7 +18,7 @@ export type AgentEvent =
 
 /**
  * A member event was dispatched to handlers and event streams. `nodes` holds at most {@link
- * maxListedNodes} names; `count` is the total.
+ * maxMemberNamesPerEvent} names; `count` is the total.
  */
 export interface MemberEventDispatchedEvent {
   readonly kind: "told";
@@ -55,7 +55,7 @@ export interface BalancerReconciledEvent {
   /** One-line description of what triggered the reconciliation. */
   readonly cause: string;
   /**
-   * Members whose servers changed. Holds at most {@link maxListedNodes} names; `count` is the
+   * Members whose servers changed. Holds at most {@link maxMemberNamesPerEvent} names; `count` is the
    * total.
    */
   readonly nodes: readonly string[];

@@ -37,7 +37,7 @@ export interface HandlerRun {
   readonly filters: readonly string[];
   /** The triggering event, such as `member-join`, `user:deploy`, `query:load` or `state`. */
   readonly event: string;
-  /** Names of the members passed to the handler, truncated to the first `maxListedNodes`. */
+  /** Names of the members passed to the handler, truncated to the first `maxMemberNamesPerEvent`. */
   readonly nodes: readonly string[];
   /** Total number of members passed to the handler. */
   readonly count: number;
@@ -130,12 +130,12 @@ export interface HandlerMembershipDiff {
   readonly present: number;
   /**
    * Members that the handler considers present, but that are not alive and have no departure event
-   * queued. At most `maxListedNodes`.
+   * queued. At most `maxMemberNamesPerEvent`.
    */
   readonly gone: readonly string[];
   /**
    * Alive members for which the handler has received no join and has none queued. At most
-   * `maxListedNodes`.
+   * `maxMemberNamesPerEvent`.
    */
   readonly unknown: readonly string[];
 }
@@ -144,12 +144,12 @@ export interface HandlerMembershipDiff {
 export interface HandlerRerunResult {
   readonly script: string;
   readonly event: string;
-  /** Members passed to the script. At most `maxListedNodes`. */
+  /** Members passed to the script. At most `maxMemberNamesPerEvent`. */
   readonly nodes: readonly string[];
   readonly count: number;
   /**
    * Members of the original run that were omitted because the event no longer applies to them. At
-   * most `maxListedNodes`.
+   * most `maxMemberNamesPerEvent`.
    */
   readonly leftOut: readonly string[];
   /** The finished run, or null if it did not finish within the requested wait time. */

@@ -189,7 +189,7 @@ export class RpcClient {
 
   /**
    * Requests one of gossipd's extension topics (observe/introspection-topics.ts). Rejects with {@link
-   * UnknownTopicError} for a Serf agent without sending the request, because Serf would close the
+   * UnknownIntrospectionMethodError} for a Serf agent without sending the request, because Serf would close the
    * connection.
    */
   async ask<Name extends IntrospectionMethodName>(

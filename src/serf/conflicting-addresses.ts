@@ -36,13 +36,13 @@ export class ConflictingAddresses {
   readonly #entries = new Map<string, ConflictingAddress>();
   /**
    * The highest incarnation reported for the local name at another address. Our own messages that
-   * announce a leave from that address (`LocalMember.releaseAddress`) are excluded.
+   * announce a leave from that address (`LocalStateBroadcaster.releaseAddress`) are excluded.
    */
   maxIncarnation = 0;
 
   /**
    * Records a reported conflict and returns the entry for its address. `releasedIncarnation` is the
-   * incarnation that the local node last used in `LocalMember.releaseAddress`.
+   * incarnation that the local node last used in `LocalStateBroadcaster.releaseAddress`.
    */
   record(
     now: Instant,

@@ -119,7 +119,7 @@ export class SeedJoiner {
    */
   readonly #failures = new Map<string, string>();
   /**
-   * Addresses from {@link SeedOptions.required} that have been reached. Undefined once the initial
+   * Addresses from {@link SeedJoinerOptions.required} that have been reached. Undefined once the initial
    * join has completed.
    */
   #reached: Set<string> | undefined;

@@ -24,7 +24,7 @@ export interface ProbeOrderList {
   retain(keep: (record: MemberRecord) => boolean): void;
 }
 
-/** A {@link ProbeRing} backed by a plain array. */
+/** A {@link ProbeOrderList} backed by a plain array. */
 class ArrayRing implements ProbeOrderList {
   #records: MemberRecord[] = [];
 

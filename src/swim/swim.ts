@@ -154,7 +154,7 @@ export class Swim {
   }
 
   /**
-   * Called by the delegate when it has queued a broadcast ({@link SwimLayerDelegate.broadcasts}).
+   * Called by the delegate when it has queued a broadcast ({@link SwimDelegate.broadcasts}).
    */
   notifyBroadcast(): void {
     this.#gossiper.wake();
@@ -214,7 +214,7 @@ export class Swim {
   }
 
   /**
-   * Broadcasts the current {@link SwimLayerDelegate.meta}. `done` is called as for {@link leave},
+   * Broadcasts the current {@link SwimDelegate.meta}. `done` is called as for {@link leave},
    * or immediately with false if the node is leaving.
    */
   updateMeta(now: Instant, timeout: Millis, done: (inTime: boolean) => void): void {

@@ -27,7 +27,7 @@ import { findProgram } from "../support/programs.js";
 import { createRecordingLog, member } from "./handler-events.js";
 
 /**
- * Creates an `EventHub` that runs real scripts, with a temporary directory available to them as
+ * Creates an `ClusterEventDispatcher` that runs real scripts, with a temporary directory available to them as
  * `$DIR`. Timeouts, grace periods and backoff use virtual time, so scripts never race with them.
  */
 export function createTestHub(

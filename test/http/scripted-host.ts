@@ -206,7 +206,7 @@ class TopicApi extends ScriptedApi {
   }
 }
 
-/** A fake {@link HttpHost} whose state the tests control. */
+/** A fake {@link HttpServerDeps} whose state the tests control. */
 export class ScriptedHost implements HttpServerDeps {
   readonly log = new RecordedLog();
   readonly api = new TopicApi();

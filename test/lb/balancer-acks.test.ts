@@ -56,7 +56,7 @@ const formatAck = ({ balancer, done, inUse, member, state }: BalancerDrainAck): 
 
 const singleBalancer = () => ({ lb1: "edge" });
 
-describe("waitForBalancerAcks: draining", () => {
+describe("waitForBalancerDrainAcks: draining", () => {
   test("returns immediately when there are no balancers", async () => {
     const result = await runScenario({ members: () => ({}), respond: () => undefined });
     expect(result).toEqual({ took: 0, asked: [], news: [], answers: [] });
@@ -144,7 +144,7 @@ describe("waitForBalancerAcks: draining", () => {
   });
 });
 
-describe("waitForBalancerAcks: returning to rotation", () => {
+describe("waitForBalancerDrainAcks: returning to rotation", () => {
   test("waits until the balancer reports the node as serving", async () => {
     const { answers } = await runScenario({
       members: singleBalancer,

@@ -44,7 +44,7 @@ describe("bind directives", () => {
     expect(found.map(({ host, port }) => `${host} ${port}`)).toEqual(addresses);
   });
 
-  test("subtractBinds removes only one occurrence of a duplicated bind directive per match", () => {
+  test("excludeBindDirectives removes only one occurrence of a duplicated bind directive per match", () => {
     const { binds } = withBinds(":80", ":80", ":81");
     expect(excludeBindDirectives(binds, withBinds(":80").binds).map(formatBindKey)).toEqual([
       "bind :80",

@@ -89,7 +89,7 @@ test("parseServerLine never throws on arbitrary input", () => {
   fc.assert(fc.property(fc.string(), (text) => void parseServerLine(text)));
 });
 
-test("computeServerLineShape changes with a server's options but not with its address, weight, state or member", () => {
+test("stripRuntimeSettingsFromServerLine changes with a server's options but not with its address, weight, state or member", () => {
   const changed = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
   expect(stripRuntimeSettingsFromServerLine(changed)).toBe(
     stripRuntimeSettingsFromServerLine(web1),

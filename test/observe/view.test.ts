@@ -206,7 +206,7 @@ describe("member list query", () => {
   });
 });
 
-describe("diffViews", () => {
+describe("findMemberListDifferences", () => {
   const listed = (member: MemberDigestEntry) =>
     fetchAllPages(new MemberListDigest([member]), [...Array(64).keys()], 850);
 

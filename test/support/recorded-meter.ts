@@ -1,6 +1,6 @@
 import type { MetricsRecorder } from "../../src/base/metrics-recorder.js";
 
-/** A `Meter` that records every value for assertions. */
+/** A `MetricsRecorder` that records every value for assertions. */
 export class RecordedMeter implements MetricsRecorder {
   readonly #values = new Map<string, number[]>();
 

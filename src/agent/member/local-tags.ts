@@ -25,7 +25,7 @@ export interface LocalTagStoreDeps {
   readonly file: string;
   /** The tags from the configuration. Empty if a tags file is used. */
   readonly configured: Tags;
-  /** The initial default tags. See {@link LocalTags.setDefaults}. */
+  /** The initial default tags. See {@link LocalTagStore.setDefaults}. */
   readonly defaults: Tags;
   /** The initial persistent tags. */
   readonly initial: Tags;

@@ -19,7 +19,7 @@ const nameServerTimeout: Millis = 300;
  * Resolves a host name to all its addresses with the system resolver, which also reads `/etc/hosts`
  * and falls back to TCP for long responses. Throws {@link OperatorError}.
  *
- * A pending lookup does not keep the process alive. See {@link keepAliveUntil}.
+ * A pending lookup does not keep the process alive. See {@link keepProcessAliveUntil}.
  */
 export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   const inProcess = !isNodeBinary(process.execPath) || (await isNameServerResponsive(host));

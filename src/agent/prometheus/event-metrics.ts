@@ -81,7 +81,7 @@ export function registerEventMetrics({ history, serf }: MetricSource, registry: 
     registers,
   });
   /**
-   * The script labels in use. Capped at {@link maxScriptLabels}, because reloads can add scripts.
+   * The script labels in use. Capped at {@link maxScriptLabelValues}, because reloads can add scripts.
    */
   const scripts = new Set<string>();
 

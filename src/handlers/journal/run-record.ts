@@ -51,12 +51,12 @@ export interface TrackedHandler extends Pick<HandlerStatus, "script" | "kind" | 
 export interface RunRecord
   extends HandlerRunOrigin,
     Pick<HandlerRun, "id" | "script" | "filters" | "event" | "count"> {
-  /** Names of the members passed to the script, at most {@link maxRecordedNames}. */
+  /** Names of the members passed to the script, at most {@link maxMemberNamesPerRun}. */
   readonly names: readonly string[];
   readonly startedAt: WallTime;
   /**
    * For `member-leave`, `member-failed` and `member-reap`, the full member details, which allow a
-   * rerun after the members are reaped. At most {@link maxRecordedDepartures}.
+   * rerun after the members are reaped. At most {@link maxDepartedMembersPerRun}.
    */
   readonly lost: readonly Member[];
   /**

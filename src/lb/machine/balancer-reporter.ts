@@ -57,7 +57,7 @@ export class BalancerReporter {
   #since: string;
   #last: ReconcileSummary | undefined;
   #appliedAt: string | undefined;
-  /** The {@link PoolHold}s that have already been logged, keyed by pool and kind. */
+  /** The {@link ActiveSafeguard}s that have already been logged, keyed by pool and kind. */
   #loggedHolds: ReadonlySet<string> = new Set();
 
   constructor(ctx: ReconcilerContext, reconciler: Reconciler, audit: Pick<AuditLog, "add">) {

@@ -49,7 +49,7 @@ export class ManagedConfigFile {
 
   /**
    * Returns `desired` (by default the latest) without the pools that still serve their static
-   * servers (see {@link applyTakeoverHolds}).
+   * servers (see {@link preserveHandWrittenServers}).
    */
   effectiveDesired(desired = this.#ctx.desired): DesiredState {
     return preserveHandWrittenServers(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);

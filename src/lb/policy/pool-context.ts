@@ -79,7 +79,7 @@ export function addDesiredServer(
 }
 
 /**
- * Records a {@link PoolHold}, which explains in the status and the log why a safeguard is
+ * Records a {@link ActiveSafeguard}, which explains in the status and the log why a safeguard is
  * overriding cluster membership for `servers`.
  */
 export function recordActiveSafeguard(

@@ -12,7 +12,7 @@ import {
 } from "../ipv4-network.js";
 import { runProgram } from "../run-program.js";
 
-/** The public interface of {@link InterfaceAddress}, so that tests can replace it. */
+/** The public interface of {@link InterfaceAddressManager}, so that tests can replace it. */
 export type VirtualIpAddressManager = Pick<InterfaceAddressManager, keyof InterfaceAddressManager>;
 
 /** Timeout for the `ip` and `arping` commands. */

@@ -13,7 +13,7 @@ test.for([
   ["10.0.0.5:7373", true],
   ["lb1.example:7373", true],
 ] as const)(
-  "isRpcExposed for the address '%s' without an auth token returns %s",
+  "isRpcExposedWithoutAuth for the address '%s' without an auth token returns %s",
   ([rpcAddr, isOpen]) => {
     expect(isRpcExposedWithoutAuth({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
     expect(isRpcExposedWithoutAuth({ rpcAddr, rpcAuth: "token" })).toBe(false);

@@ -182,8 +182,8 @@ test("drops lines while file descriptors are exhausted and recovers afterwards",
   const module = new URL("../../../dist/agent/log/syslog.js", import.meta.url);
   const script = `
     import { closeSync, openSync } from "node:fs";
-    import { createLoggerTransport, SyslogWriter } from ${JSON.stringify(module.href)};
-    const program = new SyslogWriter(16, createLoggerTransport("/no/log", "serf[7]"), 0);
+    import { createSyslogCommandTransport, SyslogWriter } from ${JSON.stringify(module.href)};
+    const program = new SyslogWriter(16, createSyslogCommandTransport("/no/log", "serf[7]"), 0);
     const open = [];
     try {
       for (;;) open.push(openSync("/dev/null"));

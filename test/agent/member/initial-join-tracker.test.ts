@@ -5,7 +5,7 @@ import { member } from "../../handlers/handler-events.js";
 
 const noSeeds = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 
-/** Creates a `JoinState` with a mutable member list and clock. */
+/** Creates a `InitialJoinTracker` with a mutable member list and clock. */
 function createJoinState(
   settings: Partial<typeof noSeeds> | object = {},
   snapshotMembers: string[] = [],
@@ -59,7 +59,7 @@ test("hasJoined is true when the snapshot contains only the local member", () =>
   expect(joinState.hasJoined).toBe(true);
 });
 
-/** Returns a started `JoinState` with the clock advanced by two seconds. */
+/** Returns a started `InitialJoinTracker` with the clock advanced by two seconds. */
 function createAfterQuietPeriod(settings: object = {}) {
   const { joinState, env } = createJoinState(settings);
   joinState.start();

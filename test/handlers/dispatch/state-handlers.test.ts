@@ -131,7 +131,7 @@ function createHarness(...specTexts: string[]) {
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { tags: { role: "web", ...tags } });
 
-describe("StateHandlers", () => {
+describe("StateHandlerRunner", () => {
   test("runs a state handler at startup, even with an empty member list, and whenever the list changes", async () => {
     const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
     await advance(50);
