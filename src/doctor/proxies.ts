@@ -179,7 +179,7 @@ async function checkExternalProxy(
   const emptyCause =
     handler === undefined
       ? "no handler is configured to add servers"
-      : `the handler has not added any servers: ${handler}`;
+      : `handler "${handler}" has not added any servers`;
   const masterSocket = handlerEnv.HAPROXY_MASTER_SOCKET;
   const pidFile = kind === "nginx" ? handlerEnv.NGINX_PID_FILE : handlerEnv.HAPROXY_PID_FILE;
   const proxy = { kind, binary: kind, masterSocket, pidFile } as const;

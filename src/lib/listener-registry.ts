@@ -11,13 +11,13 @@ import {
  * Maximum number of events buffered before {@link ListenerRegistry.flush}. The oldest are dropped
  * first.
  */
-const maxBufferedEvents = 1_024;
+const maxPushPullUserEvents = 1_024;
 
 /** Dispatches cluster events to the application's listeners, filtered by event name. */
 export class ListenerRegistry {
   /** The registered listeners, each wrapped with its event name filter. */
   readonly #entries = new Set<(event: ClusterEvent) => void>();
-  /** Events received during startup, at most {@link maxBufferedEvents}. Undefined after `flush`. */
+  /** Events received during startup, at most {@link maxPushPullUserEvents}. Undefined after `flush`. */
   #buffer: ClusterEvent[] | undefined = [];
 
   /** Adds a listener and returns an idempotent function that removes it. */
@@ -39,7 +39,7 @@ export class ListenerRegistry {
   emit(event: ClusterEvent): void {
     if (this.#buffer === undefined) {
       for (const entry of [...this.#entries]) if (this.#entries.has(entry)) entry(event);
-    } else if (this.#buffer.push(event) > maxBufferedEvents) this.#buffer.shift();
+    } else if (this.#buffer.push(event) > maxPushPullUserEvents) this.#buffer.shift();
   }
 }
 

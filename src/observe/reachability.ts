@@ -52,7 +52,10 @@ export interface ReachabilityRequest {
   readonly node?: string;
   /** TCP port to check on the responder's host. */
   readonly port?: number;
-  /** Requests the problems of the responder's supervised application, starting at this offset. */
+  /**
+   * If set, the responder returns the diagnostic findings for its supervised application, starting
+   * at this index.
+   */
   readonly application?: number;
 }
 

@@ -112,9 +112,9 @@ export interface SwimDelegate {
    */
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void;
   /**
-   * Called when an alive message places `existing` at the address `claimed` and both addresses
-   * respond to that name. The message is not applied. Repeats at most once a minute while such
-   * messages keep arriving.
+   * Called on a name conflict: an alive message advertises the address `claimed` for `existing`,
+   * and the nodes at both addresses ack pings for that member's name. The message is ignored.
+   * Called at most once a minute while the conflict persists.
    */
   handleConflict(existing: SwimMember, claimed: Address): void;
   /**

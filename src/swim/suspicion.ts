@@ -128,7 +128,7 @@ export interface CrashEvidence {
  * The confirmation counts from which {@link isCrashConfirmed} derives how many accusers it
  * requires.
  */
-export interface ConfirmationCounts {
+export interface CrashQuorumParams {
   /**
    * Number of confirmations at which Lifeguard reaches its minimum timeout (`suspicionMult - 2`).
    */
@@ -160,7 +160,7 @@ const roundsPerMissingConfirmation = 2;
  */
 export function isCrashConfirmed(
   { accusers, rounds }: CrashEvidence,
-  quorum: ConfirmationCounts,
+  quorum: CrashQuorumParams,
 ): boolean {
   const { available, expected } = quorum;
   const required = Math.max(0, Math.min(expected, available));

@@ -69,7 +69,7 @@ export const maxPushPullMembers = 262_144;
 export const maxEventSlots = 65_536;
 
 /** Maximum number of user events in a push/pull, across all slots. */
-export const maxBufferedEvents = 65_536;
+export const maxPushPullUserEvents = 65_536;
 
 /**
  * Maximum size of a member's encoded tags (memberlist's MetaMaxSize). It is enforced for local tags

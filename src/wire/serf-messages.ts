@@ -17,7 +17,7 @@ import {
   uint32Layout,
   zeroCopyBytesLayout,
 } from "./field-layouts.js";
-import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
+import { maxPushPullUserEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
 import { maxLamportTime } from "./msgpack-reader.js";
 import {
   type DecodedValue,
@@ -240,7 +240,7 @@ const bufferedEvent = new StructLayout({
 export type UserEventSlot = DecodedValue<typeof eventSlot>;
 const eventSlot = new StructLayout({
   ltime: ["LTime", lamportTimeLayout],
-  events: ["Events", createArrayLayout(bufferedEvent, maxBufferedEvents)],
+  events: ["Events", createArrayLayout(bufferedEvent, maxPushPullUserEvents)],
 });
 
 const slot = createNullableLayout(eventSlot);
@@ -255,7 +255,7 @@ const slots: FieldLayout<readonly (UserEventSlot | undefined)[]> = {
     let events = 0;
     for (let index = 0; index < count; index += 1) {
       const entry = slot.read(reader);
-      events = enforceCountLimit(events + (entry?.events.length ?? 0), maxBufferedEvents);
+      events = enforceCountLimit(events + (entry?.events.length ?? 0), maxPushPullUserEvents);
       result.push(entry);
     }
     return result;

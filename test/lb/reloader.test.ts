@@ -20,7 +20,7 @@ test.for<[string, AdminState, Partial<LiveServer>, boolean]>([
   ["is out while the live server has another port", "out", { port: 81 }, false],
   ["is out but live in another pool", "out", { pool: "api" }, false],
 ])(
-  "isRoutingToDeadServer checks whether a dead server still receives traffic when the server %s",
+  "isRoutingToDeadServer returns the expected result for a server that %s",
   ([, admission, traits, expected]) => {
     expect(isRoutingToDeadServer(desired(admission), observed(traits))).toBe(expected);
   },

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
 import {
-  maxBufferedEvents,
+  maxPushPullUserEvents,
   maxEventSlots,
   maxPacketDecompressedBytes,
   maxPacketDepth,
@@ -219,7 +219,7 @@ describe("Serf push/pull state limits", () => {
     expect(decode({ events: slots }).events.length).toBe(maxEventSlots);
     expect(() => decode({ events: [...slots, undefined] })).toThrow(limitError);
 
-    const half = { ltime: 1, events: new Array(maxBufferedEvents / 2).fill(event) };
+    const half = { ltime: 1, events: new Array(maxPushPullUserEvents / 2).fill(event) };
     expect(decode({ events: [half, half] }).events.length).toBe(2);
     expect(() => decode({ events: [half, half, { ltime: 2, events: [event] }] })).toThrow(
       limitError,

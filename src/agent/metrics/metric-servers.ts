@@ -175,7 +175,7 @@ export function openStatsdSink(
       fail(error);
     });
     socket.once("connect", () => {
-      // Keep the socket on later errors. The port may be closed now and get a listener later.
+      // Keep the socket open on later errors, because the statsd server may not be listening yet.
       socket.removeAllListeners("error").on("error", logError);
       sink.attach({ send: (text) => socket.send(text, logError), close: () => socket.close() });
     });

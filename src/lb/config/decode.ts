@@ -191,7 +191,7 @@ export function listDecoder<T>(
 }
 
 /** Returns a decoder that passes the result of `decoder` through `refine`. */
-export function mapDecoder<From, To>(
+export function refineDecoder<From, To>(
   decoder: Decoder<From>,
   refine: (value: From, location: ConfigLocation) => DecodeResult<To>,
 ): Decoder<To> {

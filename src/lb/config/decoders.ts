@@ -9,7 +9,7 @@ import {
   formatValueForError,
   invalidValue,
   listDecoder,
-  mapDecoder,
+  refineDecoder,
 } from "./decode.js";
 
 /** Extends a decoder to accept `false`, which disables the feature. */
@@ -137,7 +137,7 @@ function withValidation(
   isValid: (text: string) => boolean,
   message: string,
 ) {
-  return mapDecoder(decoder, (value, location) =>
+  return refineDecoder(decoder, (value, location) =>
     isValid(value) ? value : location.reject(`${formatValueForError(value)} ${message}`),
   );
 }
@@ -162,12 +162,12 @@ export function isIdentifier(text: string): boolean {
 
 /** Decodes a path. Relative paths are resolved against the directory of the config file. */
 export function filePathDecoder(expects: string): Decoder<string> {
-  return mapDecoder(singleLineDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
+  return refineDecoder(singleLineDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
 }
 
 /** Decodes the path of an executable, or a bare name to look up in PATH. */
 export function executableDecoder(expects: string): Decoder<string> {
-  return mapDecoder(singleLineDecoder(expects), (name, { baseDir }) =>
+  return refineDecoder(singleLineDecoder(expects), (name, { baseDir }) =>
     name.includes("/") ? resolve(baseDir, name) : name,
   );
 }
@@ -193,7 +193,7 @@ export const commandLineDecoder: Decoder<readonly string[]> = {
 
 /** Decodes a `[min, max]` pair of durations. */
 export function durationRangeDecoder(decoder: Decoder<Millis>): Decoder<readonly [Millis, Millis]> {
-  const { decode } = mapDecoder(listDecoder(decoder, 2, 2), ([low = 0, high = 0], location) =>
+  const { decode } = refineDecoder(listDecoder(decoder, 2, 2), ([low = 0, high = 0], location) =>
     low <= high
       ? ([low, high] as const)
       : location.reject("the first duration must not be longer than the second"),
@@ -201,7 +201,7 @@ export function durationRangeDecoder(decoder: Decoder<Millis>): Decoder<readonly
   return { expects: 'two durations, such as ["1s", "30s"]', decode };
 }
 
-export const selectorDecoder = mapDecoder(
+export const selectorDecoder = refineDecoder(
   singleLineDecoder('a selector such as "role=web"'),
   (value, location) => {
     const parsed = catchOperatorError(() => parseSelector(value));

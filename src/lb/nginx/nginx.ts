@@ -181,7 +181,7 @@ export class NginxDriver implements ProxyDriver {
         const workers = inUse === 1 ? "an old worker" : `${inUse} old workers`;
         return `${pool}/${node ?? name}: ${workers} may have requests in flight`;
       });
-    const reload = this.#reasonToReload(text, observed);
+    const reload = this.#reloadReason(text, observed);
     return {
       steps: [],
       reload,
@@ -202,7 +202,7 @@ export class NginxDriver implements ProxyDriver {
     await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
   }
 
-  #reasonToReload(text: string, observed: ProxyObservation): string | undefined {
+  #reloadReason(text: string, observed: ProxyObservation): string | undefined {
     if (observed.error !== undefined) return undefined;
     const loaded = this.#loadedAtObservation.get(observed)?.generation;
     if (loaded === this.#hashConfig(text)) return undefined;

@@ -306,7 +306,7 @@ describe("handler crash recovery", () => {
       event: memberEvent("member-failed", failedMember("y")),
     },
     {
-      what: "for a join, which new events report anyway",
+      what: "of member-join, because joins are emitted again after a restart",
       handler: `retry:*=${script}`,
       event: joined("y"),
     },

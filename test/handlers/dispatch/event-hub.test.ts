@@ -63,7 +63,7 @@ test("lists the currently configured handlers by filter", () => {
   expect([...hub.handlers()]).toEqual([["query:load", "e.sh"]]);
 });
 
-test("counts a script with several filters as one event handler and one state handler", () => {
+test("merges a script's event filters into one handler and registers its state filter separately", () => {
   const { hub } = createTestHub([
     "member-join,member-leave,member-failed=a.sh",
     "user=a.sh",
