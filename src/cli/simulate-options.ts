@@ -71,28 +71,28 @@ export const simulateFlags = defineFlags({
   "-jitter DURATION":
     "Maximum random delay added to the latency. Overrides the value from -network.",
   "-loss SHARE": "Packet loss rate, such as 2%.",
-  "-kill MEMBERS": `Number of members whose process is killed, as ${shareOrCount} (default 1).`,
-  "-kill-hosts MEMBERS": "Number of members whose host goes down and stops responding (default 0).",
+  "-kill MEMBERS": "Number or percentage of agent processes to kill, such as 3 or 5% (default 1).",
+  "-kill-hosts MEMBERS": "Number or percentage of hosts to take offline (default 0). An offline host drops all traffic instead of refusing connections.",
   "-kill-within DURATION": "Spread the kills over this duration (default: all at the same time).",
   "-leave MEMBERS":
-    "Number of members that leave gracefully at the same time, before any are killed (default 1).",
+    "Number or percentage of members that leave gracefully (default 1). These members all leave at the same time, before any member is killed.",
   "-stall MEMBERS":
-    "Number of members that stall temporarily (default 0). The stalls begin when the first member is killed.",
+    "Number or percentage of members to stall temporarily (default 0). The stalls begin when the first member is killed.",
   "-stall-for DURATION": "Duration of each stall (default 10s).",
   "-start START": {
     value: startModes,
     help:
       "Initial state: cold (all members start together and join the first member) or settled " +
       `(already converged). The default is cold for clusters of up to ${maxColdStartNodes} ` +
-      "members.",
+      "members and settled for larger clusters.",
   },
   "-steady DURATION": "How long to measure traffic while the cluster is idle (default 30s).",
   "-watch DURATION":
-    "Time to keep running after members are killed. By default, the run ends when every " +
+    "How long to continue the simulation after members are killed. By default, the run ends when every " +
     "member has detected the failures, or after the maximum suspicion timeout.",
   "-compress":
-    "Compress messages in the same way as a real agent. This slows the simulation considerably " +
-    `(default true for clusters of up to ${maxCompressingNodes} members).`,
+    "Compress messages as a real agent does. Compression slows the simulation considerably, so " +
+    `it is enabled by default only for clusters of up to ${maxCompressingNodes} members.`,
   "-disable-refusal-detection":
     "Always wait for the full suspicion timeout, even if a member's host refuses connections. Same as the agent flag.",
   "-seed NUMBER": "Random seed (default 1). Runs with the same seed produce identical results.",

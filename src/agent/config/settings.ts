@@ -198,7 +198,7 @@ export type PartialSettings = Partial<Settings>;
 const help: Readonly<Record<keyof Settings, string>> = {
   bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, [IPV6] or [IPV6]:PORT (default 0.0.0.0:7946).",
   interface:
-    "Network interface to bind to. If -bind specifies an address, that address must belong to this interface. If it does not specify one, the agent uses the first address on the interface that is not link-local.",
+    "Network interface to bind to. If -bind specifies an address, that address must belong to this interface. Otherwise, the agent binds to the interface's first address, skipping link-local addresses.",
   advertise:
     "Address to advertise to other members (default: the bind address and port). If the agent is bound to all addresses, it advertises the local address that it uses to reach the seed nodes. If that address cannot be determined, it advertises a private address.",
   configPaths:
@@ -220,17 +220,17 @@ const help: Readonly<Record<keyof Settings, string>> = {
   handlerJournal:
     "File in which to persist the history of handler runs across restarts. The file is limited to a few megabytes and is readable only by its owner. Not available in Serf.",
   lbFile:
-    "Path to a JSON file that defines the load balancers that the agent keeps in sync with the cluster. Equivalent to the load_balancer configuration key. Not available in Serf.",
+    "Path to a JSON file that defines the load balancers that the agent keeps in sync with the cluster. To define the load balancers inline instead, use the load_balancer configuration key. Not available in Serf.",
   loadBalancer: "Inline load balancer configuration, in the same format as the -lb file.",
   startJoin:
-    "Address of a member to join at startup. The agent exits if it cannot join any of the specified addresses.",
+    "Address of a member to join at startup. If you specify several addresses, at least one join must succeed. If no join succeeds, the agent exits.",
   replayOnJoin: "Replay user events that were sent before this agent joined.",
   retryJoin:
     "Address of a seed node to join. The agent retries until the join succeeds. If the seed later disappears from the cluster, the agent resolves the address again and rejoins. Use exec=COMMAND to read addresses from the output of a shell command. Names that start with an underscore are resolved as SRV records.",
   retryInterval:
     "Maximum delay between -retry-join attempts (default 30s, minimum 1s). The delay increases after each failed attempt until it reaches this value.",
   retryMaxAttempts:
-    "Number of retry intervals after which the agent exits if it has not reached any -retry-join address. If set to 0 (the default), the agent retries indefinitely.",
+    "Maximum time to keep retrying the -retry-join addresses, expressed as a number of retry intervals. If no join has succeeded by then, the agent exits. If set to 0 (the default), the agent retries indefinitely.",
   profile: "Timing profile for failure detection and gossip (default lan).",
   protocol: "Serf protocol version to use, from 2 to 5 (default 5).",
   compression: "Disable compression of outgoing messages.",
@@ -261,9 +261,9 @@ const help: Readonly<Record<keyof Settings, string>> = {
     'Log format: text for Serf\'s format, or json for one JSON object per line (default text). Syslog and "gossipd monitor" always use text. Not available in Serf.',
   leaveOnTerminate:
     "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
-  skipLeaveOnInterrupt: "Stop immediately on SIGINT without leaving the cluster (default false).",
+  skipLeaveOnInterrupt: "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   drainTimeout:
-    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). The agent waits for every member that has the "balancer" tag. Not available in Serf.',
+    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
   reconnectInterval: "Interval between attempts to reconnect to failed members (default 30s).",
   reconnectTimeout:
     "How long a failed member remains in the member list before it is reaped (default 24h).",
@@ -283,9 +283,9 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "File in which to persist known members and Lamport clocks, so that the agent can rejoin the cluster after a restart.",
   rejoinAfterLeave: "Rejoin the cluster recorded in the snapshot even after a graceful leave.",
   discover:
-    "Name of the cluster to discover with multicast DNS (mDNS). The agent automatically joins members on the local network that use the same name.",
+    "Name of the cluster to discover with multicast DNS (mDNS). The agent automatically joins other agents on the local network that are configured with the same cluster name.",
   mdnsInterface:
-    "Network interface to use for mDNS (default: the value of -iface). If neither is set, the agent responds on all interfaces and sends queries on the interface with the default route.",
+    "Network interface to use for mDNS (default: the value of -iface). If no interface is specified by either option, the agent answers mDNS queries on all interfaces and sends its own queries on the interface that has the default route.",
   mdnsDisableIpv4: "Disable mDNS over IPv4.",
   mdnsDisableIpv6: "Disable mDNS over IPv6.",
   enableSyslog:
@@ -294,13 +294,13 @@ const help: Readonly<Record<keyof Settings, string>> = {
   statsiteAddr: "Address (HOST:PORT) of a statsite server to send metrics to over TCP.",
   statsdAddr: "Address (HOST:PORT) of a statsd server to send metrics to over UDP.",
   checkTcp:
-    "Port to use for a TCP readiness check. The check passes if a connection can be established. HOST defaults to 127.0.0.1.",
+    "Address to use for a TCP readiness check, as PORT or HOST:PORT. HOST defaults to 127.0.0.1. The check passes if a connection can be established.",
   checkHttp:
     "Endpoint to use for an HTTP readiness check. The check passes if a GET request returns a status code between 200 and 399.",
   checkExec:
     "Shell command to run as a readiness check. The check passes if the command exits with status 0.",
   checkInterval:
-    "Interval between readiness checks (default 1s). Until the application is ready, checks run at least every 200ms.",
+    "Interval between readiness checks (default 1s). Until the application is ready, the interval is capped at 200ms.",
   checkTimeout: "Timeout for each readiness check (default 1s).",
   checkRise:
     "Number of consecutive successful checks required to mark the application as ready (default 1).",

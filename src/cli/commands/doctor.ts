@@ -61,7 +61,7 @@ const doctorFlags: readonly FlagSpec[] = [
     "-service COMMAND...":
       "Command line of a local service to check. The check reports any missing programs, files or directories, and verifies that the service's port is open.",
     "-try":
-      "If a -service command is not listening on its port, run it for up to 3s and show its output.",
+      "If a service specified with -service is not listening on its port, run the service's command for up to 3s and show the output.",
     "-rpc-addr HOST:PORT":
       "RPC address of the agent. Defaults to the address in the agent's configuration, then SERF_RPC_ADDR, then 127.0.0.1:7373.",
     "-rpc-auth TOKEN":

@@ -46,7 +46,7 @@ export const membersCommand: CliCommand = {
   name: "members",
   usage: "[options]",
   description:
-    "Lists the members of the cluster, sorted by name. In text output, control characters and any spaces in names are escaped so that each member occupies one row. JSON output preserves the original values. Members that the agent's load balancers have excluded because of flapping are marked as flap-damped.",
+    "Lists the members of the cluster, sorted by name. In text output, control characters are escaped so that each member occupies one row. Spaces in member names are also escaped. JSON output preserves the original values. Members that the agent's load balancers have excluded because of flapping are marked as flap-damped.",
   options: [
     ...defineFlags({
       "-detailed": "Include protocol versions in text output.",
@@ -56,13 +56,13 @@ export const membersCommand: CliCommand = {
       },
       "-template TEXT|@FILE": "Template to use with -format=template, given inline or as @FILE.",
       "-domain SUFFIX":
-        "With -format=hosts, also include member names that end in this domain. Names that contain dots are skipped by default, because a member can choose any name.",
+        "With -format=hosts, also include member names that end in this domain. By default, names that contain dots are skipped, so that a member cannot impersonate an external host.",
     }),
     ...memberFilterFlags,
     ...defineFlagsWithRpc({
       "-role REGEXP": "Deprecated. Use -tag role=REGEXP instead.",
       "-agree":
-        "Compare every member's view of the cluster and report the differences. Serf agents do not support this query. Only the text and json formats are supported.",
+        "Compare every member's view of the cluster and report the differences. Members that run Serf cannot report their view. Only the text and json formats are supported.",
       "-watch":
         "Watch for membership changes. If the output is a terminal, a live table is displayed (press q to quit). Otherwise, one line is printed for each change. Only the text and json formats are supported.",
     }),

@@ -27,7 +27,7 @@ export const leaveCommand: CliCommand = {
   name: "leave",
   usage: "[options]",
   description:
-    "Leaves the cluster gracefully and stops the agent. Other members mark it as left instead of failed.",
+    "Leaves the cluster gracefully and stops the agent. The other members then report the agent's status as left instead of failed.",
   options: rpcFlags,
   run: async (args, terminal) => {
     await callAgent(args, terminal, "Error leaving", (agent) => agent.leave());
@@ -40,7 +40,7 @@ export const forceLeaveCommand: CliCommand = {
   name: "force-leave",
   usage: "[options] NAME",
   description:
-    "Marks a failed member as left, so that the cluster stops trying to reconnect to it. A member that is still alive rejoins automatically. The command succeeds even if the member is unknown.",
+    "Marks a failed member as left, so that the cluster stops trying to reconnect to it. If the member is actually still running, it rejoins the cluster automatically. The command succeeds even if the member is unknown.",
   options: defineFlagsWithRpc({
     "-prune": "Remove the member from the member list immediately.",
   }),

@@ -26,7 +26,7 @@ export const queryCommand: CliCommand = {
     "-format FORMAT": outputFormatFlag,
     "-node NAME...": { value: "member", help: "Send the query only to this member." },
     "-tag KEY=REGEXP...":
-      "Send the query only to members whose value for the tag KEY matches the regular expression. Unlike the filters of the members command, the pattern is not anchored.",
+      "Send the query only to members whose value for the tag KEY matches the regular expression. The pattern can match any part of the value, whereas the members command requires a full match.",
     "-timeout DURATION":
       "Time to wait for responses, such as 15s or 500ms. The default grows with the cluster size (3.2s for up to 9 members).",
     "-no-ack": "Do not request acknowledgements.",

@@ -56,7 +56,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Force a member in or out of rotation",
     operands: "MEMBER ready|drain|out|none",
     description:
-      'Sets the state of a member\'s servers to "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. To drain the member itself, use "gossipd drain" or "gossipd maint" instead.',
+      'Sets the state of a member\'s servers to "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. An override is stored by the balancers and does not change the member\'s state tag. To change the tag, use "gossipd drain" or "gossipd maint" instead.',
     options: defineFlags({
       "-for DURATION": "Remove the override after this time (default: never).",
     }),

@@ -6,7 +6,7 @@ import { getErrorHint } from "../rpc-options.js";
 
 export const lbConfigFlags = defineFlags({
   "-lb FILE":
-    "Path to a load balancer configuration file, or to an agent configuration file that contains a load_balancer section (default: $GOSSIPD_LB). If no file is specified, the status, diff and render subcommands use the configuration of the running agent.",
+    "Path to a load balancer configuration file, or to an agent configuration file that contains a load_balancer section (default: $GOSSIPD_LB). If neither the flag nor the variable is set, the status, diff and render subcommands use the configuration of the running agent.",
 });
 
 export const balancerSelectionFlags = defineFlags({
