@@ -11,7 +11,7 @@ export class InvariantError extends Error {
  * are not, so branch on the code. Later releases may add codes.
  */
 export type OperatorErrorCode =
-  /** The default, for a failure that has no more specific code. */
+  /** The operation failed, and none of the other error codes applies. */
   | "GOSSIPD_ERR_FAILED"
   /** An argument or option is unknown, has the wrong type or is out of range. */
   | "GOSSIPD_ERR_INVALID_ARGUMENT"
@@ -25,7 +25,7 @@ export type OperatorErrorCode =
   | "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"
   /** The HTTP or DNS address is in use. */
   | "GOSSIPD_ERR_ADDRESS_IN_USE"
-  /** A listener could not be started for another reason. */
+  /** The agent could not listen on an address, and no more specific error code applies. */
   | "GOSSIPD_ERR_LISTEN_FAILED"
   /** The operating system denied access to a port or socket. */
   | "GOSSIPD_ERR_PERMISSION_DENIED"
@@ -33,11 +33,11 @@ export type OperatorErrorCode =
   | "GOSSIPD_ERR_HOST_NOT_FOUND"
   /** Nothing is listening on the RPC address. */
   | "GOSSIPD_ERR_CONNECTION_REFUSED"
-  /** The RPC address could not be reached for another reason. */
+  /** The client could not connect to the RPC address, and no more specific error code applies. */
   | "GOSSIPD_ERR_CONNECT_FAILED"
   /** The RPC connection was closed or lost. */
   | "GOSSIPD_ERR_CONNECTION_CLOSED"
-  /** The agent did not accept the RPC connection or respond in time. */
+  /** The RPC connection attempt or an RPC request timed out. */
   | "GOSSIPD_ERR_TIMEOUT"
   /** The peer sent data that is not a valid RPC response. */
   | "GOSSIPD_ERR_PROTOCOL"
@@ -65,9 +65,9 @@ export interface OperatorErrorOptions {
 }
 
 /**
- * An error that the operator must fix. The message is a single line that names the option, file or
- * address, the value found and the value expected. The CLI prints it without a stack trace and
- * exits with code 1.
+ * An error that the operator must fix. The message is a single line that identifies the relevant
+ * option, file or address and describes the problem. The CLI prints the message without a stack
+ * trace and exits with code 1.
  */
 export class OperatorError extends Error {
   override readonly name = "OperatorError";

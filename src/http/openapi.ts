@@ -474,7 +474,7 @@ const schemas = {
       stringSchema,
     ),
     "pool?": withDescription(
-      "For the `accept` command, the pool from which to remove held servers. Defaults to all pools.",
+      "For the `accept` command, the pool in which to confirm a mass failure and remove the held servers. Defaults to all pools.",
       stringSchema,
     ),
     "node?": withDescription(

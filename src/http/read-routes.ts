@@ -79,7 +79,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     parameters: {
       since: queryParamParsers.text(
         "Event ID or ISO 8601 timestamp from which to resume the stream. A `reset` event is sent first " +
-          "if some events are no longer available.",
+          "if any events after that point are no longer buffered.",
       ),
     },
     headers: {
@@ -88,7 +88,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     successResponse: createOpenApiResponse(
       "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
         "`deed` (any other event history entry) and `reset` events. The data of each event is a JSON " +
-        "object. Comments are sent as keep-alives. A client that reconnects with Last-Event-ID " +
+        "object. The server sends SSE comment lines to keep the connection alive. A client that reconnects with Last-Event-ID " +
         "receives the events that it missed, if they are still buffered.",
       schemaRef("Event"),
       "text/event-stream",
@@ -104,7 +104,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     summary: "List the agent's event history, oldest first",
     parameters: {
       node: queryParamParsers.text(
-        "Return only entries about this member. Entries with a truncated member list are also returned, because they may involve the member.",
+        "Filter entries by member name. If the member list of an entry was truncated, the entry is treated as a match, because the member may have been omitted from the list.",
       ),
       within,
       after: queryParamParsers.count("Return only entries whose `seq` is greater than this value."),
@@ -149,7 +149,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     parameters: {
       script: queryParamParsers.text("Return only runs of this handler."),
       node: queryParamParsers.text(
-        "Return only runs that included this member. Runs with a truncated member list are also returned, because they may have included the member.",
+        "Filter runs by member name. If the member list of a run was truncated, the run is treated as a match, because the member may have been omitted from the list.",
       ),
       within,
       limit: queryParamParsers.count(

@@ -87,7 +87,7 @@ const waitDescription = "Maximum time to wait for the run to finish, in millisec
 export const rerunRequestFields = {
   id: bodyFieldParsers.count({ minimum: 1 }, "ID of the run to repeat."),
   script: bodyFieldParsers.text(
-    "Handler to rerun. The handler's most recent failed run is repeated. If no run has failed, its most recent run is repeated.",
+    "Handler to rerun. The agent repeats the handler's last failed run, or its last run if none has failed.",
   ),
   waitMillis: withFieldDefault(
     0,
@@ -113,7 +113,7 @@ export const writeRoutes: readonly HttpRoute[] = [
     },
   }),
   definePostRoute("/v1/query", "query", {
-    summary: "Send a query and collect responses until the timeout",
+    summary: "Send a query and collect responses until it times out",
     requestSchema: schemaRef("QueryRequest"),
     successResponse: createOpenApiResponse(
       "The acks and responses received.",
@@ -149,7 +149,7 @@ export const writeRoutes: readonly HttpRoute[] = [
     summary: "Repeat an event handler run with the current member data",
     requestSchema: schemaRef("RerunRequest"),
     successResponse: createOpenApiResponse(
-      "The event that was delivered to the handler.",
+      "The event that was queued for the handler. The `run` field contains the result of the new run, or null if the run did not finish within `waitMillis`.",
       schemaRef("Rerun"),
     ),
     async handler(c) {

@@ -4,8 +4,9 @@ import type { StringRecord } from "./members.js";
 
 /**
  * Options for {@link Agent.start}. These are Serf's configuration keys in camel case, with the same
- * meaning and defaults as in `gossipd agent`. Durations are in milliseconds. Unless noted
- * otherwise, `undefined`, an empty string or 0 selects the default.
+ * meaning as in `gossipd agent`. Durations are in milliseconds. Unless noted otherwise, each option
+ * has the same default as in `gossipd agent`, and setting it to `undefined`, an empty string or 0
+ * selects that default.
  */
 export interface AgentOptions {
   /** Node name, which must be unique in the cluster. Default: the host name. */
@@ -31,7 +32,10 @@ export interface AgentOptions {
   readonly protocol?: number | undefined;
   /** Whether to compress outgoing messages. Default: true. */
   readonly compression?: boolean | undefined;
-  /** Whether to declare a member failed early when its host refuses connections. Default: true. */
+  /**
+   * Whether to declare a member failed without waiting for the full suspicion timeout when its host
+   * refuses connections. Default: true.
+   */
   readonly refusalDetection?: boolean | undefined;
   /**
    * Whether to delay declaring other members failed while this node is isolated from all of its
@@ -66,8 +70,8 @@ export interface AgentOptions {
    */
   readonly retryInterval?: number | undefined;
   /**
-   * Number of `retryInterval` periods after which the agent stops if it has not joined the cluster.
-   * Default: 0 (unlimited).
+   * Maximum time to keep retrying the `retryJoin` addresses, as a multiple of `retryInterval`. If
+   * the agent has not joined the cluster by then, it shuts down. Default: 0 (unlimited).
    */
   readonly retryMaxAttempts?: number | undefined;
   /** Whether to replay user events that were sent before the join. Default: false. */
@@ -115,7 +119,7 @@ export interface AgentOptions {
    * balancers in sync with cluster membership. Default: none.
    */
   readonly lbFile?: string | undefined;
-  /** Inline load balancer configuration, with the same keys as `lbFile`. */
+  /** Inline load balancer configuration, as an object with the same structure as `lb.json`. */
   readonly loadBalancer?: Readonly<Record<string, unknown>> | undefined;
 
   /** Address for the RPC server, such as `127.0.0.1:7373`. Default: RPC is disabled. */
@@ -134,8 +138,8 @@ export interface AgentOptions {
    */
   readonly httpToken?: string | undefined;
   /**
-   * Additional host names that browsers may use to access the HTTP server. The names of this
-   * machine and its local network are always allowed. Default: none.
+   * Additional host names that browsers may use to access the HTTP server. The host's own names and
+   * names on the local network are always allowed. Default: none.
    */
   readonly httpHosts?: readonly string[] | undefined;
 

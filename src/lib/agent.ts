@@ -44,8 +44,9 @@ import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
  * seconds causes other members to declare it failed. It keeps the process alive until {@link leave}
  * or {@link stop} is called.
  *
- * Failed operations throw or reject with an {@link OperatorError}. After the agent has stopped,
- * every method other than `leave`, `stop` and the synchronous accessors fails in the same way.
+ * Failed operations throw or reject with an {@link OperatorError}. After the agent has stopped, you
+ * can still call `leave`, `stop` and the synchronous accessors, but all other methods fail with an
+ * `OperatorError`.
  *
  * @example
  * ```js
@@ -180,7 +181,7 @@ export class Agent {
     await this.#lifecycle.close("stopped");
   }
 
-  /** Calls {@link leave}. Supports `await using`. */
+  /** Calls {@link leave} when an agent declared with `await using` goes out of scope. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.leave();
   }

@@ -13,7 +13,8 @@ export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" |
 
 /**
  * A change in cluster membership. Changes are coalesced and delivered after a quiet period of one
- * second, with a maximum delay of three seconds. Each member is reported with its final state.
+ * second, with a maximum delay of three seconds. If a member changes state several times during
+ * that period, only its latest state is reported.
  */
 export interface MemberEvent {
   /** Type of the change. */

@@ -6,7 +6,8 @@ export type StringRecord = Readonly<Record<string, string>>;
 
 /**
  * Status of a member: `alive`, `leaving` (a graceful leave is in progress), `left` (it left
- * gracefully) or `failed` (it stopped responding). `none` does not occur in practice.
+ * gracefully) or `failed` (it stopped responding). The type also includes `none`, but agents do not
+ * report this status in practice.
  */
 export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
 

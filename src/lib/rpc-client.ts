@@ -52,9 +52,9 @@ export interface RpcAddress {
  * An RPC client for a gossipd or Serf agent in another process. An agent can serve many clients.
  *
  * On failure, methods reject with an {@link OperatorError} that carries the agent's error message
- * or explains why there was no response. Requests time out after ten seconds, or after one minute
- * for operations that wait for other members. The connection is closed when a request times out.
- * The client keeps the process alive until {@link close} is called.
+ * or explains why there was no response. The request timeout is one minute for operations that wait
+ * for other members, and ten seconds for all other operations. The connection is closed when a
+ * request times out. The client keeps the process alive until {@link close} is called.
  *
  * @example
  * ```js
@@ -109,10 +109,10 @@ export class RpcClient {
   }
 
   /**
-   * Subscribes `listener` to events that match `name`. Once the promise resolves, events are
-   * delivered in order and are coalesced in the same way as for event handlers. Resolves with a
-   * function that removes the listener. Rejects with an {@link OperatorError} if `name` is not a
-   * valid event name.
+   * Subscribes `listener` to events that match `name`. Events are delivered in order and are
+   * coalesced in the same way as for event handlers. The promise resolves once the subscription is
+   * active, and its value is a function that removes the listener. Rejects with an
+   * {@link OperatorError} if `name` is not a valid event name.
    */
   async on<Name extends EventName>(
     name: Name,
@@ -268,7 +268,7 @@ export class RpcClient {
     this.#connection.close();
   }
 
-  /** Calls {@link close}. Supports `using`. */
+  /** Calls {@link close} when a client declared with `using` goes out of scope. */
   [Symbol.dispose](): void {
     this.close();
   }

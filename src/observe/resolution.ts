@@ -3,16 +3,20 @@ export interface Resolution {
   /** The fully qualified name, without the trailing dot. */
   readonly name: string;
   /**
-   * `unknown` means that the name does not exist; `foreign` means that it is outside the agent's
-   * zones.
+   * Outcome of the lookup: `found` (the name has at least one target), `empty` (the name exists but
+   * has no targets), `unknown` (the name does not exist) or `foreign` (the name is outside the
+   * agent's DNS zones).
    */
   readonly result: "found" | "empty" | "unknown" | "foreign";
   /**
-   * The targets that are served, with suspected members last. DNS responses list them in random
-   * order.
+   * The targets that the name resolves to. Suspected members are listed last in this array, whereas
+   * actual DNS responses list the targets in random order.
    */
   readonly places: readonly ResolvedPlace[];
-  /** Number of randomly chosen targets in each response, or null if all are returned. */
+  /**
+   * Maximum number of targets per DNS response, or null if all targets are returned. If there are
+   * more targets than the maximum, a random subset is returned.
+   */
   readonly some: number | null;
   /** All members that were considered for the response. */
   readonly members: readonly ResolvedMember[];
