@@ -26,11 +26,11 @@ const liveStates = ["ready", "drain", "maint", "down"] as const;
 
 const poolFamilies: MetricFamilies<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
-    help: "Desired number of servers in the pool. The `admission` label is the admin state: ready, drain or out.",
+    help: "Desired number of servers in the pool, by admin state. The `admission` label is ready, drain or out.",
     read: ({ servers }) => countByLabel(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
-    help: "Desired number of servers in the pool. The `cause` label is the reason that a server is in its admin state.",
+    help: "Desired number of servers in the pool, by the reason for their admin state. The `cause` label gives the reason, such as alive, suspected or draining.",
     read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
@@ -61,13 +61,13 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     read: ({ appliedAt }) => (appliedAt === null ? undefined : Date.parse(appliedAt) / 1_000),
   },
   "gossipd_balancer_condition{condition}": {
-    help: "Condition of the load balancer. The value is 1 for the current condition and 0 for all others.",
+    help: "Current status of the load balancer. The value is 1 for the series whose `condition` label matches that status, and 0 for all other series.",
     read: ({ condition }) =>
       balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
   ...createMetricFamiliesFromFields(({ counters }: BalancerStatus) => counters, {
     passes:
-      "gossipd_balancer_rounds_total Total number of reconciliations of the proxy with the cluster.",
+      "gossipd_balancer_rounds_total Total number of reconciliations. Each reconciliation compares the proxy's servers with the cluster membership and applies any changes.",
     changes:
       "gossipd_balancer_changes_total Total number of reconciliations that changed the config file or the running proxy.",
     failures: "gossipd_balancer_failures_total Total number of failed reconciliations.",
@@ -88,11 +88,11 @@ const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
     poolFamilies,
   ),
   gossipd_balancer_waits: {
-    help: "Number of conditions that the load balancer is waiting on, such as in-flight requests on a draining server.",
+    help: "Number of events that the load balancer is waiting for, such as the completion of in-flight requests on a draining server.",
     read: ({ waits }) => waits.length,
   },
   gossipd_balancer_holds: {
-    help: "Number of pools whose changes are held back by a safeguard, for example because the pool would become empty.",
+    help: "Number of pools in which a safeguard is blocking changes, for example to prevent a pool from becoming empty.",
     read: ({ holds }) => holds.length,
   },
   gossipd_balancer_members_refused: {
@@ -116,11 +116,11 @@ const virtualIpFamilies: MetricFamilies<VirtualIpStatus> = {
     read: ({ state }) => state === "holds" || state === "yields",
   },
   gossipd_virtual_ip_holders: {
-    help: "Number of members that claim to hold the virtual IP, including this node. The expected value is 1.",
+    help: "Number of members that claim to hold the virtual IP. This node is counted if it holds the address. The expected value is 1.",
     read: ({ holder, rivals }) => Number(holder !== null) + rivals.length,
   },
   gossipd_virtual_ip_fit: {
-    help: "Whether this node holds the virtual IP or is eligible to take it over (1) or not (0).",
+    help: "Whether this node is eligible to hold the virtual IP (1) or not (0). The value is also 1 if the node already holds the address.",
     read: ({ state }) => state !== "unfit" && state !== "waiting",
   },
   gossipd_virtual_ip_moves_total: {

@@ -30,7 +30,7 @@ const eventCounters: Readonly<Record<string, EventCounter>> = {
     read: (event) => event.kind === "probe" && event.outcome,
   },
   "gossipd_suspicions_total{by}": {
-    help: "Total number of suspicions recorded by this node. The `by` label is self if this node raised the suspicion, or others if another member did.",
+    help: "Total number of suspicions recorded by this node. The `by` label is `self` if this node raised the suspicion, or `others` if another member did.",
     values: ["self", "others"],
     read: (event, self) => event.kind === "suspected" && (event.by === self ? "self" : "others"),
   },
@@ -39,7 +39,7 @@ const eventCounters: Readonly<Record<string, EventCounter>> = {
     read: (event) => event.kind === "confirmed",
   },
   "gossipd_suspicions_cleared_total{why}": {
-    help: 'Total number of suspicions cleared without the member failing. The `why` label is "refuted" if the member refuted the suspicion, or "we were cut off" if this node was isolated.',
+    help: 'Total number of suspicions that were cleared before the member was declared failed. The `why` label is "refuted" if the member refuted the suspicion, or "we were cut off" if this node was isolated.',
     values: ["refuted", "we were cut off"],
     read: (event) => event.kind === "cleared" && event.why,
   },

@@ -19,7 +19,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     read: ({ serf }) => serf.countByState().suspect,
   },
   "gossipd_member_changes_total{change}": {
-    help: "Total number of membership changes, by type. A flap is a member that rejoined shortly after failing.",
+    help: "Total number of membership changes, by type. A flap is recorded when a member rejoins shortly after failing.",
     read: ({ serf: { counters } }) => ({
       join: counters.joins,
       leave: counters.leaves,
@@ -71,7 +71,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     suspicionsDegraded:
       "gossipd_suspicions_unconfirmed_total Total number of suspicions that timed out with fewer confirmations than expected.",
     suspicionsShortened:
-      "gossipd_suspicions_shortened_total Total number of suspicions that ended early because the member's host refused connections.",
+      "gossipd_suspicions_shortened_total Total number of suspicion timeouts that were cut short because the suspected member's host refused connections.",
     refutations:
       "gossipd_refutations_total Total number of times this node refuted a report that it was suspect or dead.",
     pingsRelayed:

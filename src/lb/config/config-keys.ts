@@ -46,7 +46,7 @@ const fraction = numberDecoder("a fraction of the pool", 0, 1);
 /** Health check keys. `path` applies only if `type` is "http". */
 export const healthCheckConfigSchema = {
   type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
-    "Health check type. An `http` check sends a GET request and passes if the status is below 500 or the response is not HTTP. A `tcp` check passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services that do not respond to GET requests, such as PostgreSQL. If you use `http` for such a service, the balancer relies on gossip alone.",
+    "Health check type. An `http` check sends a GET request and passes if the status code is below 500. It also passes if the service responds with a protocol other than HTTP. A `tcp` check passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services such as PostgreSQL that do not respond to GET requests. If you use `http` for such a service, the balancer relies on gossip alone.",
   ),
   path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
   timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
@@ -71,12 +71,12 @@ export const poolConfigSchema = {
     "Name of the pool, which must be unique within the balancer. It is used in the marker lines (`# gossipd begin NAME`) and as the name of the HAProxy backend.",
   ),
   select: requiredKey(selectorDecoder).describe(
-    'Tag selector that determines which members belong to the pool. For example, `role=web,zone in (a|b),!lb=off,app` matches members whose role is "web", whose zone is "a" or "b", whose lb tag is not "off", and that have an app tag.',
+    'Tag selector that determines which members belong to the pool. For example, `role=web,zone in (a|b),!lb=off,app` matches members that have an `app` tag and whose `role` tag is "web", whose `zone` tag is "a" or "b", and whose `lb` tag is not "off".',
     "members",
   ),
   port: optionalKey(
     integerDecoder("a port", 1, 65_535),
-    "members without the tag are rejected",
+    "none (members without a port tag are rejected)",
   ).describe(
     "Default service port. Used for members that do not have the tag specified by `port_tag`.",
   ),
@@ -84,7 +84,7 @@ export const poolConfigSchema = {
     "Name of the tag that contains a member's service port.",
   ),
   addressTag: keyWithDefault(tag, "lb_addr").describe(
-    "Name of the tag that contains a member's service IP address, if it differs from the gossip address.",
+    "Name of the tag that contains a member's service IP address. If a member does not have this tag, its gossip address is used.",
   ),
   weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
     "Default server weight. Used for members that do not have the tag specified by `weight_tag`.",
@@ -96,7 +96,7 @@ export const poolConfigSchema = {
     "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List every tag that your template uses, so that a single misconfigured member cannot cause rendering to fail for the whole pool.",
   ),
   includeSelf: keyWithDefault(booleanDecoder, false).describe(
-    "Allow the local member, which runs the balancer, to be included in the pool.",
+    "Allow the member that runs this balancer to be included in the pool.",
   ),
   maxServers: keyWithDefault(integerDecoder("a number of servers", 1, serverLimit), 1_000).describe(
     "Maximum number of servers in the pool. Members are sorted by name, and those beyond the limit are rejected.",
@@ -112,7 +112,7 @@ export const poolConfigSchema = {
     "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
-    "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. This provides the fastest failover, but if the suspicion is false, requests that the proxy cannot retry are lost. `none` takes no action.",
+    "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. `none` takes no action. Failover is fastest with `out`, but if the member turns out to be healthy, any interrupted requests that the proxy cannot retry are lost unnecessarily.",
   ),
   maxSuspects: keyWithDefault(fraction, 0.25).describe(
     "Maximum fraction of the pool that can be taken out of rotation because members are suspected. At least one server always remains in rotation.",
@@ -139,10 +139,10 @@ export const reloadThrottleConfigSchema = {
     "Minimum time between reloads. Changes made through the runtime API are not delayed.",
   ),
   maxLingering: keyWithDefault(integerDecoder("a number of processes", 1, 1_000), 5).describe(
-    "Limit on the number of old worker processes that are still draining connections. Reloads are postponed while the limit is reached.",
+    "Limit on the number of old worker processes that are still draining connections. When the limit is reached, reloads are postponed until a worker exits or `reload_patience` elapses.",
   ),
   reloadPatience: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
-    "Maximum time to postpone a reload because the `max_lingering` limit has been reached.",
+    "Maximum time that the `max_lingering` limit can delay a reload.",
   ),
   retry: keyWithDefault(durationRangeDecoder(durationDecoder(10, minutes(60))), [
     seconds(1),
@@ -166,7 +166,7 @@ export const poolSafeguardConfigSchema = {
     "Allow a pool to become empty when all its members have left.",
   ),
   disputeLimit: keyWithDefault(durationDecoder(0), minutes(5)).describe(
-    "Maximum time to keep a member in the pool after it is declared failed, provided that its service continues to pass health checks.",
+    "Maximum time that a member can remain in the pool if it has been declared failed but its service still passes health checks.",
   ),
 };
 
@@ -175,10 +175,10 @@ export const flapDampingConfigSchema = {
     "Half-life of the flap penalty. A member's penalty increases by 1 each time it fails and each time it returns after an absence.",
   ),
   suppress: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000), 3).describe(
-    "Penalty at which a flapping member is taken out of rotation.",
+    "Suppression threshold. A member is taken out of rotation when its flap penalty reaches this value.",
   ),
   reuse: keyWithDefault(numberDecoder("a penalty", 0.01, 1_000), 1).describe(
-    "Penalty at which a suppressed member returns to rotation.",
+    "Reuse threshold. A suppressed member returns to rotation when its flap penalty has decayed to this value.",
   ),
   ceiling: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000_000), 8).describe(
     "Maximum penalty. With the defaults, a member is suppressed for at most one minute after its last flap.",
@@ -255,14 +255,14 @@ const haproxyKeys = {
     "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` adds servers with the `add server` runtime command. `reload` reloads HAProxy for every change. `auto` selects the best mode for the HAProxy version.",
   ),
   slots: keyWithDefault(integerDecoder("a number of slots", 1, serverLimit), 8).describe(
-    "Number of free server slots to allocate for each pool. When all slots are in use, the same number is added again.",
+    "Number of free server slots to allocate for each pool. When all slots are in use, the balancer adds another batch of this size.",
   ),
   stateFile: optionalKey(
     filePathDecoder("the path of a file"),
     "the `server-state-file` in the config file",
   ).describe("Path to the file in which server state is preserved across reloads."),
   allowBindChanges: keyWithDefault(booleanDecoder, false).describe(
-    "Allow reloads that change `bind` lines. If a new address is already in use, HAProxy refuses connections for about two seconds.",
+    "Allow reloads that change `bind` lines. If such a reload tries to bind an address that is already in use, HAProxy refuses connections for about two seconds.",
   ),
   socketTimeout: keyWithDefault(durationDecoder(10, minutes(1)), seconds(2)).describe(
     "Timeout for responses on the runtime and master sockets.",
@@ -278,7 +278,7 @@ const nginxKeys = {
     filePathDecoder("the path of a file"),
     "`config`, or else the main config file of the running nginx",
   ).describe(
-    "Path to the main nginx config file. Set this if `config` refers to a file that the main file includes.",
+    "Path to the main nginx config file. Set this key if `config` points to an included file instead of the main file.",
   ),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
@@ -303,7 +303,7 @@ const commandKeys = {
     "Format of each server line in the managed block. The supported placeholders are `%n` (member name), `%a` (address), `%p` (port), `%w` (weight) and `%h` (address:port).",
   ),
   emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(
-    "Line written to the managed block when the pool has no servers. If empty, no line is written.",
+    "Line written to the managed block when the pool has no servers. If the value is an empty string, no line is written.",
   ),
 };
 
@@ -316,7 +316,7 @@ export const configSchemaByProxyKind = {
 
 export const virtualIpConfigSchema = {
   address: requiredKey(ipv4CidrDecoder).describe(
-    "Virtual IP address in CIDR notation. The address fails over between all balancers that are configured with it. Balancers configured with different addresses operate independently.",
+    "Virtual IP address in CIDR notation. All balancers that are configured with the same address form a failover group. Groups with different addresses are independent of each other.",
   ),
   interface: optionalKey(
     identifierDecoder("an interface"),
@@ -338,7 +338,7 @@ export const virtualIpConfigSchema = {
     "Timeout for each check.",
   ),
   holdDown: keyWithDefault(durationDecoder(0, minutes(10)), seconds(2)).describe(
-    "Period for which a balancer is demoted to the lowest priority after it unexpectedly loses the virtual IP. The period doubles each time the balancer loses the address again within 5 minutes, up to a maximum of 1 minute.",
+    "Period for which a balancer is demoted to the lowest priority after it unexpectedly loses the virtual IP. The period doubles if the balancer loses the address again within 5 minutes. It never exceeds 1 minute.",
   ),
 };
 
@@ -358,12 +358,12 @@ export const lbTopLevelConfigSchema = {
     "How long membership must be stable after start-up before the balancer writes its first change.",
   ),
   settleLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
-    "Maximum time to wait for stable membership at start-up. The limit applies only if the agent has joined the cluster.",
+    "Maximum time to wait for stable membership at start-up. If the agent has not yet joined the cluster, the balancer continues to wait beyond this limit.",
   ),
   trackFile: optionalKey(filePathDecoder("the path of a file"), "none").describe(
     "Path to the file that gossipd writes for keepalived's `track_file` option. The file contains -254 (FAULT) while a proxy is unreachable, 20 after `gossipd lb prefer` selects this node, -20 while the node is draining or in maintenance, and 0 otherwise.",
   ),
   virtualIp: optionalKey(objectDecoder(virtualIpConfigSchema), "none").describe(
-    "Settings for a virtual IP that fails over between balancers without keepalived.",
+    "Settings for the built-in virtual IP failover, which is an alternative to keepalived.",
   ),
 };
