@@ -72,7 +72,8 @@ export const simulateFlags = defineFlags({
     "Maximum random delay added to the latency. Overrides the value from -network.",
   "-loss SHARE": "Packet loss rate, such as 2%.",
   "-kill MEMBERS": "Number or percentage of agent processes to kill, such as 3 or 5% (default 1).",
-  "-kill-hosts MEMBERS": "Number or percentage of hosts to take offline (default 0). An offline host drops all traffic instead of refusing connections.",
+  "-kill-hosts MEMBERS":
+    "Number or percentage of hosts to take offline (default 0). An offline host drops all traffic instead of refusing connections.",
   "-kill-within DURATION": "Spread the kills over this duration (default: all at the same time).",
   "-leave MEMBERS":
     "Number or percentage of members that leave gracefully (default 1). These members all leave at the same time, before any member is killed.",

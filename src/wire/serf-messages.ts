@@ -17,7 +17,7 @@ import {
   uint32Layout,
   zeroCopyBytesLayout,
 } from "./field-layouts.js";
-import { maxPushPullUserEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
+import { maxEventSlots, maxPushPullMembers, maxPushPullUserEvents } from "./limits.js";
 import { maxLamportTime } from "./msgpack-reader.js";
 import {
   type DecodedValue,

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
 import {
-  maxPushPullUserEvents,
   maxEventSlots,
   maxPacketDecompressedBytes,
   maxPacketDepth,
   maxPacketErrors,
   maxPacketMessages,
   maxPushPullMembers,
+  maxPushPullUserEvents,
   maxStreamBytes,
   maxStreamValueBytes,
 } from "../../src/wire/limits.js";

@@ -261,7 +261,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
     'Log format: text for Serf\'s format, or json for one JSON object per line (default text). Syslog and "gossipd monitor" always use text. Not available in Serf.',
   leaveOnTerminate:
     "Leave the cluster gracefully on SIGTERM (default true; Serf defaults to false).",
-  skipLeaveOnInterrupt: "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
+  skipLeaveOnInterrupt:
+    "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   drainTimeout:
     'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
   reconnectInterval: "Interval between attempts to reconnect to failed members (default 30s).",

@@ -74,7 +74,7 @@ const rerunCommand: CliCommand = {
   name: "handlers rerun",
   usage: "[options] [RUN|SCRIPT]",
   description:
-    'Repeats a handler run. RUN is a run ID from "gossipd handlers log". If you specify a SCRIPT instead, the command repeats that script\'s last failed run, or its most recent run if none have failed. If you specify neither, it repeats the last failed run of any handler. If a member\'s status has changed since the original event, that member is omitted from the rerun. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.',
+    "Repeats a handler run. RUN is a run ID from \"gossipd handlers log\". If you specify a SCRIPT instead, the command repeats that script's last failed run, or its most recent run if none have failed. If you specify neither, it repeats the last failed run of any handler. If a member's status has changed since the original event, that member is omitted from the rerun. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.",
   options: defineFlagsWithRpc({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": outputFormatFlag,

@@ -42,7 +42,8 @@ export const handlerTestCommand: CliCommand = {
     "-watch-dir DIR...": "Also report changes to files in this directory.",
     "-timeout DURATION":
       "Maximum run time of the script (default 60s). Equivalent to the agent's handler_timeout.",
-    "-hostile": "Run the script a second time with tag values that contain spaces, glob patterns and shell commands (default true). Use -hostile=false to skip the second run.",
+    "-hostile":
+      "Run the script a second time with tag values that contain spaces, glob patterns and shell commands (default true). Use -hostile=false to skip the second run.",
     "-show": "Print the script's environment and standard input without running it.",
     "-format FORMAT": outputFormatFlag,
   }),
