@@ -187,7 +187,7 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
     }
     default:
       throw new OperatorError(
-        "kind must be accept, apply, forgive, override, pause, prefer or resume",
+        "invalid kind (expected one of: accept, apply, forgive, override, pause, prefer, resume)",
       );
   }
 }

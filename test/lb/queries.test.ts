@@ -131,7 +131,8 @@ describe("lb-order", () => {
     { text: "[]", error: "the command must be a JSON object" },
     {
       text: '{"kind":"destroy"}',
-      error: "kind must be accept, apply, forgive, override, pause, prefer or resume",
+      error:
+        "invalid kind (expected one of: accept, apply, forgive, override, pause, prefer, resume)",
     },
     { text: '{"kind":"forgive"}', error: "node is missing" },
     { text: '{"kind":"forgive","node":1}', error: "node must be a string" },

@@ -9,7 +9,7 @@ import { defineFlags, type ParsedArgs } from "../command.js";
 import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 
 export const balancerQueryFlags = defineFlags({
-  "-node NAME...": { value: "member", help: "Contact only the balancers on this member." },
+  "-node NAME...": { value: "member", help: "Contact only the balancers on the specified member." },
   "-timeout DURATION": "Maximum time to wait for responses (default: based on the cluster size).",
 });
 

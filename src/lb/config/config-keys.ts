@@ -52,7 +52,7 @@ export const healthCheckConfigSchema = {
   timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
     "Timeout for each attempt. A service that does not respond within this time is treated as unresponsive, even if the member has only just joined. Choose a health check path that responds quickly.",
   ),
-  tries: keyWithDefault(integerDecoder("a number of attempts", 1, 10), 2).describe(
+  tries: keyWithDefault(integerDecoder("an integer", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",
   ),
 };
@@ -98,7 +98,7 @@ export const poolConfigSchema = {
   includeSelf: keyWithDefault(booleanDecoder, false).describe(
     "Allow the member that runs this balancer to be included in the pool.",
   ),
-  maxServers: keyWithDefault(integerDecoder("a number of servers", 1, serverLimit), 1_000).describe(
+  maxServers: keyWithDefault(integerDecoder("an integer", 1, serverLimit), 1_000).describe(
     "Maximum number of servers in the pool. Members are sorted by name, and those beyond the limit are rejected.",
   ),
   exclusive: keyWithDefault(
@@ -138,7 +138,7 @@ export const reloadThrottleConfigSchema = {
   reloadGap: keyWithDefault(durationDecoder(0, minutes(60)), seconds(5)).describe(
     "Minimum time between reloads. Changes made through the runtime API are not delayed.",
   ),
-  maxLingering: keyWithDefault(integerDecoder("a number of processes", 1, 1_000), 5).describe(
+  maxLingering: keyWithDefault(integerDecoder("an integer", 1, 1_000), 5).describe(
     "Limit on the number of old worker processes that are still draining connections. When the limit is reached, reloads are postponed until a worker exits or `reload_patience` elapses.",
   ),
   reloadPatience: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
@@ -159,7 +159,7 @@ export const poolSafeguardConfigSchema = {
   window: keyWithDefault(durationDecoder(seconds(1)), minutes(10)).describe(
     "Period over which the peak pool size is measured.",
   ),
-  minServers: keyWithDefault(integerDecoder("a number of servers", 0, serverLimit), 1).describe(
+  minServers: keyWithDefault(integerDecoder("an integer", 0, serverLimit), 1).describe(
     "Minimum number of servers to keep when members fail.",
   ),
   allowEmpty: keyWithDefault(booleanDecoder, false).describe(
@@ -227,7 +227,7 @@ export const balancerConfigSchema = {
   dryRun: keyWithDefault(booleanDecoder, false).describe(
     "Report planned changes in the status output and the log without writing or applying them.",
   ),
-  backups: keyWithDefault(integerDecoder("a number of files", 1, 100), 5).describe(
+  backups: keyWithDefault(integerDecoder("an integer", 1, 100), 5).describe(
     "Number of known-good config files to keep in `state_dir`.",
   ),
 };
@@ -254,7 +254,7 @@ const haproxyKeys = {
   mode: keyWithDefault(enumDecoder("auto", "slots", "dynamic", "reload"), "auto").describe(
     "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` adds servers with the `add server` runtime command. `reload` reloads HAProxy for every change. `auto` selects the best mode for the HAProxy version.",
   ),
-  slots: keyWithDefault(integerDecoder("a number of slots", 1, serverLimit), 8).describe(
+  slots: keyWithDefault(integerDecoder("an integer", 1, serverLimit), 8).describe(
     "Number of free server slots to allocate for each pool. When all slots are in use, the balancer adds another batch of this size.",
   ),
   stateFile: optionalKey(

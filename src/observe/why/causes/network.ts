@@ -51,7 +51,7 @@ export const diagnoseInboundLoss: DiagnosisRule = (evidence, fmt, name) => {
     confidence: wasIsolated ? "certain" : "likely",
     summary: `One-way network failure: ${name} can send packets, but packets sent to it are lost.`,
     because: [
-      `${fmt.names(reporters)} received packets from it while probes to it failed`,
+      `${fmt.names(reporters)} received packets from the member, but probes sent to it failed`,
       wasIsolated && "it reports that it received no packets from any member",
     ],
     advice: `Check the firewall, NAT and security group rules for traffic to ${name}.`,
