@@ -9,7 +9,7 @@ root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
 releases=(trixie sid)
 programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
 traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns vip)
-peers=(return-elsewhere)
+peers=(address-change)
 
 # Bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
 # one.
