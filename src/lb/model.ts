@@ -89,6 +89,19 @@ export interface DesiredServer {
   readonly cause: AdminStateCause;
   /** Validated tags that templates may render. */
   readonly tags: ReadonlyMap<string, string>;
+  /** The options of the {@link StaticServer} that this member replaced, if any. */
+  readonly inheritedOptions?: string;
+}
+
+/** A server line that the operator wrote inside a managed block. */
+export interface StaticServer {
+  /** The line as written, without its indentation. */
+  readonly line: string;
+  /** IP address or host name, without brackets. Undefined for a Unix socket or an address range. */
+  readonly host: string | undefined;
+  readonly port: number | undefined;
+  /** The options that follow the address, in the proxy's syntax. */
+  readonly options: string;
 }
 
 export interface DesiredPool {
@@ -100,6 +113,8 @@ export interface DesiredPool {
    * until then.
    */
   readonly awaited?: boolean;
+  /** The static servers that stay in the managed block unchanged, beside the members' lines. */
+  readonly staticServers?: readonly StaticServer[];
 }
 
 /** A member that matches a pool's selector but was rejected from the pool. */
@@ -166,8 +181,10 @@ export interface LiveServer {
    * check it.
    */
   readonly up: boolean;
-  /** Number of in-flight requests or sessions. */
+  /** Number of in-flight requests or sessions on this server, including those of old workers. */
   readonly inUse: number;
+  /** True if some connections cannot be counted, which makes {@link inUse} a lower bound. */
+  readonly hasUncountedConnections?: boolean;
   /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
   readonly idle?: number;
   /** Time since the server's last state change, or undefined if the proxy does not report it. */
@@ -187,8 +204,13 @@ export interface ProxyObservation {
   readonly isOutdated?: boolean;
   /** True if the proxy cannot list its servers, such as HAProxy without a runtime socket. */
   readonly cannotListServers?: boolean;
-  /** Sorted by pool and name. */
+  /**
+   * Sorted by pool and name. A server that only old workers can still send requests to is listed
+   * in the `drain` state.
+   */
   readonly servers: readonly LiveServer[];
+  /** The pools that are updated by reloads because the runtime API cannot update them. */
+  readonly reloadFallbacks?: readonly { readonly pool: string; readonly reason: string }[];
   /** Number of workers from earlier configurations that are still finishing their connections. */
   readonly oldWorkers: number;
 }

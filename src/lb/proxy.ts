@@ -2,7 +2,14 @@ import { OperatorError } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Instant } from "../base/units.js";
 import type { HealthCheckTransport } from "./health-check.js";
-import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./model.js";
+import type {
+  DesiredState,
+  LiveServer,
+  ProxyObservation,
+  ProxyPlan,
+  RuntimeStep,
+  StaticServer,
+} from "./model.js";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
@@ -18,6 +25,12 @@ export class ConfigRejectedError extends OperatorError {}
  * reload is retried later.
  */
 export class ProxyBusyError extends OperatorError {}
+
+/**
+ * Thrown when the proxy refuses a runtime command or the command has no effect. The driver has then
+ * switched the pool to reloads, so the file must be rendered again.
+ */
+export class RuntimeFallbackError extends OperatorError {}
 
 /**
  * Driver for one kind of proxy and one configuration file. It encapsulates all differences between
@@ -64,6 +77,12 @@ export interface ProxyDriver {
   populatedPools(text: string): ReadonlySet<string>;
 
   /**
+   * Returns, by pool, the enabled server lines in the managed blocks of `text` that gossipd did not
+   * write. The map is empty in template mode. Throws OperatorError if a pool has no block.
+   */
+  listStaticServers?(text: string): ReadonlyMap<string, readonly StaticServer[]>;
+
+  /**
    * Returns `text` with its managed blocks copied from `source`. Only needed by drivers that manage
    * blocks other than those of their pools.
    */
@@ -94,6 +113,12 @@ export interface ProxyDriver {
    * unreachable.
    */
   perform?(steps: readonly RuntimeStep[]): Promise<void>;
+
+  /**
+   * Closes the proxy's connections to a server that is out of rotation, including those of old
+   * workers. Throws OperatorError if they cannot be closed.
+   */
+  closeConnections?(server: LiveServer): Promise<void>;
 
   /**
    * Reloads the proxy without dropping connections, and verifies the result from its processes
