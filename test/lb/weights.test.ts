@@ -1,0 +1,51 @@
+import { expect, test } from "vitest";
+import type { DesiredServer } from "../../src/lb/model.js";
+import { scalePoolWeights, type WeightContext } from "../../src/lb/weights.js";
+
+/** A weight tag, the options that a member inherited, or null for a member that has neither. */
+type MemberSpec = number | string | null;
+
+function scale(members: readonly MemberSpec[], overrides: Partial<WeightContext> = {}) {
+  const context: WeightContext = {
+    settings: { weight: undefined, weightTag: "weight" },
+    implicitWeight: 1,
+    neighbourWeights: [],
+    maxWeight: 256,
+    parseWeight: (options) => (options === "" ? undefined : Number(options.split(" ")[1])),
+    ...overrides,
+  };
+  const servers = members.map(
+    (spec, index): DesiredServer => ({
+      ...{ node: `web${index}`, ip: `10.0.0.${index}`, port: 80 },
+      ...{ admission: "ready", cause: "alive" },
+      weight: typeof spec === "number" ? spec : (context.settings.weight ?? 100),
+      tags: new Map(typeof spec === "number" ? [["weight", `${spec}`]] : []),
+      ...(typeof spec === "string" ? { inheritedOptions: spec } : {}),
+    }),
+  );
+  return scalePoolWeights({ name: "web", servers }, context);
+}
+
+test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
+  ["members without tags", [null, null], {}, [1, 1]],
+  ["a default-server weight", [null, 50], { implicitWeight: 10 }, [10, 5]],
+  ["a tag above the default", [null, 200], {}, [1, 2]],
+  ["a canary", [null, null, 5], {}, [20, 20, 1]],
+  ["a tag of 0", [null, 0], {}, [1, 0]],
+  ["only tagged members", [100, 50], {}, [100, 50]],
+  ["a pool weight", [null, 10], { settings: { weight: 30, weightTag: "weight" } }, [30, 10]],
+  ["neighbours of weight 100", [null], { neighbourWeights: [100, 100] }, [100]],
+  ["a neighbour without a weight", [null], { neighbourWeights: [100, 1] }, [1]],
+  ["a product above the maximum", [null, 33], { implicitWeight: 3 }, [100, 33]],
+  ["inherited weights", ["weight 3", "", null], {}, [3, 1, 1]],
+  ["a weight that all replaced lines share", ["weight 10", "weight 10", null], {}, [10, 10, 10]],
+  ["ratios that cannot be exact", ["weight 256", "", 1], {}, [256, 1, 1]],
+])("scales the weights of a pool with %s", (_, members, context, expected) => {
+  expect(scale(members, context).pool.servers.map(({ weight }) => weight)).toEqual(expected);
+});
+
+test("converts live weights back to the nominal scale", () => {
+  const { pool, toNominalWeight } = scale(["weight 3", "", 50]);
+  expect(pool.servers.map(toNominalWeight)).toEqual([100, 100, 50]);
+  expect(toNominalWeight({ ...pool.servers[1]!, weight: 4 })).toBe(200);
+});
