@@ -1,0 +1,88 @@
+import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
+import {
+  computeEffectiveBinds,
+  parseBindKey,
+  rejectBindChanges,
+  verifyNewBindsAvailable,
+} from "./binds.js";
+import { type HaproxyConfigCache, maxCachedTexts } from "./config-cache.js";
+import type { HaproxyConfigRenderer } from "./config-renderer.js";
+import { validateHaproxyConfig } from "./config-validation.js";
+import type { HaproxyLaunchWatcher } from "./launch-info.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import type { HaproxyInspector } from "./running-haproxy.js";
+
+interface CheckerDeps {
+  readonly configs: HaproxyConfigCache;
+  readonly launchWatcher: HaproxyLaunchWatcher;
+  readonly renderer: Pick<HaproxyConfigRenderer, "shapeHash">;
+  readonly running: Pick<HaproxyInspector, "checkDescriptors">;
+}
+
+/** Checks that the running HAProxy can load a config, before it is written and before a reload. */
+export class HaproxyConfigChecker {
+  readonly #config: BalancerConfig;
+  readonly #settings: HaproxyConfig;
+  readonly #deps: CheckerDeps;
+  /** Structure hashes of the configs that passed validation, at most {@link maxCachedTexts}. */
+  #validatedShapes: readonly string[] = [];
+
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: CheckerDeps) {
+    this.#config = config;
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** Implements `ProxyDriver.check`. `workerPid` is the PID of the serving process. */
+  async check(
+    staged: string,
+    text: string,
+    live: string | undefined,
+    workerPid: number,
+  ): Promise<void> {
+    const { file } = this.#config;
+    const { configs, launchWatcher, running } = this.#deps;
+    await launchWatcher.refresh();
+    const next = configs.parse(text);
+    configs.requirePools(next);
+    if (live === undefined) return await this.#validateSyntax(staged, next);
+    const before = configs.parse(live);
+    const listeners = await listProcessTreeListeners(workerPid);
+    const ports = listeners && new Set(listeners.map(({ port }) => port));
+    const binds = computeEffectiveBinds(before.binds, next.binds, ports);
+    if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
+    await this.#validateSyntax(staged, next);
+    await verifyNewBindsAvailable(next.binds, binds, file);
+    await running.checkDescriptors(before, next);
+  }
+
+  /**
+   * Validates the config again before a reload, because another program may have written it. New
+   * `bind` directives are compared with `loadedBinds`, those that the process loaded, because the
+   * changed file no longer shows where HAProxy listens.
+   */
+  async revalidate(
+    next: ParsedHaproxyConfig,
+    loadedBinds: readonly string[] | undefined,
+  ): Promise<void> {
+    const { file } = this.#config;
+    if (!this.#validatedShapes.includes(this.#deps.renderer.shapeHash(next)))
+      await this.#validateSyntax(file, next);
+    if (loadedBinds !== undefined)
+      await verifyNewBindsAvailable(next.binds, loadedBinds.map(parseBindKey), file);
+  }
+
+  /**
+   * Validates the `staged` file with `haproxy -c`. Configs with the same structure are validated
+   * only once.
+   */
+  async #validateSyntax(staged: string, next: ParsedHaproxyConfig): Promise<void> {
+    const { launchWatcher, renderer } = this.#deps;
+    const binary = this.#settings.binary ?? launchWatcher.launch.program ?? "haproxy";
+    await validateHaproxyConfig(launchWatcher, binary, staged, this.#config.checkTimeout);
+    this.#validatedShapes = [...this.#validatedShapes, renderer.shapeHash(next)].slice(
+      -maxCachedTexts,
+    );
+  }
+}

@@ -1,0 +1,170 @@
+import { weakMemoize } from "../../base/collections.js";
+import { OperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/lazy-import.js";
+import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
+import { replaceManagedBlocks } from "../file/marker.js";
+import type { HealthCheckTransport } from "../health-check.js";
+import type { DesiredState, LiveServer } from "../model.js";
+import type { ProxyDriverDeps } from "../proxy.js";
+import { hashText } from "../text-hash.js";
+import type { HaproxyConfigCache } from "./config-cache.js";
+import { listDeclaredServers, parseCheckTransport } from "./config-servers.js";
+import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
+import {
+  buildPoolServerLines,
+  getPoolServerDefaults,
+  matchServerLinesToMembers,
+  rejectSharedBackends,
+  resolveServerOptions,
+  type ServerLineMode,
+  stripRuntimeSettingsFromConfig,
+} from "./pool-lines.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
+import { renderServerLine } from "./server-lines.js";
+import { findNodesWithoutSlot } from "./slots.js";
+
+interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
+  readonly configs: HaproxyConfigCache;
+  /** Returns how a pool's servers are updated: in slots, dynamically, or only by a reload. */
+  lineMode(config: ParsedHaproxyConfig | undefined, pool: string): ServerLineMode;
+}
+
+/** The state of the running HAProxy that affects how slots are assigned. */
+interface RunningState {
+  /** The live servers, or undefined if HAProxy is unreachable. */
+  readonly served: readonly LiveServer[] | undefined;
+  readonly isReloadPending: boolean;
+}
+
+/** Writes the pools' server lines into an HAProxy config, and reads them back. */
+export class HaproxyConfigRenderer {
+  readonly #config: BalancerConfig;
+  readonly #settings: HaproxyConfig;
+  readonly #deps: RendererDeps;
+  /** Cached hash of each config's structure, which every poll needs. It depends on the modes. */
+  readonly #shapes = new WeakMap<ParsedHaproxyConfig, { modes: string; hash: string }>();
+  /**
+   * Returns a pool's health check transport. Memoised, because it is needed for every health check
+   * of every member.
+   */
+  readonly #transportForPool = weakMemoize((location: PoolLocation) => {
+    const options = resolveServerOptions(
+      this.#config,
+      location.pool,
+      location,
+      this.#deps.stateStore,
+    );
+    return parseCheckTransport(`${getPoolServerDefaults(location)} ${options}`);
+  });
+
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: RendererDeps) {
+    this.#config = config;
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** `location` is the pool's last known location, if it has one. */
+  checkTransport(pool: string, location: PoolLocation | undefined): HealthCheckTransport {
+    if (location !== undefined) return this.#transportForPool(location);
+    return parseCheckTransport(
+      resolveServerOptions(this.#config, pool, undefined, this.#deps.stateStore),
+    );
+  }
+
+  async render(
+    config: ParsedHaproxyConfig | undefined,
+    desired: DesiredState,
+    running: RunningState,
+  ): Promise<string> {
+    const { file, pools, template } = this.#config;
+    const { configs, lineMode, log, stateStore } = this.#deps;
+    const request = {
+      config: this.#config,
+      locations: configs.locatePools(config),
+      served: running.served,
+      slots: this.#settings.slots,
+      canShrink: running.isReloadPending,
+      stateStore,
+    };
+    const blocks = new Map<string, readonly string[]>();
+    for (const pool of desired.pools) {
+      const lines = buildPoolServerLines(pool, { ...request, kind: lineMode(config, pool.name) });
+      const nodes = findNodesWithoutSlot(pool, lines);
+      if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
+      blocks.set(pool.name, lines.map(renderServerLine));
+    }
+    if (template !== undefined) {
+      const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
+      return await renderTemplate({ template, desired, lines: blocks });
+    }
+    if (config === undefined) {
+      const name = pools[0]?.name;
+      throw new OperatorError(
+        `${file} does not exist; create an HAProxy config with the lines "# gossipd begin ${name}" and "# gossipd end ${name}" in a backend, or set "template"`,
+      );
+    }
+    const text = replaceManagedBlocks(config.text, blocks, { file });
+    // This call also validates the file: it throws if the markers are outside a backend.
+    const locations = configs.requirePools(config);
+    rejectSharedBackends(
+      locations.filter(({ pool }) => lineMode(config, pool) === "slots"),
+      file,
+    );
+    return text;
+  }
+
+  populatedPools(config: ParsedHaproxyConfig): ReadonlySet<string> {
+    if (this.#config.template !== undefined) return new Set();
+    const servers = listDeclaredServers(config).filter(({ disabled }) => !disabled);
+    const locations = this.#deps.configs
+      .locatePools(config)
+      .filter(({ lineNumbers, section }) =>
+        servers.some(({ backend, line }) => backend === section.name && lineNumbers.has(line)),
+      );
+    return new Set(locations.map(({ pool }) => pool));
+  }
+
+  /** Returns the config's text without the values that the runtime API can change. */
+  shape(config: ParsedHaproxyConfig): string {
+    const { configs, lineMode } = this.#deps;
+    const locations = configs.locatePools(config);
+    // The "mode" setting applies to the whole balancer, so all pools that are not updated by
+    // reloads have the same mode.
+    const runtimePools = locations.filter(({ pool }) => lineMode(config, pool) !== "named");
+    const [first] = runtimePools;
+    if (first === undefined) return config.text;
+    return stripRuntimeSettingsFromConfig(config.text, runtimePools, lineMode(config, first.pool));
+  }
+
+  shapeHash(config: ParsedHaproxyConfig): string {
+    const modes = this.#config.pools.map(({ name }) => this.#deps.lineMode(config, name)).join();
+    const cached = this.#shapes.get(config);
+    if (cached?.modes === modes) return cached.hash;
+    const hash = hashText(this.shape(config));
+    this.#shapes.set(config, { modes, hash });
+    return hash;
+  }
+
+  /** Pairs the pools' server lines in `config` with their desired state. */
+  planPools(
+    config: ParsedHaproxyConfig,
+    locations: readonly PoolLocation[],
+    desired: DesiredState,
+  ): PoolPlanInput[] {
+    return locations.flatMap((location) => {
+      const pool = desired.pools.find(({ name }) => name === location.pool);
+      const settings = this.#config.pools.find(({ name }) => name === location.pool);
+      if (pool === undefined || settings === undefined) return [];
+      const isDynamic = this.#deps.lineMode(config, location.pool) === "dynamic";
+      return {
+        pool: location.pool,
+        backend: location.section.name,
+        lines: matchServerLinesToMembers(location, pool),
+        desired: pool,
+        exclusive: settings.exclusive !== undefined,
+        drainLimit: settings.drainLimit,
+        ...(isDynamic ? { dynamic: { defaults: getPoolServerDefaults(location) } } : {}),
+      };
+    });
+  }
+}
