@@ -1,6 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { getPacketBudgetBytes, userMessageOverheadBytes } from "../swim/packet-sender.js";
+import { getMaxUserBroadcastBytes, userMessageOverheadBytes } from "../swim/packet-budget.js";
 import { getRetransmitClusterSize } from "../swim/scaling.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
@@ -86,7 +86,7 @@ export class BroadcastQueues {
    */
   add(kind: BroadcastKind, message: Bytes, onFinished?: () => void): void {
     const { config, counters, log } = this.#ctx;
-    if (message.length > getPacketBudgetBytes(config) - userMessageOverheadBytes) {
+    if (message.length > getMaxUserBroadcastBytes(config)) {
       counters.unsendable += 1;
       log.warn(
         { kind, bytes: message.length },

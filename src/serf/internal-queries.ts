@@ -8,6 +8,7 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictResponseMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
 import { handleKeyChange, handleListKeys, keyChangeOperations } from "./key-query-handler.js";
+import { getResponseSizeLimit } from "./packet-size.js";
 import { encodeQueryReply, type QueryReplyDeps, sendQueryResponse } from "./query-replies.js";
 
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */
@@ -53,7 +54,7 @@ export class InternalQueryHandler {
       if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
     };
     const fits = (response: Bytes): boolean =>
-      encodeQueryReply(ctx, query, response).length <= config.queryResponseSizeLimit;
+      encodeQueryReply(ctx, query, response).length <= getResponseSizeLimit(config);
     const name = query.name.slice(internalPrefix.length);
     const change = keyChangeOperations.find((candidate) => name === `${candidate}-key`);
     if (change !== undefined) respond(handleKeyChange(ctx, change, query.payload));

@@ -11,6 +11,7 @@ import {
 } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
+import { checkBroadcastSize } from "./packet-size.js";
 import type { QueryInbox } from "./query-inbox.js";
 
 type QueryDeps = SerfBaseContext & {
@@ -133,6 +134,7 @@ export class QueryManager {
     const encoded = encodeSerfMessage(message);
     const limit = config.querySizeLimit;
     if (encoded.length > limit) throw new OperatorError(`query exceeds limit of ${limit} bytes`);
+    checkBroadcastSize(config, "query", encoded);
     if (this.#running.size >= maxRunning) {
       throw new OperatorError(
         `too many queries in progress (limit ${maxRunning}); try again later`,

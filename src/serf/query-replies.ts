@@ -7,6 +7,7 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { type QueryMessage, queryFlagAck, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
+import { findResponseSizeError } from "./packet-size.js";
 
 /*
  * Sends query acks and responses to the originator, both directly and through any relays that it
@@ -46,10 +47,8 @@ export function sendQueryResponse(
   payload: Bytes,
   blockingError?: string,
 ): string | undefined {
-  const limit = ctx.config.queryResponseSizeLimit;
   const response = encodeQueryReply(ctx, query, payload);
-  const reason =
-    response.length > limit ? `response exceeds limit of ${limit} bytes` : blockingError;
+  const reason = findResponseSizeError(ctx.config, response) ?? blockingError;
   // Serf uses this wording for all queries, not only key queries.
   if (reason !== undefined) return `failed to respond to key query: ${reason}`;
   sendReply(ctx, query, response);
@@ -74,9 +73,9 @@ function sendReply(ctx: QueryReplyDeps, query: QueryReplyTarget, message: Bytes)
   if (relayFactor === 0 || membership.size < relayFactor + 1) return;
   const destination = { destIp: ip, destPort: port, destZone: "", destNode: sourceNode };
   const relay = encodeSerfMessage({ kind: "relay", ...destination, message });
-  const limit = config.queryResponseSizeLimit;
-  if (relay.length > limit) {
-    log.warn({}, `relayed response exceeds limit of ${limit} bytes`);
+  const sizeError = findResponseSizeError(config, relay);
+  if (sizeError !== undefined) {
+    log.warn({}, `relayed ${sizeError}`);
     return;
   }
   for (const peer of pickRelays(ctx, relayFactor)) sendIfValidAddress(ctx, peer.address, relay);

@@ -20,6 +20,11 @@ import type { SerfOutput } from "./events.js";
 import { validateUserQuery } from "./internal-queries.js";
 import { broadcastLeave, joinCluster, leaveCluster } from "./join-leave.js";
 import { KeyManager } from "./key-manager.js";
+import {
+  checkAliveMessageSize,
+  getResponseSizeLimit,
+  validateMaxPacketSize,
+} from "./packet-size.js";
 import type { QueryListener, QueryParams, RunningQuery } from "./query-manager.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
@@ -69,12 +74,12 @@ export class Serf {
   readonly #localState: LocalNodeState;
 
   /**
-   * Throws {@link OperatorError} if the tags are too large or the user event size limit is out of
-   * range.
+   * Throws {@link OperatorError} if the tags are too large or a size limit is out of range.
    */
   constructor(config: SerfConfig, host: SerfHost) {
     validateUserEventSizeLimit(config.userEventSizeLimit);
-    encodeLocalTags(config.tags, config.delegateVersion);
+    if (config.maxPacketBytes !== undefined) validateMaxPacketSize(config.maxPacketBytes);
+    checkAliveMessageSize(config, encodeLocalTags(config.tags, config.delegateVersion));
     const ctx = createSerfContext(config, host, (context) => new SerfDelegate(context));
     this.counters = ctx.counters;
     this.#ctx = ctx;
@@ -188,10 +193,16 @@ export class Serf {
     );
   }
 
+  /** Throws {@link OperatorError} if {@link setTags} would reject `tags`. */
+  validateTags(tags: ReadonlyMap<string, string>): void {
+    const { config } = this.#ctx;
+    checkAliveMessageSize(config, encodeLocalTags(tags, config.delegateVersion));
+  }
+
   /** Replaces the local tags. Throws {@link OperatorError} if they are too large. */
   setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandCallback): void {
     const { config, localState, swim, timers } = this.#enter(now);
-    encodeLocalTags(tags, config.delegateVersion);
+    this.validateTags(tags);
     localState.tags = new Map(tags);
     swim.updateMeta(now, config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
@@ -237,6 +248,11 @@ export class Serf {
    */
   respond(now: Instant, id: number, payload: Bytes): void {
     this.#enter(now).inbox.respond(now, id, payload);
+  }
+
+  /** The size limit of an encoded query response. */
+  get responseSizeLimit(): number {
+    return getResponseSizeLimit(this.#ctx.config);
   }
 
   get state(): SerfState {

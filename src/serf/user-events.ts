@@ -10,6 +10,7 @@ import type { BroadcastQueues } from "./broadcast-queues.js";
 import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";
+import { checkBroadcastSize } from "./packet-size.js";
 
 type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 
@@ -73,6 +74,7 @@ export class UserEventManager {
     const message: UserEventMessage = { kind: "user-event", ltime, name, payload, coalesce };
     const encoded = encodeSerfMessage(message);
     if (encoded.length > limit) throw new OperatorError(`encoded ${sizeError} after encoding`);
+    checkBroadcastSize(config, "user event", encoded);
     this.handle(now, message);
     this.#ctx.broadcasts.add("event", encoded);
   }

@@ -142,6 +142,20 @@ export interface SwimConfig {
    */
   readonly isolation?: boolean;
   /**
+   * Whether to ping the watched members several times per second. Defaults to false.
+   */
+  readonly watchPings?: boolean;
+  /** Whether to hold a TCP connection to each watched member. Defaults to false. */
+  readonly watchConnections?: boolean;
+  /** Whether to hold a TCP connection to the next member on the hash ring. Defaults to false. */
+  readonly neighbourConnections?: boolean;
+  /**
+   * The size limit of a datagram's payload, including the label, encryption and checksum. Without a
+   * limit, as in memberlist, broadcasts fill packets of about 1,400 bytes, and a larger direct
+   * message is left to IP fragmentation.
+   */
+  readonly maxPacketBytes?: number | undefined;
+  /**
    * The enabled Lifeguard components. Defaults to {@link defaultLifeguardOptions}. Disabling every
    * component gives plain SWIM.
    */

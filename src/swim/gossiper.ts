@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import { getPacketBudgetBytes } from "./packet-sender.js";
+import { getPacketBudgetBytes } from "./packet-budget.js";
 
 /**
  * Maximum factor by which the fanout grows when the backlog of user broadcasts exceeds what one

@@ -1,11 +1,7 @@
-import type { Address } from "../base/address.js";
+import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
-import {
-  compoundOverheadBytes,
-  compoundPartOverheadBytes,
-  packCompound,
-} from "../wire/compound.js";
-import { getEnvelopeOverheadBytes, type PacketSealOptions, sealPacket } from "../wire/envelope.js";
+import { compoundPartOverheadBytes, packCompound } from "../wire/compound.js";
+import { type PacketSealOptions, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type {
   IndirectPingMessage,
@@ -14,20 +10,14 @@ import type {
   PingMessage,
 } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { SwimConfig } from "./config.js";
 import { classifyPacket, type PacketKind, recordTraffic } from "./counters.js";
 import { type SwimMember, supportsProtocol } from "./member.js";
+import { getPacketBudgetBytes, userMessageOverheadBytes } from "./packet-budget.js";
 
 const noBroadcasts: readonly Bytes[] = [];
 
 /** The memberlist protocol version that introduced checksums. */
 const checksumProtocolVersion = 5;
-
-/** memberlist's UDP buffer size, which does not include the checksum. */
-const udpBufferBytes = 1_400;
-
-/** Overhead of a user message in a compound message: the length prefix and the type byte. */
-export const userMessageOverheadBytes = compoundPartOverheadBytes + 1;
 
 /**
  * Packs messages into datagrams.
@@ -69,7 +59,8 @@ export class PacketSender {
   /** Sends `message` and piggybacks as many broadcasts as fit. */
   sendWithPiggyback(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
-    const budget = getPacketBudgetBytes(this.#ctx.config) - frame.length;
+    const budget =
+      getPacketBudgetBytes(this.#ctx.config) - compoundPartOverheadBytes - frame.length;
     // Drop a message that does not fit in a packet. Only a forged ping-req with a huge name
     // produces one, and sending it would amplify the attacker's traffic.
     if (budget < 0) return;
@@ -126,8 +117,8 @@ export class PacketSender {
   broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
     const message = encodePacketMessage(update);
     if (message.length + compoundPartOverheadBytes > getPacketBudgetBytes(this.#ctx.config)) {
-      // Drop an update that can never fit in a packet, because it would stay queued forever. Only a
-      // forged accuser name makes an update this large.
+      // Drop an update that can never fit in a packet, because it would stay queued forever. Its
+      // origin has a higher packet size limit or forged it. Push/pull still delivers the state.
       onFinished?.();
       return;
     }
@@ -149,20 +140,20 @@ export class PacketSender {
   }
 
   #sendFrame(to: Address, frame: Bytes, checksum: boolean, kind: PacketKind): void {
-    const { counters, host, meter } = this.#ctx;
+    const { config, counters, host, meter } = this.#ctx;
     const payload = sealPacket(frame, checksum ? this.#sealOptionsWithChecksum : this.#sealOptions);
+    const limit = config.maxPacketBytes;
+    if (limit !== undefined && payload.length > limit) {
+      // Local messages are checked when they are submitted, so this one carries a peer's data, such
+      // as a relayed response.
+      const fields = { to: formatAddress(to), bytes: payload.length, limit };
+      host.log.warn(fields, "dropping packet that exceeds max_packet_size");
+      return;
+    }
     counters.packetsSent += 1;
     counters.packetBytesSent += payload.length;
     recordTraffic(counters.traffic.sent[kind], payload.length);
     meter.count("memberlist.udp.sent", payload.length);
     host.emit({ kind: "packet", to, payload });
   }
-}
-
-/**
- * Returns the number of bytes available for messages in a packet, after the envelope and compound
- * overhead.
- */
-export function getPacketBudgetBytes(secrets: Pick<SwimConfig, "keyring" | "label">): number {
-  return udpBufferBytes - compoundOverheadBytes - getEnvelopeOverheadBytes(secrets);
 }

@@ -30,7 +30,8 @@ export interface PacketSealOptions extends PacketSecurityConfig {
   readonly nonce: () => Bytes;
 }
 
-const checksumBytes = 5;
+/** Size of the checksum header: the type byte and a CRC-32. */
+export const checksumBytes = 5;
 
 const labelPrefixBytes = 2;
 
