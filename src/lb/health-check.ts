@@ -27,9 +27,18 @@ export interface HealthCheckTransport {
   readonly tls: { readonly name: string | undefined } | undefined;
   /** Version of the PROXY protocol header to send, if any. */
   readonly proxyHeader: 1 | 2 | undefined;
+  /**
+   * What the proxy sends to the servers, if that is not known to be HTTP/1. "tcp" stands for any
+   * other protocol over TCP. Such a service may close the connection or stay silent when it
+   * receives an HTTP request, so the check only connects. A "udp" service cannot be checked.
+   */
+  readonly protocol?: "tcp" | "udp";
 }
 
 export const plainTcpTransport: HealthCheckTransport = { tls: undefined, proxyHeader: undefined };
+
+/** The transport for a pool whose protocol is unknown or is not HTTP/1. */
+export const connectOnlyTransport: HealthCheckTransport = { ...plainTcpTransport, protocol: "tcp" };
 
 /**
  * PROXY protocol headers for a connection without a client, as sent by a proxy's own health checks.
@@ -64,7 +73,9 @@ async function attemptCheck(
   { ip, port, probe }: HealthCheckTarget,
   transport: HealthCheckTransport,
 ): Promise<AttemptResult> {
-  const { path, timeout } = probe;
+  const { timeout } = probe;
+  // An operator who configures a path other than the default knows that the service speaks HTTP.
+  const path = transport.protocol !== undefined && probe.path === "/" ? undefined : probe.path;
   // Import before the timeout starts, because loading the module is slow.
   const http = path === undefined ? undefined : await import("node:http");
   const socket = connect({ host: ip, port }).on("error", ignoreLateError);
