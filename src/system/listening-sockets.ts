@@ -1,9 +1,9 @@
-import { readdir, readlink } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
-import { formatIp } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
 import { maxTimerDelay } from "../base/units.js";
 import { listProcessTree, readProcFile } from "./processes.js";
+import { parseSocketTable, readSocketInodes, readSocketTable, tcpStates } from "./socket-table.js";
 import { scheduleTimeout } from "./timers.js";
 
 /** A TCP socket in the LISTEN state. */
@@ -27,10 +27,8 @@ const maxOtherPorts = 16;
 export async function readListeningSockets(
   pid: number | "self" = "self",
 ): Promise<readonly ListeningSocket[] | undefined> {
-  const tables = ["tcp", "tcp6"].map((name) => readProcFile(`${pid}/net/${name}`));
-  const [ipv4, ipv6] = await Promise.all(tables);
-  if (ipv4 === undefined) return undefined;
-  return [...parseListeningSockets(ipv4), ...parseListeningSockets(ipv6 ?? "")];
+  const table = await readSocketTable(pid);
+  return table === undefined ? undefined : parseListeningSockets(table);
 }
 
 /**
@@ -38,15 +36,10 @@ export async function readListeningSockets(
  * state.
  */
 export function parseListeningSockets(text: string): readonly ListeningSocket[] {
-  return text.split("\n").flatMap((line) => {
-    const [, localAddress = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
-    const [hex = "", port = ""] = localAddress.split(":");
-    if (state !== "0A" || !/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return [];
-    // The address consists of 32-bit words in host byte order, which is assumed to be
-    // little-endian.
-    const ip = formatIp(Buffer.from(hex, "hex").swap32());
-    return [{ ip, port: Number.parseInt(port, 16), inode }];
-  });
+  return parseSocketTable(text, [tcpStates.listen]).map(({ local, inode }) => ({
+    ...local,
+    inode,
+  }));
 }
 
 /**
@@ -132,26 +125,6 @@ export async function hasListeningSocket(pid: number): Promise<boolean | undefin
     readSocketInodes(pid),
   ]);
   return sockets && listeners?.some(({ inode }) => sockets.has(inode));
-}
-
-/**
- * Returns the inodes of the process's open sockets, or undefined if this user cannot inspect them.
- */
-async function readSocketInodes(pid: number): Promise<ReadonlySet<string> | undefined> {
-  const fdDirectory = `/proc/${pid}/fd`;
-  const files = await readdir(fdDirectory).catch(() => undefined);
-  if (files === undefined) return undefined;
-  // In a container, root may be able to list the descriptors of another user's process but not to
-  // resolve them.
-  const links = await Promise.all(
-    files.map((file) =>
-      readlink(`${fdDirectory}/${file}`).catch((error: NodeJS.ErrnoException) =>
-        error.code === "ENOENT" ? "" : undefined,
-      ),
-    ),
-  );
-  if (links.includes(undefined)) return undefined;
-  return new Set(links.flatMap((link = "") => /^socket:\[(\d+)\]$/.exec(link)?.[1] ?? []));
 }
 
 /**
