@@ -47,5 +47,5 @@ test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
 test("converts live weights back to the nominal scale", () => {
   const { pool, toNominalWeight } = scale(["weight 3", "", 50]);
   expect(pool.servers.map(toNominalWeight)).toEqual([100, 100, 50]);
-  expect(toNominalWeight({ ...pool.servers[1]!, weight: 4 })).toBe(200);
+  expect(toNominalWeight({ node: "web1", ip: "10.0.0.1", port: 80, weight: 4 })).toBe(200);
 });
