@@ -121,6 +121,13 @@ const settingSpecs = {
   compression: onByDefault("enable_compression", "disable-compression"),
   refusalDetection: onByDefault("enable_refusal_detection", "disable-refusal-detection"),
   isolationCheck: onByDefault("enable_isolation_check", "disable-isolation-check"),
+  serverPings: onByDefault("enable_server_pings", "disable-server-pings"),
+  serverConnections: onByDefault("enable_server_connections", "disable-server-connections"),
+  neighbourConnections: onByDefault(
+    "enable_neighbour_connections",
+    "disable-neighbour-connections",
+  ),
+  maxPacketSize: { kind: "integer", flag: "max-packet-size BYTES" },
   broadcastTimeout: { kind: "duration", flag: "broadcast-timeout DURATION", default: 5_000 },
   rpcAddr: { kind: "text", flag: "rpc-addr ADDR", default: "127.0.0.1:7373", value: "address" },
   rpcAuth: { kind: "text", secret: true },
@@ -129,6 +136,7 @@ const settingSpecs = {
   httpHosts: { kind: "list", value: "address" },
   dnsAddr: { kind: "list", flag: "dns-addr ADDR", value: "address" },
   dnsDomain: { kind: "text", default: "gossipd", reloadable: true },
+  dnsDatacenter: { kind: "text", default: "dc1", reloadable: true },
   dnsTtl: { kind: "limit", reloadable: true },
   dnsServices: { kind: "object", reloadable: true },
   dnsAllow: { kind: "list", value: "address", reloadable: true },
@@ -183,6 +191,7 @@ const settingSpecs = {
     runOnly: true,
   },
   stopSignal: { kind: "text", flag: "stop-signal SIGNAL", default: "SIGTERM", runOnly: true },
+  stopMainOnly: { kind: "switch", flag: "stop-main-only", runOnly: true },
   stopDelay: { kind: "limit", flag: "stop-delay DURATION", runOnly: true },
   stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", runOnly: true },
 } as const satisfies Readonly<Record<string, AnySettingSpec>>;
@@ -238,6 +247,14 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "Always wait for the full suspicion timeout, even if a member's host refuses connections. By default, a member is declared failed as soon as other members confirm that its host refuses connections. Not available in Serf.",
   isolationCheck:
     "Mark unresponsive members as suspect even if no other member is reachable. By default, an agent that cannot reach any other member assumes that its own network is down and waits longer before declaring members failed. Not available in Serf.",
+  serverPings:
+    "Do not ping the servers in the load balancer's pools directly. By default, a load balancer pings each server every 100ms, so that it stops using an unresponsive host before the cluster has detected the failure. Not available in Serf.",
+  serverConnections:
+    "Do not hold a TCP connection to each server in the load balancer's pools. By default, a load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
+  neighbourConnections:
+    "Do not hold a TCP connection to a neighbouring member. By default, each agent uses such a connection to start probing a crashed member immediately. Not available in Serf.",
+  maxPacketSize:
+    "Maximum UDP payload of a gossip or statsd packet in bytes, from 512 to 65507. Set it to the network's MTU minus 48 on every member, for example to 1232 for an MTU of 1280. Events, queries, responses and tags that do not fit are rejected. By default, gossip packets have up to 1405 bytes, as in Serf, and larger query responses are fragmented. Not available in Serf.",
   broadcastTimeout:
     "Maximum time to wait for a leave, force-leave or tag change to be broadcast (default 5s, minimum 1s).",
   rpcAddr: "Address to bind the RPC listener to (default 127.0.0.1:7373).",
@@ -251,6 +268,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
   dnsAddr:
     "Address to bind the DNS server (UDP and TCP) to, as HOST:PORT or PORT. If only a port is specified, the server binds to 127.0.0.1. The DNS server is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
   dnsDomain: "Domain under which DNS names are served (default gossipd).",
+  dnsDatacenter:
+    "Datacenter name that is accepted in Consul-style DNS names such as web.service.dc1.consul (default dc1).",
   dnsTtl: "TTL of DNS responses (default 0, which disables caching).",
   dnsServices:
     'Map of additional DNS service names to member selectors. Selectors use the same syntax as in load balancer pools, for example {"writes": "app=db,role=primary"}.',
@@ -310,7 +329,9 @@ const help: Readonly<Record<keyof Settings, string>> = {
   restart:
     "Whether to restart the application when it exits: no (default), on-failure or always. The delay between restarts grows exponentially from 0.1s to 30s and is reset once the application has been running for 10s. Use on-failure:N to limit the number of consecutive restarts.",
   stopSignal:
-    "Signal used to stop the application, specified by name or number (default TERM). The signal is sent to the application's process group. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
+    "Signal used to stop the application, specified by name or number (default TERM). The signal is sent to the application's process group, unless -stop-main-only is set. If the agent itself receives this signal, it starts a graceful shutdown, as it does for TERM and INT.",
+  stopMainOnly:
+    "Send the stop signal to the application's main process only, so that it can shut down its own workers. Processes that remain after -stop-timeout are still killed.",
   stopDelay:
     "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with load balancers that do not acknowledge a drain, such as those managed by Serf handler scripts.",
   stopTimeout:

@@ -6,6 +6,7 @@ import {
   withErrorPrefix,
 } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
+import { validateMaxPacketSize } from "../../serf/packet-size.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
@@ -65,7 +66,10 @@ const checks: readonly SettingCheck[] = [
   { fields: ["tags", "tagsFile"], run: checkTagsSize },
   createFieldCheck("rpcAddr", splitHostAndRequiredPort),
   createFieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
-  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsServerConfig },
+  {
+    fields: ["dnsAddr", "dnsDomain", "dnsDatacenter", "dnsServices", "dnsAllow"],
+    run: parseDnsServerConfig,
+  },
   createFieldCheck("statsdAddr", (statsdAddr) =>
     parseMetricSinkAddresses({ statsdAddr, statsiteAddr: "" }),
   ),
@@ -78,6 +82,7 @@ const checks: readonly SettingCheck[] = [
   createFieldCheck("stopSignal", parseStopSignal),
   createFieldCheck("snapshotPath", checkSnapshotPath),
   createFieldCheck("userEventSizeLimit", validateUserEventSizeLimit),
+  createFieldCheck("maxPacketSize", (bytes) => bytes === 0 || validateMaxPacketSize(bytes)),
 ];
 
 /**
