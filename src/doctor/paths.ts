@@ -1,9 +1,9 @@
-import { constants, type Dirent, openSync, readdirSync, readSync } from "node:fs";
+import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { findClosestMatch } from "../base/suggest.js";
 import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
-import { withFileDescriptor } from "../system/read-text.js";
+import { fileTooLargeError, maxProxyConfigBytes, withFileDescriptor } from "../system/read-text.js";
 import { type FindingCollector, quotePath } from "./finding.js";
 
 export function resolvePathIn(directory: string, path: string): string {
@@ -119,6 +119,16 @@ export function checkReadableFile(
   sample?: string,
 ): boolean {
   const kind = getPathKind(file);
+  if (kind === "other") {
+    findings.fail("not a regular file", { remedy: "use the path of the configuration file" });
+    return false;
+  }
+  if (kind === "file" && statSync(file).size > maxProxyConfigBytes) {
+    findings.fail(fileTooLargeError(maxProxyConfigBytes).message, {
+      remedy: `check that this is the configuration file: head -c 500 ${quotePath(file)}`,
+    });
+    return false;
+  }
   if (kind === "file") {
     if (canAccess(file, constants.R_OK)) return true;
     findings.fail("not readable by the current user", {

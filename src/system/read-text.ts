@@ -1,5 +1,5 @@
-import { closeSync, fstatSync, openSync, readSync } from "node:fs";
-import { readFile } from "node:fs/promises";
+import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
@@ -9,6 +9,9 @@ import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
  * of a larger file would block the event loop.
  */
 const defaultMaxBytes = 1_048_576;
+
+/** Maximum size of a proxy's configuration file, or of another program's file that gossipd reads. */
+export const maxProxyConfigBytes = 16 * 1_048_576;
 
 const chunkBytes = 65_536;
 
@@ -20,7 +23,7 @@ const chunkBytes = 65_536;
  * error, if any.
  */
 export function readTextFile(path: string, maxBytes = defaultMaxBytes): string {
-  return decodeFileText(readWithLimit(path, maxBytes));
+  return decodeFileText(readFileBytes(path, maxBytes));
 }
 
 /** Like {@link readTextFile}, but returns undefined if the file does not exist. */
@@ -33,9 +36,25 @@ export function readTextFileIfExists(path: string, maxBytes = defaultMaxBytes): 
   }
 }
 
-/** Reads another program's text file in any encoding. Throws the underlying system error. */
-export async function readTextAnyEncoding(path: string): Promise<string> {
-  return decodeFileLossless(await readFile(path)).text;
+/**
+ * Reads another program's text file in any encoding, such as a proxy's configuration or PID file.
+ * Rejects with the underlying system error, or with {@link OperatorError} if the file is too large
+ * or is not a regular file.
+ */
+export async function readTextAnyEncoding(
+  path: string,
+  maxBytes = maxProxyConfigBytes,
+): Promise<string> {
+  // Without O_NONBLOCK, opening a FIFO would wait for a writer.
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    const stats = await file.stat();
+    if (!stats.isFile()) throw new OperatorError("not a regular file");
+    if (stats.size > maxBytes) throw fileTooLargeError(maxBytes);
+    return decodeFileLossless(await file.readFile()).text;
+  } finally {
+    await file.close();
+  }
 }
 
 /** Calls `use` with the file descriptor and closes it afterwards, even if `use` throws. */
@@ -47,7 +66,10 @@ export function withFileDescriptor<T>(fd: number, use: (fd: number) => T): T {
   }
 }
 
-function readWithLimit(path: string, maxBytes: number): Buffer {
+/**
+ * Reads the bytes of a file, which may be a pipe. Throws in the same way as {@link readTextFile}.
+ */
+export function readFileBytes(path: string, maxBytes: number): Buffer {
   try {
     return withFileDescriptor(openSync(path, "r"), (fd) => readToEnd(fd, maxBytes));
   } catch (error) {
@@ -71,6 +93,6 @@ function readToEnd(fd: number, maxBytes: number): Buffer {
   }
 }
 
-function fileTooLargeError(maxBytes: number): OperatorError {
+export function fileTooLargeError(maxBytes: number): OperatorError {
   return new OperatorError(`file is larger than ${maxBytes / 1_048_576} MiB`);
 }
