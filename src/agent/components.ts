@@ -70,7 +70,8 @@ export function createAgentComponents(
 /** Registers the topics and peer queries that gossipd offers in addition to Serf's API. */
 function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter): void {
   const { history, app, files, liveSettings, dns, peerQueries, serf, topics } = context;
-  const { nodeName: self, queryResponseSizeLimit: responseLimit } = liveSettings.settings;
+  const { nodeName: self } = liveSettings.settings;
+  const responseLimit = serf.responseSizeLimit;
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
   topics.on("self", () => selfStatus.info());
   topics.on("resolve", ({ name }) => {

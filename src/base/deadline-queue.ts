@@ -50,6 +50,17 @@ export class DeadlineQueue<Item> {
     return item;
   }
 
+  /** Removes the items for which `keep` returns false. The others keep their order. */
+  retain(keep: (item: Item) => boolean): void {
+    const kept: [Instant, Item][] = [];
+    while (this.#length > 0) {
+      const at = this.nextAt;
+      const item = this.pop() as Item;
+      if (keep(item)) kept.push([at, item]);
+    }
+    for (const [at, item] of kept) this.add(at, item);
+  }
+
   #siftUp(time: Instant, sequence: number, slot: number): void {
     let index = this.#length - 1;
     while (index > 0) {

@@ -1,6 +1,6 @@
 import type { Member, MemberStatus } from "../base/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
-import type { Instant } from "../base/units.js";
+import { type Instant, type Millis, minutes } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -21,6 +21,19 @@ export type LeaveIntentAction = "rebroadcast" | "ignore" | "refute";
  * half of `maxPushPullMembers`, the most that peers accept.
  */
 const defaultCapacity = 131_072;
+
+/**
+ * Number of failed members, and of left members, above which the oldest are reaped before their
+ * timeout. Serf keeps all of them for a day, which amounts to 86,400 entries for every departure per
+ * second, in memory and in every push/pull.
+ */
+const maxDepartedMembers = 4_096;
+
+/**
+ * Minimum time for which a departed member is kept even above {@link maxDepartedMembers}, so that
+ * operators and load balancers see every member of a mass failure.
+ */
+const minDepartedRetention: Millis = minutes(5);
 
 /**
  * Serf's member table. SWIM reports whether each member is alive, and intents distinguish a
@@ -191,16 +204,27 @@ export class Membership {
     return true;
   }
 
-  /** Reaps failed and left members whose timeout has passed, and expires buffered intents. */
+  /**
+   * Reaps failed and left members whose timeout has passed or that exceed {@link
+   * maxDepartedMembers}, and expires buffered intents.
+   */
   reap(now: Instant): void {
     const { reconnectTimeout, tombstoneTimeout } = this.#ctx.config;
-    for (const record of this.failed.values()) {
-      if (now - (record.departedAt ?? now) > reconnectTimeout) this.#erase(now, record);
-    }
-    for (const record of this.left.values()) {
-      if (now - (record.departedAt ?? now) > tombstoneTimeout) this.#erase(now, record);
-    }
+    this.#reapDeparted(now, this.failed, reconnectTimeout);
+    this.#reapDeparted(now, this.left, tombstoneTimeout);
     this.intents.expire(now);
+  }
+
+  #reapDeparted(
+    now: Instant,
+    departed: ReadonlyMap<string, MembershipRecord>,
+    timeout: Millis,
+  ): void {
+    for (const record of departed.values()) {
+      const age = now - (record.departedAt ?? now);
+      const isExcess = departed.size > maxDepartedMembers && age > minDepartedRetention;
+      if (age > timeout || isExcess) this.#erase(now, record);
+    }
   }
 
   #addMember(now: Instant, peer: SwimMember): MembershipRecord | undefined {

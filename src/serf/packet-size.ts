@@ -4,6 +4,7 @@ import {
   getMaxDirectUserMessageBytes,
   getMaxUserBroadcastBytes,
   getPacketBudgetBytes,
+  type PacketSizeConfig,
 } from "../swim/packet-budget.js";
 import { compoundPartOverheadBytes } from "../wire/compound.js";
 import { encodePacketMessage } from "../wire/packet.js";
@@ -53,7 +54,10 @@ export function checkBroadcastSize(config: SerfConfig, subject: string, encoded:
  * Throws {@link OperatorError} if the packet size limit prevents gossiping the local node's alive
  * message with the encoded tags `meta`.
  */
-export function checkAliveMessageSize(config: SerfConfig, meta: Bytes): void {
+export function checkAliveMessageSize(
+  config: PacketSizeConfig & Pick<SerfConfig, "name" | "delegateVersion">,
+  meta: Bytes,
+): void {
   // The incarnation and the address can change later, so their largest encodings are assumed.
   const { length } = encodePacketMessage({
     kind: "alive",
@@ -68,11 +72,16 @@ export function checkAliveMessageSize(config: SerfConfig, meta: Bytes): void {
   checkSize(config, "message with the node name and tags", length, limit);
 }
 
-function checkSize(config: SerfConfig, subject: string, bytes: number, limit: number): void {
+function checkSize(config: PacketSizeConfig, subject: string, bytes: number, limit: number): void {
   if (config.maxPacketBytes === undefined || bytes <= limit) return;
   throw new OperatorError(describeExcess(config, subject, bytes, limit));
 }
 
-function describeExcess(config: SerfConfig, subject: string, bytes: number, limit: number): string {
+function describeExcess(
+  config: PacketSizeConfig,
+  subject: string,
+  bytes: number,
+  limit: number,
+): string {
   return `${subject} exceeds limit of ${limit} bytes that fit in a packet (max_packet_size is ${config.maxPacketBytes}); shorten it by ${bytes - limit} bytes`;
 }

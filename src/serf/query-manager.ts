@@ -153,14 +153,12 @@ export class QueryManager {
       end: (time) => {
         if (this.#running.get(id) !== collector) return;
         this.#running.delete(id);
-        // The timer holds a reference to the collector until the deadline, so free the sets now.
-        collector.acks.clear();
-        collector.responses.clear();
+        cancelTimeout();
         listener.handleDone(time);
       },
     };
     this.#running.set(id, collector);
-    timers.at(deadline, collector.end);
+    const cancelTimeout = timers.cancellableAt(deadline, collector.end);
     inbox.handle(now, message);
     broadcasts.add("query", encoded);
     return collector;

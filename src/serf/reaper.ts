@@ -1,4 +1,4 @@
-import { formatAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { randomIntBelow } from "../base/random.js";
 import { scheduleRepeating } from "../base/timers.js";
@@ -51,7 +51,21 @@ function reconnect(ctx: SerfContext, now: Instant): void {
     log.debug({ failed: failed.length }, "forgoing reconnect for random throttling");
     return;
   }
-  const { address, name } = failed[randomIntBelow(random, failed.length)] as Member;
+  const target = failed[randomIntBelow(random, failed.length)] as Member;
+  const { address, name } = target;
+  if (isUsedByActiveMember(ctx, address)) {
+    log.debug({ member: name }, "forgoing reconnect because another member has the address");
+    return;
+  }
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);
-  ctx.swim.join(now, [address], () => {});
+  ctx.swim.rejoin(now, target, () => {});
+}
+
+/** Returns true if an active member has the address. That member would warn about each attempt. */
+function isUsedByActiveMember({ membership }: SerfContext, address: Address): boolean {
+  for (const { member } of membership.records()) {
+    const isActive = member.status === "alive" || member.status === "leaving";
+    if (isActive && isSameAddress(member.address, address)) return true;
+  }
+  return false;
 }

@@ -74,7 +74,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
       {},
       `Attempting re-join to previously known node: ${description}`,
     );
-    swim.join(now, [target.address], ({ contacted }) => {
+    swim.rejoin(now, target, ({ contacted }) => {
       if (contacted > 0) {
         log.info({}, `Re-joined to previously known node: ${description}`);
         scheduleRetry(localState.now);

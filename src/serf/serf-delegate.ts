@@ -57,7 +57,7 @@ export class SerfDelegate implements SwimDelegate {
     meter.sample("serf.coordinate.adjustment-ms", estimateRttNanos(before, after) / 1e6);
   }
 
-  handleUserMessage(now: Instant, payload: Bytes): void {
+  handleUserMessage(now: Instant, payload: Bytes): boolean {
     const { broadcasts, counters, log, meter } = this.#ctx;
     counters.messagesReceived += 1;
     meter.sample("serf.msgs.received", payload.length);
@@ -67,14 +67,15 @@ export class SerfDelegate implements SwimDelegate {
         { type: payload[0], bytes: payload.length },
         "dropping Serf message that exceeds the size limit",
       );
-      return;
+      return false;
     }
     const message = this.#decode(payload, decodeSerfMessage);
-    if (message === undefined) return;
+    if (message === undefined) return false;
     const kind = this.#dispatch(now, message);
     // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
     // members.
     if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
+    return true;
   }
 
   localState(): Bytes {

@@ -6,6 +6,7 @@ import type { SwimContext } from "./context.js";
 import type { SwimHost } from "./host.js";
 import {
   createMemberRecord,
+  endSuspicion,
   isDeadOrLeft,
   type MembershipUpdateContext,
   type ReadonlyMemberRecord,
@@ -186,7 +187,7 @@ function applyAlive(
   if (updated) member.meta = meta;
   members.setVersions(member, internVersions(ctx, alive.versions, member.versions));
   member.incarnation = incarnation;
-  member.suspicion = undefined;
+  endSuspicion(member);
   member.lastAlive = alive;
   members.setState(member, "alive", now);
   host.log.debug({ member: member.name, incarnation }, "member is alive");

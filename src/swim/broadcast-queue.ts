@@ -79,6 +79,15 @@ export class BroadcastQueue {
     this.prune(this.#config.capacity);
   }
 
+  /** Drops the broadcast with the given name, if one is queued. */
+  delete(name: string): void {
+    const broadcast = this.#byName.get(name);
+    if (broadcast === undefined) return;
+    this.#remove(broadcast);
+    this.#unindex(broadcast);
+    broadcast.onFinished?.();
+  }
+
   /**
    * Returns the messages to transmit in one packet. Their total size, including `overhead` bytes
    * for each, is at most `budget`. Starting with the least transmitted, it picks the longest

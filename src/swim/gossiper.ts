@@ -1,7 +1,16 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
+import { isDeadOrLeft, type ReadonlyMemberRecord } from "./member.js";
 import { getPacketBudgetBytes } from "./packet-budget.js";
+import { createDeadMessage } from "./suspect-dead.js";
+
+/** The members that one gossip tick sends packets to. */
+interface GossipTargets {
+  /** The active members that are sent the queued broadcasts. */
+  readonly targets: readonly ReadonlyMemberRecord[];
+  /** A member that the random selection drew and that died within `gossipToTheDeadTime`. */
+  readonly dead: ReadonlyMemberRecord | undefined;
+}
 
 /**
  * Maximum factor by which the fanout grows when the backlog of user broadcasts exceeds what one
@@ -95,7 +104,7 @@ export class Gossiper {
   #gossipEagerly(now: Instant): void {
     this.#eagerScheduled = false;
     if (!this.#hasBroadcasts()) return;
-    const targets = this.#selectTargets(now, 0, this.#ctx.config.timing.gossipNodes);
+    const { targets } = this.#selectTargets(now, 0, this.#ctx.config.timing.gossipNodes);
     if (targets.length === 0 || !this.#tokens.tryConsume(now, targets.length)) return;
     this.#cycleIndex = 1;
     for (const target of targets) if (!this.#ctx.sender.gossip(target)) return;
@@ -126,31 +135,30 @@ export class Gossiper {
       delegate.broadcasts.pendingBytes / getPacketBudgetBytes(config),
     );
     const packets = Math.max(gossipNodes, Math.min(backlogPackets, maxFanoutMult * gossipNodes));
-    const targets = this.#selectTargets(now, this.#cycleIndex, packets);
+    const { dead, targets } = this.#selectTargets(now, this.#cycleIndex, packets);
     this.#cycleIndex = (this.#cycleIndex + 1) % ticksPerCycle;
     this.#tokens.consume(now, targets.length);
+    // A dead member is sent only what it needs in order to refute. memberlist sends it any broadcast,
+    // which merges two clusters if a node of another cluster has taken over the address.
+    if (dead !== undefined) sender.sendToEach([dead], createDeadMessage(this.#ctx, dead));
     for (const target of targets) if (!sender.gossip(target)) return;
   }
 
-  #selectTargets(now: Instant, cycleIndex: number, count: number): readonly ReadonlyMemberRecord[] {
-    const { config, local, members, neighbours, gossipExtensions } = this.#ctx;
+  #selectTargets(now: Instant, cycleIndex: number, count: number): GossipTargets {
+    const { config, isolation, local, members, neighbours, gossipExtensions } = this.#ctx;
     const useNeighbours = gossipExtensions.neighbours && cycleIndex < ticksPerCycle - 1;
     const neighbourTargets = useNeighbours ? neighbours.at(cycleIndex).slice(0, count) : [];
+    let dead: ReadonlyMemberRecord | undefined;
     const randomTargets = members.sample(count - neighbourTargets.length, (member) => {
       if (member === local || neighbourTargets.includes(member)) return false;
-      return isGossipTarget(member, now, config.timing.gossipToTheDeadTime);
+      if (!isDeadOrLeft(member)) return true;
+      const diedRecently =
+        member.state === "dead" && now - member.changedAt <= config.timing.gossipToTheDeadTime;
+      if (diedRecently && !isolation.isPrivate(member)) dead ??= member;
+      return false;
     });
-    return [...neighbourTargets, ...randomTargets];
+    return { targets: [...neighbourTargets, ...randomTargets], dead };
   }
-}
-
-/**
- * Returns true if `member` should receive gossip. A dead member still does for
- * `gossipToTheDeadTime`, so that it can refute. A member that left does not.
- */
-function isGossipTarget(member: SwimMember, now: Instant, gossipToTheDeadTime: number): boolean {
-  if (member.state === "dead") return now - member.changedAt <= gossipToTheDeadTime;
-  return member.state !== "left";
 }
 
 /** A token bucket that permits bursts of packets without exceeding a long-term rate. */

@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
-import type { TimerScheduler } from "../base/timers.js";
+import type { CancellableTimerScheduler, TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./member.js";
 import type { SwimObservation } from "./observation.js";
@@ -25,7 +25,7 @@ export type SwimOutput =
 
 /** The environment of the SWIM core, provided by the agent or the simulator. */
 export interface SwimHost {
-  readonly timers: TimerScheduler;
+  readonly timers: CancellableTimerScheduler;
   /**
    * Timers whose callbacks send packets. Normally the same as {@link timers}. A simulation can
    * delay them separately, to model memberlist's goroutines blocking on a full send buffer.
@@ -101,9 +101,9 @@ export interface SwimDelegate {
   handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void;
   /**
    * Called for each user message. `payload` is a non-empty view into the receive buffer and must be
-   * copied to be retained.
+   * copied to be retained. Returns false if it could not be decoded.
    */
-  handleUserMessage(now: Instant, payload: Bytes): void;
+  handleUserMessage(now: Instant, payload: Bytes): boolean;
   /** Returns the user state to send in a push/pull. */
   localState(): Bytes;
   /**

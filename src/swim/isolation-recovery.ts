@@ -32,8 +32,8 @@ export class IsolationRecovery {
   }
 
   /**
-   * Starts a recovery if this packet ends an isolation. Must be called for all incoming traffic,
-   * before `IsolationTracker.recordContact`.
+   * Starts a recovery if this packet ends an isolation. Must be called for every contact with a
+   * peer, before `IsolationTracker.recordContact`.
    */
   handleContact(now: Instant): void {
     const { config, host, isolation, members } = this.#ctx;

@@ -1,6 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
+import type { SwimMember } from "./member.js";
 import { startPushPull } from "./push-pull.js";
 
 /** The outcome of a join. It succeeded if at least one member was contacted. */
@@ -37,4 +38,31 @@ export function joinSequentially(
     });
   };
   joinNext(now, 0);
+}
+
+/**
+ * Joins through a former peer after checking with a TCP ping that the node at its address still has
+ * its name. Serf skips this check. If the address now belongs to a node of another cluster, Serf's
+ * push/pull merges the two clusters.
+ */
+export function joinKnownMember(
+  ctx: SwimContext,
+  now: Instant,
+  { address, name }: Pick<SwimMember, "name" | "address">,
+  done: (result: JoinResult) => void,
+): void {
+  const { config, host, sender, streams } = ctx;
+  const deadline = now + config.timing.streamTimeout;
+  streams.dial(address, sender.anonymousPing(0, name), deadline, (time, outcome) => {
+    if (outcome.kind === "ack") {
+      joinSequentially(ctx, time, [address], done);
+      return;
+    }
+    const reason =
+      outcome.kind === "failure"
+        ? outcome.reason
+        : `unexpected message type ${outcome.kind} (expected ack)`;
+    host.log.debug({ member: name, reason }, "former peer did not respond at its last address");
+    done({ contacted: 0, failures: [{ address, reason }] });
+  });
 }

@@ -20,13 +20,15 @@ export interface ProbeOrderList {
   swap(a: number, b: number): void;
   /** Appends a member. */
   push(record: MemberRecord): void;
-  /** Removes the members for which `keep` returns false. The remaining members may be reordered. */
-  retain(keep: (record: MemberRecord) => boolean): void;
+  /** Removes the last member. */
+  pop(): void;
+  /** Releases the memory used to track the current order. The members may be reordered. */
+  compact(): void;
 }
 
 /** A {@link ProbeOrderList} backed by a plain array. */
 class ArrayRing implements ProbeOrderList {
-  #records: MemberRecord[] = [];
+  readonly #records: MemberRecord[] = [];
 
   get length(): number {
     return this.#records.length;
@@ -46,9 +48,11 @@ class ArrayRing implements ProbeOrderList {
     this.#records.push(record);
   }
 
-  retain(keep: (record: MemberRecord) => boolean): void {
-    this.#records = this.#records.filter(keep);
+  pop(): void {
+    this.#records.pop();
   }
+
+  compact(): void {}
 }
 
 /** Creates an empty, unshared store. */

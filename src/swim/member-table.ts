@@ -9,6 +9,7 @@ import {
   type SwimMember,
 } from "./member.js";
 import { createMemberStore, type ProbeOrderList } from "./member-store.js";
+import { ProbeOrder } from "./probe-order.js";
 
 /**
  * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. It is
@@ -17,27 +18,20 @@ import { createMemberStore, type ProbeOrderList } from "./member-store.js";
  */
 const retentionMult = 10;
 
-/**
- * The member table, including the local node, and its probe order.
- *
- * The order is reshuffled every round, so each member is probed once per round at an unpredictable
- * time (SWIM section 4.3). The Fisher-Yates shuffle runs incrementally, one step per probe, so a
- * new member is probed at a random point in the rest of the round. This also saves memory in the
- * simulator, where nodes share an initial member list and store only the positions that the shuffle
- * has changed.
- */
+/** The member table, including the local node, and its probe order. */
 export class MemberTable {
   /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
   readonly #records: MemberRecordTable<MemberRecord>;
   readonly #ring: ProbeOrderList;
+  readonly #probeOrder: ProbeOrder;
+  /** No dead or left member departed before this time, so {@link reap} can often skip its scan. */
+  #earliestDeparture: Instant = Number.POSITIVE_INFINITY;
   /**
    * The protocol versions of the first member. They are common to all members unless
    * `#versionsDiffer` is set.
    */
   #commonVersions: Bytes | undefined;
   #versionsDiffer = false;
-  /** Index of the next member to probe. Those before it have been probed in this round. */
-  #cursor = 0;
   #activeCount: number;
   readonly #random: RandomSource;
   readonly #capacity: number;
@@ -47,6 +41,7 @@ export class MemberTable {
     this.#capacity = capacity;
     this.#records = records;
     this.#ring = ring;
+    this.#probeOrder = new ProbeOrder(ring, random);
     this.#activeCount = ring.length;
     this.#commonVersions = ring.length > 0 ? ring.at(0).versions : undefined;
   }
@@ -110,13 +105,22 @@ export class MemberTable {
     if (!isDeadOrLeft(record)) this.#activeCount -= 1;
     record.state = state;
     record.changedAt = now;
-    if (!isDeadOrLeft(record)) this.#activeCount += 1;
+    if (isDeadOrLeft(record)) this.#earliestDeparture = Math.min(this.#earliestDeparture, now);
+    else this.#activeCount += 1;
+  }
+
+  /** Returns the next member to probe, or undefined if no other member is active. */
+  nextToProbe(local: SwimMember): ReadonlyMemberRecord | undefined {
+    if (this.#activeCount <= (isDeadOrLeft(local) ? 0 : 1)) return undefined;
+    return this.#probeOrder.next(
+      this.#activeCount,
+      (member) => member !== local && !isDeadOrLeft(member),
+    );
   }
 
   /**
-   * Returns the next member to probe, or undefined if there is none. Each round starts by reaping
-   * members that have been dead or left for more than {@link retentionMult} times
-   * `gossipToTheDeadTime`.
+   * Removes the members that have been dead or left for more than {@link retentionMult} times
+   * `gossipToTheDeadTime`, and returns their names.
    *
    * memberlist 0.2.2 reaps dead nodes after `gossipToTheDeadTime` but keeps left nodes forever, so
    * short-lived members inflate the cluster size that scales timeouts and retransmits. Newer
@@ -125,21 +129,24 @@ export class MemberTable {
    * incarnation 1. To avoid this, we accept any incarnation after `gossipToTheDeadTime` ({@link
    * evaluateAliveMessage}) but keep the record in push/pulls for much longer.
    */
-  nextToProbe(
-    now: Instant,
-    local: SwimMember,
-    gossipToTheDeadTime: Millis,
-  ): ReadonlyMemberRecord | undefined {
-    const ring = this.#ring;
-    for (let checked = 0; checked < ring.length; checked += 1) {
-      if (this.#cursor >= ring.length) this.#startRound(now, local, gossipToTheDeadTime);
-      const remaining = ring.length - this.#cursor;
-      ring.swap(this.#cursor, this.#cursor + randomIntBelow(this.#random, remaining));
-      const member = ring.at(this.#cursor);
-      this.#cursor += 1;
-      if (member !== local && !isDeadOrLeft(member)) return member;
+  reap(now: Instant, local: SwimMember, gossipToTheDeadTime: Millis): string[] {
+    const cutoff = now - retentionMult * gossipToTheDeadTime;
+    const reaped: string[] = [];
+    if (this.#earliestDeparture >= cutoff) return reaped;
+    this.#earliestDeparture = Number.POSITIVE_INFINITY;
+    // Scan backwards, because a removal moves only members from later positions.
+    for (let index = this.#ring.length - 1; index >= 0; index -= 1) {
+      const member = this.#ring.at(index);
+      if (member === local || !isDeadOrLeft(member)) continue;
+      if (member.changedAt >= cutoff) {
+        this.#earliestDeparture = Math.min(this.#earliestDeparture, member.changedAt);
+        continue;
+      }
+      this.#probeOrder.removeAt(index);
+      this.#records.delete(member.name);
+      reaped.push(member.name);
     }
-    return undefined;
+    return reaped;
   }
 
   /**
@@ -164,16 +171,5 @@ export class MemberTable {
       if (filter(member)) picked.push(member);
     }
     return picked;
-  }
-
-  #startRound(now: Instant, local: SwimMember, gossipToTheDeadTime: Millis): void {
-    this.#cursor = 0;
-    const retention = retentionMult * gossipToTheDeadTime;
-    const shouldRetain = (member: MemberRecord): boolean =>
-      member === local || !isDeadOrLeft(member) || now - member.changedAt <= retention;
-    if (this.#activeCount < this.totalCount) {
-      for (const member of this.all()) if (!shouldRetain(member)) this.#records.delete(member.name);
-    }
-    this.#ring.retain(shouldRetain);
   }
 }

@@ -92,6 +92,12 @@ export function createMemberRecord(
   };
 }
 
+/** Discards the member's suspicion, if there is one, together with its timer. */
+export function endSuspicion(member: MemberRecord): void {
+  member.suspicion?.cancelTimeout();
+  member.suspicion = undefined;
+}
+
 /**
  * Checks a name against the rules of Serf's `ValidateNodeNames` option. Returns an error message,
  * or undefined if the name is valid. Without that option, any name is allowed.

@@ -1,5 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
+import { emptyBytes } from "../wire/bytes.js";
 import { compoundPartOverheadBytes, packCompound } from "../wire/compound.js";
 import { type PacketSealOptions, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
@@ -48,6 +49,11 @@ export class PacketSender {
     const { address, name } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "ping", seq, node, sourceIp: ip, sourcePort: port, sourceNode: name };
+  }
+
+  /** Builds a TCP ping that checks the receiver's name without identifying the local node. */
+  anonymousPing(seq: number, node: string): PingMessage {
+    return { kind: "ping", seq, node, sourceIp: emptyBytes, sourcePort: 0, sourceNode: "" };
   }
 
   /** Builds a ping-req that asks a relay to ping `node` at `address`. */

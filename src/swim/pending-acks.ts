@@ -9,6 +9,9 @@ export interface AckHandler {
   handleNack?(now: Instant): void;
 }
 
+/** Number of recently used sequence numbers for which a late ack is still recognised as ours. */
+const recentSeqCount = 65_536;
+
 /** Ack handlers for the pings in flight, keyed by sequence number. */
 export class PendingAcks {
   /**
@@ -17,6 +20,8 @@ export class PendingAcks {
    */
   readonly #handlers = new Map<number, AckHandler>();
   #lastSeq = 0;
+  /** Number of sequence numbers that {@link isRecent} accepts, at most {@link recentSeqCount}. */
+  #recentCount = 0;
 
   get size(): number {
     return this.#handlers.size;
@@ -28,8 +33,14 @@ export class PendingAcks {
    */
   register(handler: AckHandler): number {
     this.#lastSeq = (this.#lastSeq + 1) >>> 0;
+    this.#recentCount = Math.min(this.#recentCount + 1, recentSeqCount);
     this.#handlers.set(this.#lastSeq, handler);
     return this.#lastSeq;
+  }
+
+  /** Returns true if a recent ping used `seq`, even if its handler is no longer registered. */
+  isRecent(seq: number): boolean {
+    return (this.#lastSeq - seq) >>> 0 < this.#recentCount;
   }
 
   /** Removes the handler for `seq`, so that a later ack is ignored. */

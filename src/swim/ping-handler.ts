@@ -5,6 +5,7 @@ import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js"
 import { NameConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
+import { isPingFor } from "./peer-contact.js";
 import { startPushPull } from "./push-pull.js";
 import type { StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage } from "./suspect-dead.js";
@@ -82,7 +83,7 @@ export class PingHandler {
   }
 
   #acceptPing(now: Instant, ping: PingMessage, from: Address): boolean {
-    if (ping.node === "" || ping.node === this.#ctx.local.name) {
+    if (isPingFor(this.#ctx.local.name, ping)) {
       this.#ctx.nameProbe.handlePing(now, ping);
       this.#checkSourceAddress(now, ping.sourceNode, from);
       return true;

@@ -56,7 +56,7 @@ export class Prober {
    * network may have lost them (see isolation.ts). This happens at most once per probe, because the
    * incoming traffic ends the isolation.
    *
-   * Must be called for all incoming traffic, before `IsolationTracker.recordContact`.
+   * Must be called for every contact with a peer, before `IsolationTracker.recordContact`.
    */
   handleContact(now: Instant): void {
     const { config, host, isolation } = this.#ctx;
@@ -86,8 +86,8 @@ export class Prober {
 
   #startProbe(now: Instant): void {
     const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#ctx;
-    const { gossipToTheDeadTime, probeInterval, probeTimeout } = config.timing;
-    const target = members.nextToProbe(now, local, gossipToTheDeadTime);
+    const { probeInterval, probeTimeout } = config.timing;
+    const target = members.nextToProbe(local);
     if (target === undefined) return;
     const interval = lifeguard.probe ? awareness.scale(probeInterval) : probeInterval;
     counters.probes += 1;

@@ -25,12 +25,16 @@ export function computeRetransmitLimit(mult: number, memberCount: number): numbe
  * Returns the cluster size to use for the retransmit limit. memberlist uses the total member count.
  * We apply a minimum, except when a single tick reaches all peers, where extra transmissions would
  * only slow down a leave.
+ *
+ * Departed members count only up to the number of active ones. Under sustained churn they can be a
+ * hundred times as many, and the extra transmissions would saturate the gossip.
  */
 export function getRetransmitClusterSize(
-  { activeCount, totalCount: memberCount }: Pick<MemberTable, "activeCount" | "totalCount">,
+  { activeCount, totalCount }: Pick<MemberTable, "activeCount" | "totalCount">,
   { gossipExtensions, timing }: Pick<SwimConfig, "gossipExtensions" | "timing">,
 ): number {
   const { neighbours } = gossipExtensions ?? allGossipExtensions;
+  const memberCount = Math.min(totalCount, Math.max(2 * activeCount, minRetransmitClusterSize));
   return neighbours && activeCount > timing.gossipNodes + 1
     ? Math.max(memberCount, minRetransmitClusterSize)
     : memberCount;

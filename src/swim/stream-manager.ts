@@ -1,4 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
+import type { CancelTimer } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { encodeStreamMessage, StreamReader } from "../wire/stream.js";
 import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
@@ -31,8 +32,18 @@ export type StreamOutcome =
    */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
-/** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */
-type StreamHandler = (from: Address, message: StreamMessage, reply: StreamReplyCallback) => void;
+/** Receives the messages that arrive on streams. */
+export interface StreamListener {
+  /** Called for every decoded request or response, before it is handled. */
+  handleDecoded(now: Instant, from: Address, message: StreamMessage): void;
+  /** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */
+  handleRequest(
+    now: Instant,
+    from: Address,
+    message: StreamMessage,
+    reply: StreamReplyCallback,
+  ): void;
+}
 
 /** A message that can be written to a stream. */
 type OutgoingStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushPull;
@@ -55,6 +66,7 @@ interface OpenStream {
   /** Whether the peer closed the connection or it failed. */
   ended: boolean;
   receivedBytes: number;
+  readonly cancelTimeout: CancelTimer;
 }
 
 /**
@@ -120,7 +132,7 @@ export class StreamManager {
   }
 
   /** Handles received data and takes ownership of `chunk`. */
-  receive(now: Instant, stream: StreamId, chunk: Bytes, handler: StreamHandler): void {
+  receive(now: Instant, stream: StreamId, chunk: Bytes, listener: StreamListener): void {
     const connection = this.#connections.get(stream);
     if (connection === undefined) return;
     const { counters } = this.#ctx;
@@ -142,7 +154,7 @@ export class StreamManager {
       return;
     }
     if (message === undefined) this.#enforceBufferLimits(connection, chunk.length);
-    else this.#handleMessage(now, connection, message, handler);
+    else this.#handleMessage(now, connection, message, listener);
   }
 
   /**
@@ -173,11 +185,11 @@ export class StreamManager {
       connected: false,
       ended: false,
       receivedBytes: 0,
+      cancelTimeout: host.timers.cancellableAt(deadline, (now) =>
+        this.#fail(now, stream, "i/o timeout"),
+      ),
     };
     this.#connections.set(stream, connection);
-    // Capture only the ID, so that the stream's buffers are freed when it closes and not at the
-    // deadline.
-    host.timers.at(deadline, (now) => this.#fail(now, stream, "i/o timeout"));
     return connection;
   }
 
@@ -193,12 +205,13 @@ export class StreamManager {
     now: Instant,
     connection: OpenStream,
     message: StreamMessage,
-    handler: StreamHandler,
+    listener: StreamListener,
   ): void {
     const { counters, meter } = this.#ctx;
     recordTraffic(counters.traffic.streamed.received[message.kind], connection.receivedBytes);
     if (message.kind === "push-pull")
       meter.sample("memberlist.size.remote", connection.receivedBytes);
+    listener.handleDecoded(now, connection.peer, message);
     if (connection.done !== undefined) {
       this.#close(connection);
       if (message.kind !== "error") connection.done(now, message);
@@ -206,7 +219,9 @@ export class StreamManager {
       return;
     }
     try {
-      handler(connection.peer, message, (reply) => this.#write(connection, reply));
+      listener.handleRequest(now, connection.peer, message, (reply) =>
+        this.#write(connection, reply),
+      );
     } catch (error) {
       recordDecodeError(this.#ctx, connection.peer, error);
     }
@@ -236,6 +251,7 @@ export class StreamManager {
 
   #unregister(connection: OpenStream): void {
     this.#connections.delete(connection.stream);
+    connection.cancelTimeout();
     if (connection.done !== undefined) return;
     this.#inboundCount -= 1;
     this.#partiallyRead.delete(connection);

@@ -3,6 +3,7 @@ import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import { isolationThresholdIntervals } from "./isolation.js";
 import {
+  endSuspicion,
   isDeadOrLeft,
   type MemberRecord,
   type MembershipUpdateContext,
@@ -127,7 +128,7 @@ export function handleDeadMessage(
   const confirmations = member.suspicion?.totalConfirmations ?? 0;
   const newState = classifyDeadMessage(message);
   member.incarnation = incarnation;
-  member.suspicion = undefined;
+  endSuspicion(member);
   members.setState(member, newState, now);
   neighbours.remove(member);
   host.log.debug(
@@ -149,7 +150,7 @@ export function handlePeerContact({ host, isolation, members }: SwimContext, now
     if (existing?.suspicion?.whileIsolated !== true) continue;
     const member = members.getMutable(existing);
     const duration = now - member.changedAt;
-    member.suspicion = undefined;
+    endSuspicion(member);
     members.setState(member, "alive", now);
     host.log.debug({ member: name }, "cleared suspicion because this node was isolated");
     const { incarnation } = member;
@@ -239,7 +240,7 @@ function startSuspicion(
   });
   const suspicion = new Suspicion(now, from, suspicionBounds(ctx), whileIsolated);
   member.suspicion = suspicion;
-  host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
+  scheduleTimeout(ctx, suspicion.deadline, member, suspicion);
   if (!whileIsolated) host.onSuspicionChange?.();
 }
 
@@ -261,11 +262,21 @@ function confirmSuspicion(
   if (!shouldRebroadcast) return;
   sender.broadcast(message, message.node);
   host.log.debug({ member: member.name, from: message.from }, "suspicion is confirmed");
-  // Timers cannot be cancelled, so each confirmation adds one. The first timer to fire ends the
-  // suspicion.
   if (suspicion.deadline <= now) onSuspicionTimeout(ctx, now, member, suspicion);
-  else
-    host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
+  else scheduleTimeout(ctx, suspicion.deadline, member, suspicion);
+}
+
+/** Schedules the timeout of a suspicion, replacing the previous one. */
+function scheduleTimeout(
+  ctx: SwimContext,
+  when: Instant,
+  member: ReadonlyMemberRecord,
+  suspicion: Suspicion,
+): void {
+  suspicion.cancelTimeout();
+  suspicion.cancelTimeout = ctx.host.timers.cancellableAt(when, (now) =>
+    onSuspicionTimeout(ctx, now, member, suspicion),
+  );
 }
 
 /**
@@ -291,18 +302,17 @@ function onSuspicionTimeout(
   member: ReadonlyMemberRecord,
   suspicion: Suspicion,
 ): void {
-  if (member.suspicion !== suspicion) return;
-  const { config, counters, host } = ctx;
+  const { config, counters } = ctx;
   const { probeInterval } = config.timing;
   if (now < suspicion.deadline) {
     // The suspicion was postponed after this timer was set.
-    host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
+    scheduleTimeout(ctx, suspicion.deadline, member, suspicion);
     return;
   }
   // While we are isolated, the suspect may have refuted without us receiving the message.
   if (isIsolated(ctx, now) && now < suspicion.maxDeadline) {
     const next = Math.min(suspicion.maxDeadline, now + probeInterval);
-    host.timers.at(next, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
+    scheduleTimeout(ctx, next, member, suspicion);
     return;
   }
   if (suspicion.degraded) counters.suspicionsDegraded += 1;

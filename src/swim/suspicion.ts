@@ -1,3 +1,4 @@
+import type { CancelTimer } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 
 /**
@@ -41,6 +42,9 @@ export class Suspicion {
    * and is withdrawn on the first contact.
    */
   readonly whileIsolated: boolean;
+
+  /** Cancels the pending timeout. It must be called when the suspicion ends. */
+  cancelTimeout: CancelTimer = () => {};
 
   readonly #start: Instant;
   readonly #bounds: SuspicionBounds;

@@ -1,42 +1,23 @@
-import { type Address, formatAddress } from "../base/address.js";
+import type { Address } from "../base/address.js";
+import { scheduleRepeating } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import { openPacket } from "../wire/envelope.js";
-import { decodePacket } from "../wire/packet.js";
-import type { NodeState, PacketMessage, StreamMessage } from "../wire/swim-messages.js";
-import { handleAlive } from "./alive.js";
-import { recordDecodeError } from "./base-context.js";
+import type { NodeState } from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
-import {
-  classifyPacket,
-  type ReceivedPacketKind,
-  recordTraffic,
-  type SwimCounters,
-} from "./counters.js";
+import type { SwimCounters } from "./counters.js";
 import { Gossiper } from "./gossiper.js";
 import type { StreamId, SwimDelegate, SwimHost } from "./host.js";
-import { IsolationRecovery } from "./isolation-recovery.js";
-import { type JoinResult, joinSequentially } from "./join.js";
+import { type JoinResult, joinKnownMember, joinSequentially } from "./join.js";
 import type { LocalStateBroadcaster } from "./local-state-broadcaster.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
+import { MessageDispatcher } from "./message-dispatcher.js";
 import type { NodeIdentityProbe } from "./name-probe.js";
-import { PingHandler } from "./ping-handler.js";
 import { Prober } from "./prober.js";
-import {
-  handlePushPull,
-  pushPullWithRandomPeer,
-  startAntiEntropy,
-  startPushPull,
-} from "./push-pull.js";
+import { pushPullWithRandomPeer, startAntiEntropy, startPushPull } from "./push-pull.js";
 import { RefusalDetector } from "./refusal-detector.js";
-import type { StreamManager, StreamReplyCallback } from "./stream-manager.js";
-import {
-  createDeadMessage,
-  handleDeadMessage,
-  handlePeerContact,
-  handleSuspectMessage,
-} from "./suspect-dead.js";
+import type { StreamManager } from "./stream-manager.js";
+import { createDeadMessage, handleDeadMessage } from "./suspect-dead.js";
 
 /** A suspicion that has not been refuted yet. */
 export interface ActiveSuspicion {
@@ -64,11 +45,9 @@ export class Swim {
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
   readonly streams: Pick<StreamManager, "accept" | "handleClose" | "handleConnect">;
   readonly #ctx: SwimContext;
-  readonly #pingHandler: PingHandler;
   readonly #gossiper: Gossiper;
-  readonly #refusalDetector: RefusalDetector;
   readonly #prober: Prober;
-  readonly #recovery: IsolationRecovery;
+  readonly #dispatcher: MessageDispatcher;
 
   constructor(config: SwimConfig, host: SwimHost, delegate: SwimDelegate) {
     const ctx = createSwimContext(config, host, delegate, (now) =>
@@ -81,11 +60,10 @@ export class Swim {
     this.nameProbe = ctx.nameProbe;
     this.streams = ctx.streams;
     this.#ctx = ctx;
-    this.#pingHandler = new PingHandler(ctx);
     this.#gossiper = new Gossiper(ctx);
-    this.#refusalDetector = new RefusalDetector(ctx);
-    this.#prober = new Prober(ctx, this.#refusalDetector);
-    this.#recovery = new IsolationRecovery(ctx);
+    const refusalDetector = new RefusalDetector(ctx);
+    this.#prober = new Prober(ctx, refusalDetector);
+    this.#dispatcher = new MessageDispatcher(ctx, this.#prober, refusalDetector);
   }
 
   /** Lifeguard's local health score, where 0 is healthy. */
@@ -151,6 +129,9 @@ export class Swim {
     this.#prober.start(now);
     this.#gossiper.start(now);
     startAntiEntropy(ctx, now);
+    scheduleRepeating(ctx.host.timers, now, ctx.config.timing.gossipToTheDeadTime, (time) =>
+      this.#reap(time),
+    );
   }
 
   /**
@@ -162,38 +143,26 @@ export class Swim {
 
   /** Handles a UDP datagram. `datagram` is not retained after the call. */
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
-    if (datagram.length === 0) return;
-    const { config, counters, meter } = this.#ctx;
-    counters.packetsReceived += 1;
-    counters.packetBytesReceived += datagram.length;
-    meter.count("memberlist.udp.received", datagram.length);
-    let kind: ReceivedPacketKind = "unreadable";
-    try {
-      const packet = decodePacket(openPacket(datagram, config));
-      const [first] = packet.messages;
-      if (first !== undefined) kind = classifyPacket(first);
-      this.#handleContact(now);
-      this.#prober.recordPacketSource(from);
-      for (const error of packet.errors) recordDecodeError(this.#ctx, from, error);
-      for (const message of packet.messages) this.#handlePacketMessage(now, from, message);
-    } catch (error) {
-      recordDecodeError(this.#ctx, from, error);
-    } finally {
-      recordTraffic(counters.traffic.received[kind], datagram.length);
-    }
+    this.#dispatcher.receivePacket(now, from, datagram);
   }
 
   /** Handles data received on a stream and takes ownership of `chunk`. */
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
-    this.#handleContact(now);
-    this.#ctx.streams.receive(now, stream, chunk, (...request) =>
-      this.#handleStreamMessage(now, ...request),
-    );
+    this.#ctx.streams.receive(now, stream, chunk, this.#dispatcher);
   }
 
   /** Joins the cluster through the nodes at `targets`. */
   join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
     joinSequentially(this.#ctx, now, targets, done);
+  }
+
+  /** Joins the cluster through a former peer, unless another node has taken over its address. */
+  rejoin(
+    now: Instant,
+    peer: Pick<SwimMember, "name" | "address">,
+    done: (result: JoinResult) => void,
+  ): void {
+    joinKnownMember(this.#ctx, now, peer, done);
   }
 
   /**
@@ -238,14 +207,11 @@ export class Swim {
     this.#ctx.sender.sendBare(to, { kind: "user", payload });
   }
 
-  /**
-   * Records contact with a peer. The recovery and the prober run first, because they need the time
-   * of the previous contact, which `handlePeerContact` overwrites.
-   */
-  #handleContact(now: Instant): void {
-    this.#recovery.handleContact(now);
-    this.#prober.handleContact(now);
-    handlePeerContact(this.#ctx, now);
+  #reap(now: Instant): void {
+    const { config, local, members, queue } = this.#ctx;
+    // An update that is still queued after this long was starved by newer ones and is of no use.
+    for (const name of members.reap(now, local, config.timing.gossipToTheDeadTime))
+      queue.delete(name);
   }
 
   #awaitBroadcast(
@@ -275,68 +241,5 @@ export class Swim {
     broadcast(() => settle(true));
     if (alone) settle(true);
     else poll(now);
-  }
-
-  #handlePacketMessage(now: Instant, from: Address, message: PacketMessage): void {
-    const ctx = this.#ctx;
-    try {
-      switch (message.kind) {
-        case "ping":
-          this.#pingHandler.handleUdpPing(now, message, from);
-          return;
-        case "indirect-ping":
-          this.#pingHandler.handleIndirectPing(now, message, from);
-          return;
-        case "ack":
-          ctx.acks.handleAck(now, message.seq, message.payload, from);
-          return;
-        case "nack":
-          ctx.acks.handleNack(now, message.seq);
-          return;
-        case "alive":
-          handleAlive(ctx, now, message);
-          return;
-        case "suspect":
-          handleSuspectMessage(ctx, now, message);
-          this.#refusalDetector.handleSuspicion(now, message, from);
-          return;
-        case "dead":
-          handleDeadMessage(ctx, now, message);
-          return;
-        case "user":
-          if (message.payload.length > 0) ctx.delegate.handleUserMessage(now, message.payload);
-      }
-    } catch (error) {
-      // An invalid message must not affect the rest of the packet, even if it is the delegate that
-      // rejects it.
-      recordDecodeError(ctx, from, error);
-    }
-  }
-
-  #handleStreamMessage(
-    now: Instant,
-    from: Address,
-    message: StreamMessage,
-    reply: StreamReplyCallback,
-  ): void {
-    const { delegate, host } = this.#ctx;
-    switch (message.kind) {
-      case "push-pull":
-        handlePushPull(this.#ctx, now, from, message, reply);
-        return;
-      case "ping":
-        this.#pingHandler.handleTcpPing(now, message, from, reply);
-        return;
-      case "user":
-        if (message.payload.length > 0) delegate.handleUserMessage(now, message.payload);
-        return;
-      case "ack":
-      case "error":
-        host.log.debug(
-          { from: formatAddress(from), kind: message.kind },
-          "ignoring stream message that is not a request",
-        );
-        return;
-    }
   }
 }

@@ -27,7 +27,7 @@ function setupReaper({ here = 1, failed = 0, chance = 0 }) {
         const message = decodeSerfMessage(bytes);
         if (message.kind === "leave") reminded.push(message.node);
       },
-      join: (now, [to]) => void reconnects.push({ now, to }),
+      rejoin: (now, { address }) => void reconnects.push({ now, to: address }),
     },
   });
   const membership = new Membership(parts);

@@ -41,7 +41,8 @@ type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 function apply(members: MemberTable, action: Step, now: number): void {
   if (action.kind === "round") {
     const local = members.get("m0") as MemberRecord;
-    for (let turn = 0; turn < 14; turn += 1) members.nextToProbe(now, local, graceTime);
+    members.reap(now, local, graceTime);
+    for (let turn = 0; turn < 14; turn += 1) members.nextToProbe(local);
     return;
   }
   const known = members.get(action.name);
@@ -97,7 +98,7 @@ test("each probe round visits every live member of a shared list once", () => {
   const gone = members.getMutable(createRecord("m3"));
   members.setState(gone, "dead", 0);
   for (let round = 0; round < 3; round += 1) {
-    const probed = Array.from({ length: 10 }, () => members.nextToProbe(0, local, graceTime)?.name);
+    const probed = Array.from({ length: 10 }, () => members.nextToProbe(local)?.name);
     expect(probed.toSorted()).toEqual(
       names.filter((memberName) => memberName !== "m0" && memberName !== "m3").toSorted(),
     );

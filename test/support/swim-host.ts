@@ -123,9 +123,10 @@ export class TestDelegate implements SwimDelegate {
     this.events.push(`rtt ${member.name} ${rtt} ${payloadText}`);
   }
 
-  handleUserMessage(_now: Instant, payload: Bytes): void {
+  handleUserMessage(_now: Instant, payload: Bytes): boolean {
     if (this.errorToThrow !== undefined) throw this.errorToThrow;
     this.userMessages.push(new TextDecoder().decode(payload));
+    return true;
   }
 
   get hasPending(): boolean {

@@ -33,7 +33,7 @@ describe("MemberTable.nextToProbe", () => {
     members.setState(members.get("m4") as MemberRecord, "left", 0);
     members.setState(members.get("m5") as MemberRecord, "suspect", 0);
     for (let round = 0; round < 3; round += 1) {
-      const names = Array.from({ length: 27 }, () => members.nextToProbe(0, local, 1_000)?.name);
+      const names = Array.from({ length: 27 }, () => members.nextToProbe(local)?.name);
       expect(new Set(names).size).toBe(27);
       expect(names).not.toContain("me");
       expect(names).not.toContain("m3");
@@ -44,28 +44,25 @@ describe("MemberTable.nextToProbe", () => {
   test("reshuffles the probe order for each round", () => {
     const { members, local } = createTable(30);
     const round = (): string[] =>
-      Array.from({ length: 29 }, () => members.nextToProbe(0, local, 1_000)?.name ?? "");
+      Array.from({ length: 29 }, () => members.nextToProbe(local)?.name ?? "");
     expect(round()).not.toEqual(round());
   });
 
   test("returns undefined if there is no active peer", () => {
     const { members, local } = createTable(1);
-    expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
+    expect(members.nextToProbe(local)).toBeUndefined();
     members.add(createRecord("gone", "dead"));
-    expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
+    expect(members.nextToProbe(local)).toBeUndefined();
   });
 
-  test("reaps expired dead and left members at the start of a round, but never the local node", () => {
+  test("reaps expired dead and left members, but never the local node", () => {
     const { members, local } = createTable(4);
     members.setState(members.get("m1") as MemberRecord, "dead", 0);
     members.setState(members.get("m2") as MemberRecord, "left", 0);
     members.setState(local, "left", 0);
-    const round = (now: number): void => {
-      for (let step = 0; step < 4; step += 1) members.nextToProbe(now, local, 30_000);
-    };
-    round(300_000);
+    members.reap(300_000, local, 30_000);
     expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m1", "m2", "m3", "me"]);
-    round(300_001);
+    members.reap(300_001, local, 30_000);
     expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m3", "me"]);
     expect(members.get("m1")).toBeUndefined();
   });
@@ -95,9 +92,9 @@ test("probes a new member at a random position in the current round", () => {
   const positions = new Set<number>();
   for (let seed = 0; seed < 40; seed += 1) {
     const { members, local } = createTable(5, seed);
-    for (let step = 0; step < 2; step += 1) members.nextToProbe(0, local, 1_000);
+    for (let step = 0; step < 2; step += 1) members.nextToProbe(local);
     members.add(createRecord("new"));
-    const names = Array.from({ length: 3 }, () => members.nextToProbe(0, local, 1_000)?.name);
+    const names = Array.from({ length: 3 }, () => members.nextToProbe(local)?.name);
     positions.add(names.indexOf("new"));
   }
   expect([...positions].sort()).toEqual([0, 1, 2]);

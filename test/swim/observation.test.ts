@@ -131,7 +131,7 @@ describe("probe observations", () => {
   test("records that other packets arrived from the target during a failed probe", () => {
     const { bench, target } = startProbing(5);
     bench.run(300);
-    bench.receive(addressOf(target), { kind: "nack", seq: 77 });
+    bench.receive(addressOf(target), { kind: "nack", seq: 1 });
     bench.run(700);
     expect(takeProbeReport(bench)).toMatchObject({ node: target, outcome: "lost", heard: true });
   });
@@ -142,7 +142,7 @@ describe("probe observations", () => {
     bench.receive("10.0.0.3:7946", mappedAlive);
     bench.runUntilSent("ping");
     bench.run(300);
-    bench.receive(addressOf("m2"), { kind: "nack", seq: 77 });
+    bench.receive(addressOf("m2"), { kind: "nack", seq: 1 });
     bench.run(700);
     expect(takeProbeReport(bench)).toMatchObject({ node: "m2", outcome: "lost", heard: true });
   });
@@ -312,7 +312,7 @@ describe("suspicion observations", () => {
     bench.run(1_000);
     takeObservations(bench);
     bench.run(500);
-    bench.receive("10.0.0.99:7946", { kind: "nack", seq: 77 });
+    bench.receive("10.0.0.99:7946", { kind: "nack", seq: 1 });
     const cleared = takeObservations(bench).filter(({ kind }) => kind === "cleared");
     expect(cleared).toEqual([
       { kind: "cleared", node: target, why: "we were cut off", incarnation: 1, after: 500 },

@@ -56,7 +56,7 @@ describe("piggybacking", () => {
     const alive = bench.runUntilSent("alive").messages.length;
     expect(alive).toBe(2);
     const [request] = bench.delegate.takeCalls;
-    expect(request).toEqual({ overhead: 3, budget: 1_400 - 2 - ack - aliveMessageBytes() });
+    expect(request).toEqual({ overhead: 3, budget: 1_400 - 2 - 2 - ack - aliveMessageBytes() });
   });
 
   function aliveMessageBytes(): number {

@@ -173,17 +173,20 @@ class SharedRing implements ProbeOrderList {
     this.length += 1;
   }
 
-  /** Resets the ring to the shared order, without the members that were removed or fail `keep`. */
-  retain(keep: (record: MemberRecord) => boolean): void {
+  pop(): void {
+    this.#remove(this.length - 1);
+  }
+
+  /** Resets the ring to the shared order, without the members that were removed. */
+  compact(): void {
     const removed: number[] = [];
     const added: MemberRecord[] = [];
-    for (const { name } of this.#sharedList.records) {
-      const record = this.#records.get(name);
-      if (record === undefined || !keep(record)) removed.push(this.#sharedList.indexOf(name) ?? 0);
+    for (const [index, { name }] of this.#sharedList.records.entries()) {
+      if (this.#records.get(name) === undefined) removed.push(index);
     }
     for (let index = 0; index < this.length; index += 1) {
       const record = this.at(index);
-      if (this.#sharedList.indexOf(record.name) === undefined && keep(record)) added.push(record);
+      if (this.#sharedList.indexOf(record.name) === undefined) added.push(record);
     }
     this.#moved.clear();
     this.length = this.#sharedList.records.length;

@@ -1,0 +1,151 @@
+import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import type { Bytes, Instant } from "../base/units.js";
+import { openPacket } from "../wire/envelope.js";
+import { decodePacket } from "../wire/packet.js";
+import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
+import { handleAlive } from "./alive.js";
+import { recordDecodeError } from "./base-context.js";
+import type { SwimContext } from "./context.js";
+import { classifyPacket, type ReceivedPacketKind, recordTraffic } from "./counters.js";
+import { IsolationRecovery } from "./isolation-recovery.js";
+import { isPeerMessage, isPingFor } from "./peer-contact.js";
+import { PingHandler } from "./ping-handler.js";
+import type { Prober } from "./prober.js";
+import { handlePushPull } from "./push-pull.js";
+import type { RefusalDetector } from "./refusal-detector.js";
+import type { StreamListener, StreamReplyCallback } from "./stream-manager.js";
+import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./suspect-dead.js";
+
+/** Passes each incoming message to the component that handles it, and records contact with peers. */
+export class MessageDispatcher implements StreamListener {
+  readonly #ctx: SwimContext;
+  readonly #prober: Prober;
+  readonly #refusalDetector: RefusalDetector;
+  readonly #pingHandler: PingHandler;
+  readonly #recovery: IsolationRecovery;
+
+  constructor(ctx: SwimContext, prober: Prober, refusalDetector: RefusalDetector) {
+    this.#ctx = ctx;
+    this.#prober = prober;
+    this.#refusalDetector = refusalDetector;
+    this.#pingHandler = new PingHandler(ctx);
+    this.#recovery = new IsolationRecovery(ctx);
+  }
+
+  /** Handles a UDP datagram. `datagram` is not retained after the call. */
+  receivePacket(now: Instant, from: Address, datagram: Bytes): void {
+    if (datagram.length === 0) return;
+    const { config, counters, meter } = this.#ctx;
+    counters.packetsReceived += 1;
+    counters.packetBytesReceived += datagram.length;
+    meter.count("memberlist.udp.received", datagram.length);
+    let kind: ReceivedPacketKind = "unreadable";
+    try {
+      const packet = decodePacket(openPacket(datagram, config));
+      const [first] = packet.messages;
+      if (first !== undefined) kind = classifyPacket(first);
+      for (const error of packet.errors) recordDecodeError(this.#ctx, from, error);
+      this.#handlePacket(now, from, packet.messages);
+    } catch (error) {
+      recordDecodeError(this.#ctx, from, error);
+    } finally {
+      recordTraffic(counters.traffic.received[kind], datagram.length);
+    }
+  }
+
+  handleDecoded(now: Instant, from: Address, message: StreamMessage): void {
+    if (isPeerMessage(this.#ctx, message)) this.#handleContact(now, from);
+  }
+
+  handleRequest(
+    now: Instant,
+    from: Address,
+    message: StreamMessage,
+    reply: StreamReplyCallback,
+  ): void {
+    const { delegate, host } = this.#ctx;
+    switch (message.kind) {
+      case "push-pull":
+        handlePushPull(this.#ctx, now, from, message, reply);
+        return;
+      case "ping":
+        this.#pingHandler.handleTcpPing(now, message, from, reply);
+        return;
+      case "user":
+        if (message.payload.length > 0) delegate.handleUserMessage(now, message.payload);
+        return;
+      case "ack":
+      case "error":
+        host.log.debug(
+          { from: formatAddress(from), kind: message.kind },
+          "ignoring stream message that is not a request",
+        );
+        return;
+    }
+  }
+
+  #handlePacket(now: Instant, from: Address, messages: readonly PacketMessage[]): void {
+    const [first] = messages;
+    if (first === undefined) return;
+    if (first.kind === "ping" && !isPingFor(this.#ctx.local.name, first)) {
+      // The packet is meant for the previous owner of our address. Its piggybacked broadcasts may
+      // belong to another cluster, and an alive message among them would merge the two.
+      this.#handlePacketMessage(now, from, first);
+      return;
+    }
+    if (messages.some((message) => isPeerMessage(this.#ctx, message)))
+      this.#handleContact(now, from);
+    this.#prober.recordPacketSource(from);
+    for (const message of messages) this.#handlePacketMessage(now, from, message);
+  }
+
+  #handlePacketMessage(now: Instant, from: Address, message: PacketMessage): void {
+    const ctx = this.#ctx;
+    try {
+      switch (message.kind) {
+        case "ping":
+          this.#pingHandler.handleUdpPing(now, message, from);
+          return;
+        case "indirect-ping":
+          this.#pingHandler.handleIndirectPing(now, message, from);
+          return;
+        case "ack":
+          ctx.acks.handleAck(now, message.seq, message.payload, from);
+          return;
+        case "nack":
+          ctx.acks.handleNack(now, message.seq);
+          return;
+        case "alive":
+          handleAlive(ctx, now, message);
+          return;
+        case "suspect":
+          handleSuspectMessage(ctx, now, message);
+          this.#refusalDetector.handleSuspicion(now, message, from);
+          return;
+        case "dead":
+          handleDeadMessage(ctx, now, message);
+          return;
+        case "user":
+          if (message.payload.length > 0 && ctx.delegate.handleUserMessage(now, message.payload)) {
+            this.#handleContact(now, from);
+          }
+      }
+    } catch (error) {
+      // An invalid message must not affect the rest of the packet, even if it is the delegate that
+      // rejects it.
+      recordDecodeError(ctx, from, error);
+    }
+  }
+
+  /**
+   * Records contact with a peer. The recovery and the prober run first, because they need the time
+   * of the previous contact, which `handlePeerContact` overwrites.
+   */
+  #handleContact(now: Instant, from: Address): void {
+    // The node sends the responses to its own queries to its own address.
+    if (isSameAddress(from, this.#ctx.local.address)) return;
+    this.#recovery.handleContact(now);
+    this.#prober.handleContact(now);
+    handlePeerContact(this.#ctx, now);
+  }
+}
