@@ -12,6 +12,7 @@ import type { LoadBalancerDeps } from "./host.js";
 import type { BalancerTasks, TaskExecutor } from "./machine/coroutine.js";
 import { createFailedObservation } from "./model.js";
 import type { ProxyDriver } from "./proxy.js";
+import { resolveHosts } from "./resolve-hosts.js";
 import { formatErrorLine } from "./validation.js";
 
 /**
@@ -79,7 +80,7 @@ export function createBalancerTaskExecutor(
   const cachedFile = new CachedFile(config.file);
   const { probe = runHealthCheck } = host;
   const handlers: Partial<TaskHandlers> &
-    Pick<TaskHandlers, "observe" | "read" | "render" | "probe"> = {
+    Pick<TaskHandlers, "observe" | "read" | "render" | "probe" | "resolve"> = {
     observe: async (only) => {
       try {
         return await withTimeout(proxy.observe(only), proxyTimeout, "proxy status query", host);
@@ -90,6 +91,7 @@ export function createBalancerTaskExecutor(
     read: async () => (await cachedFile.read())?.text,
     render: async (...args) => await proxy.render(...args),
     probe: async (target) => await probe(target, proxy.checkTransport?.(target.pool ?? "")),
+    resolve: host.resolveHosts ?? resolveHosts,
     ...(writeAccess && createWriteHandlers(config, proxy, writeAccess, host)),
   };
   return (task, done) => {
@@ -112,11 +114,17 @@ function createWriteHandlers(
   proxy: ProxyDriver,
   { directory, reloads, store }: ProxyWriteDeps,
   host: LoadBalancerDeps,
-): Omit<TaskHandlers, "observe" | "render" | "probe"> {
+): Omit<TaskHandlers, "observe" | "render" | "probe" | "resolve"> {
   return {
     perform: async (steps) =>
       proxy.perform &&
       (await withTimeout(proxy.perform(steps), proxyTimeout, "runtime update", host)),
+    close: async (server) => {
+      if (proxy.closeConnections === undefined)
+        throw new OperatorError("this kind of proxy cannot close connections");
+      const closing = proxy.closeConnections(server);
+      return await withTimeout(closing, proxyTimeout, "closing connections", host);
+    },
     reload: async (desired, text) => {
       const timeout = 2 * reloadTimeout + proxyTimeout;
       await reloads.run(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));

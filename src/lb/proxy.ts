@@ -116,9 +116,10 @@ export interface ProxyDriver {
 
   /**
    * Closes the proxy's connections to a server that is out of rotation, including those of old
-   * workers. Throws OperatorError if they cannot be closed.
+   * workers. Returns how many were closed, or undefined if that is the server's `inUse`. Throws
+   * OperatorError if they cannot be closed.
    */
-  closeConnections?(server: LiveServer): Promise<void>;
+  closeConnections?(server: LiveServer): Promise<number | undefined>;
 
   /**
    * Reloads the proxy without dropping connections, and verifies the result from its processes

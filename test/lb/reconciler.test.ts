@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "../../src/lb/executor.js";
 import { type Coroutine, startCoroutine } from "../../src/lb/machine/coroutine.js";
+import { DrainDeadlines } from "../../src/lb/machine/drain-deadlines.js";
 import {
   ReconcileRecorder,
   type ReconcileResult,
@@ -38,6 +39,7 @@ class ReconcilerHarness {
       config,
       proxy: this.proxy,
       throttle: new ReloadThrottle(config.governor, config.name),
+      deadlines: new DrainDeadlines(),
       counters: this.counters,
       host: this.host,
       stateStore: { read: (key) => stored.get(key), write: (key, value) => stored.set(key, value) },

@@ -109,7 +109,7 @@ export const poolConfigSchema = {
   ),
   serverOptions: optionalKey(
     serverOptionsDecoder,
-    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section",
+    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section; for nginx, none",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
     "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. `none` takes no action. Failover is fastest with `out`, but if the member turns out to be healthy, any interrupted requests that the proxy cannot retry are lost unnecessarily.",
@@ -304,6 +304,9 @@ const commandKeys = {
   ),
   emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(
     "Line written to the managed block when the pool has no servers. If the value is an empty string, no line is written.",
+  ),
+  linger: keyWithDefault(durationDecoder(0, minutes(60)), seconds(3)).describe(
+    "Time for which a removed server is assumed to have requests in flight if the proxy's connections are not visible to the agent, for example because the proxy runs in another container. Set it above your longest response time.",
   ),
 };
 

@@ -1,3 +1,4 @@
+import { type Millis, seconds } from "../../base/units.js";
 import type {
   balancerConfigSchema,
   configSchemaByProxyKind,
@@ -51,6 +52,11 @@ export type PoolConfig = Omit<InferConfig<typeof poolConfigSchema>, "name" | "pr
   readonly name: string;
   readonly probe: HealthCheckConfig | undefined;
 };
+
+/** Returns how long a server may drain if no deadline was requested for it. */
+export function getDrainLimit({ drainLimit }: PoolConfig): Millis {
+  return drainLimit ?? seconds(10);
+}
 
 export type HealthCheckConfig = Omit<
   InferConfig<typeof healthCheckConfigSchema>,

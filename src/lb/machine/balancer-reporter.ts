@@ -59,6 +59,8 @@ export class BalancerReporter {
   #appliedAt: string | undefined;
   /** The {@link ActiveSafeguard}s that have already been logged, keyed by pool and kind. */
   #loggedHolds: ReadonlySet<string> = new Set();
+  /** The pools whose fallback to reloads has already been logged. */
+  #loggedFallbacks: ReadonlySet<string> = new Set();
 
   constructor(ctx: ReconcilerContext, reconciler: Reconciler, audit: Pick<AuditLog, "add">) {
     this.#ctx = ctx;
@@ -87,6 +89,7 @@ export class BalancerReporter {
       lastError: error ?? this.#last?.lastError ?? null,
     };
     this.#logNewHolds();
+    this.#logNewFallbacks();
     this.#logRun(run, error, isNew);
     if (result.kind === "frozen" || result.kind === "dry run") return;
     if (!hasChanges && !isNew) return;
@@ -132,6 +135,19 @@ export class BalancerReporter {
     this.#loggedHolds = new Set(holds.map(({ pool, kind }) => `${pool} ${kind}`));
   }
 
+  #logNewFallbacks(): void {
+    const { config, host } = this.#ctx;
+    const { observed } = this.#reconciler.updater;
+    if (observed === undefined || observed.error !== undefined) return;
+    const { reloadFallbacks = [] } = observed;
+    for (const { pool, reason } of reloadFallbacks) {
+      if (this.#loggedFallbacks.has(pool)) continue;
+      const fields = { balancer: config.name, pool, reason };
+      host.log.warn(fields, "runtime API cannot update pool; falling back to reloads");
+    }
+    this.#loggedFallbacks = new Set(reloadFallbacks.map(({ pool }) => pool));
+  }
+
   status(loopState: ReconcileLoopState): BalancerStatus {
     const { config, counters, desired, host } = this.#ctx;
     const { applied, file, updater } = this.#reconciler;
@@ -168,6 +184,7 @@ export class BalancerReporter {
       pools,
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
       refused: desired.refused,
+      reloadFallbacks: observed?.reloadFallbacks ?? [],
       damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
       lingering: observed?.oldWorkers ?? 0,

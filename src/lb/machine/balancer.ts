@@ -7,6 +7,7 @@ import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
 import { startCoroutine } from "./coroutine.js";
+import { DrainDeadlines } from "./drain-deadlines.js";
 import { HealthChecker } from "./health-checker.js";
 import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
 import { ReloadThrottle } from "./reload-throttle.js";
@@ -81,6 +82,7 @@ export class Balancer {
       config,
       host,
       throttle,
+      deadlines: new DrainDeadlines(),
       counters: createBalancerCounters(),
       desired: initialDesiredState,
     };
@@ -95,6 +97,7 @@ export class Balancer {
       now: () => host.now(),
       timers: this.#scheduler,
       execute: resources.execute,
+      canCheck: (pool) => resources.proxy.checkTransport?.(pool).protocol !== "udp",
       onChange: () => this.#decideSoon("health check changed"),
     });
     this.#scheduler.reschedule();

@@ -1,4 +1,4 @@
-import type { DesiredState, ProxyObservation, RuntimeStep } from "../model.js";
+import type { DesiredState, LiveServer, ProxyObservation, RuntimeStep } from "../model.js";
 import type { HealthCheckTarget } from "../policy/decision.js";
 
 /**
@@ -9,6 +9,8 @@ export interface BalancerTasks {
   /** Returns the proxy's live state. */
   observe(only?: "process"): ProxyObservation;
   perform(steps: readonly RuntimeStep[]): void;
+  /** Closes the connections to a server; see {@link ProxyDriver.closeConnections}. */
+  close(server: LiveServer): number | undefined;
   /** Reloads the proxy; see {@link ProxyDriver.reload}. */
   reload(desired: DesiredState, text: string): void;
   /** Returns the contents of the config file, or undefined if it does not exist. */
@@ -37,6 +39,8 @@ export interface BalancerTasks {
    * fails.
    */
   probe(target: HealthCheckTarget): string | undefined;
+  /** Resolves host names to IP addresses. Names that do not resolve are omitted. */
+  resolve(hosts: readonly string[]): ReadonlyMap<string, readonly string[]>;
 }
 
 /** A request for one I/O operation, represented as data. */

@@ -50,6 +50,8 @@ export interface HealthCheckerDeps {
   now(): Instant;
   readonly timers: TimerScheduler;
   readonly execute: TaskExecutor;
+  /** Returns false if the services of a pool cannot be checked, as with UDP. */
+  readonly canCheck: (pool: string) => boolean;
   /** Called when a service's result changes. */
   readonly onChange: () => void;
 }
@@ -64,6 +66,10 @@ export class HealthChecker implements HealthCheckResults {
 
   constructor(deps: HealthCheckerDeps) {
     this.#deps = deps;
+  }
+
+  canCheck(pool: string): boolean {
+    return this.#deps.canCheck(pool);
   }
 
   result(target: HealthCheckTarget): HealthCheckResult {

@@ -105,6 +105,7 @@ export class ReconcileLoop {
     const before = this.#ctx.desired;
     const { desired } = decision;
     this.#ctx.desired = desired;
+    this.#ctx.deadlines.forgetReadmitted(before, desired);
     this.#report.recordDecision(decision);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
     const { servers, lessens } = diffServers(before, desired);

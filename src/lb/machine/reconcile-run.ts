@@ -5,13 +5,18 @@ import type { DesiredState, ProxyPlan, RuntimeStep } from "../model.js";
 import type { ProxyDriver, StateStore } from "../proxy.js";
 import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
 import type { BalancerTask } from "./coroutine.js";
+import type { DrainDeadlines } from "./drain-deadlines.js";
 import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 
 /** State and dependencies that the reconciliation components of one balancer share. */
 export interface ReconcilerContext {
   readonly config: BalancerConfig;
   /** The driver's methods that do no I/O. */
-  readonly proxy: Pick<ProxyDriver, "plan" | "populatedPools" | "shape">;
+  readonly proxy: Pick<
+    ProxyDriver,
+    "checkTransport" | "listStaticServers" | "plan" | "populatedPools" | "shape"
+  >;
+  readonly deadlines: DrainDeadlines;
   readonly throttle: ReloadThrottle;
   readonly counters: BalancerCounters;
   readonly host: Pick<LoadBalancerDeps, "log" | "onReconciled" | "now" | "wallClock">;

@@ -1,6 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
+import { RuntimeFallbackError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
@@ -63,7 +64,7 @@ export class Reconciler {
     this.updater.hasFailed = false;
     this.updater.recheckAfter = undefined;
     try {
-      return yield* this.#transact(run, desired);
+      return yield* this.#transactWithFallback(run, desired);
     } catch (error) {
       counters.failures += 1;
       this.updater.hasFailed = true;
@@ -110,6 +111,25 @@ export class Reconciler {
     return { balancer, file, before, after, desired, plan, observation };
   }
 
+  /**
+   * Starts again whenever the driver switches a pool to reloads, because that changes the rendered
+   * file. This can happen once per pool.
+   */
+  *#transactWithFallback(
+    run: ReconcileRecorder,
+    desired: DesiredState,
+  ): Coroutine<ReconcileResult> {
+    for (let fallbacks = 0; ; fallbacks += 1) {
+      try {
+        return yield* this.#transact(run, desired);
+      } catch (error) {
+        if (!(error instanceof RuntimeFallbackError) || fallbacks >= desired.pools.length)
+          throw error;
+        this.#lastNoOpInputs = [];
+      }
+    }
+  }
+
   *#transact(run: ReconcileRecorder, requested: DesiredState): Coroutine<ReconcileResult> {
     const { file, updater } = this;
     if (requested.frozen) {
@@ -124,7 +144,8 @@ export class Reconciler {
     if (observed.error === undefined && observed.isOutdated !== true) {
       yield* file.acceptNewProcess(observed.process);
     }
-    if (this.#isUnchanged(desired) && this.#ctx.config.template === undefined) {
+    const isIdle = this.#isUnchanged(desired) && !updater.closer.hasDrains;
+    if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
       updater.drainTracker.confirm(desired, observed);
       return { kind: "confirmed", waits: [], recheckAfter: undefined };

@@ -9,6 +9,8 @@ import {
   type ProxyPlan,
   type RuntimeStep,
 } from "../model.js";
+import { RuntimeFallbackError } from "../proxy.js";
+import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
 import type { ManagedConfigFile } from "./managed-file.js";
@@ -56,6 +58,7 @@ export class RuntimeUpdater {
    */
   recheckAfter: Millis | undefined;
   readonly drainTracker = new DrainTracker();
+  readonly closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
   readonly #mutex = new Mutex();
@@ -66,6 +69,7 @@ export class RuntimeUpdater {
   constructor(ctx: ReconcilerContext, file: ManagedConfigFile) {
     this.#ctx = ctx;
     this.#file = file;
+    this.closer = new ConnectionCloser(ctx);
   }
 
   /**
@@ -98,8 +102,12 @@ export class RuntimeUpdater {
       this.#evictedVersion = goal.version;
     } catch (error) {
       const fields = { balancer: config.name, error: getErrorMessage(error) };
-      // A failed reconciliation or an unreachable proxy has already been logged.
-      const isAlreadyLogged = this.hasFailed || this.observed?.error !== undefined;
+      // A failed reconciliation or an unreachable proxy has already been logged, and the
+      // reconciliation that follows handles a fallback to reloads.
+      const isAlreadyLogged =
+        this.hasFailed ||
+        this.observed?.error !== undefined ||
+        error instanceof RuntimeFallbackError;
       host.log[isAlreadyLogged ? "debug" : "warn"](
         fields,
         "failed to remove server through the runtime API",
@@ -117,7 +125,7 @@ export class RuntimeUpdater {
 
   /**
    * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
-   * accepts.
+   * accepts. If there are none, the observation is still current, and overdue drains are ended.
    */
   *#stepLocked(
     shouldApply: (step: RuntimeStep) => boolean,
@@ -132,6 +140,8 @@ export class RuntimeUpdater {
     const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);
     const steps = plan.steps.filter(shouldApply);
+    this.closer.track(newest, observed);
+    const hasClosed = steps.length === 0 && (yield* this.closer.closeOverdue());
     if (steps.length > 0) {
       const { counters } = this.#ctx;
       yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
@@ -139,7 +149,7 @@ export class RuntimeUpdater {
       counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
       run?.recordSteps(steps);
     }
-    return { goal, observed, plan, steps };
+    return { goal, observed, plan: this.closer.extendPlan(plan, hasClosed), steps };
   }
 
   plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
@@ -197,19 +207,19 @@ export class RuntimeUpdater {
  */
 function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredState {
   if (planned.version === newest.version) return planned;
-  const pools = planned.pools.map(({ name, servers }) => {
-    const wanted = indexPoolServers(newest, name);
-    const clamped = servers.flatMap((server) => {
+  const pools = planned.pools.map((pool) => {
+    const wanted = indexPoolServers(newest, pool.name);
+    const clamped = pool.servers.flatMap((server) => {
       const latest = wanted.get(getServerKey(server));
       if (latest === undefined) return [];
       return hasStricterAdminState(latest, server) ? [latest] : [server];
     });
-    return { name, servers: clamped };
+    return { ...pool, servers: clamped };
   });
   return { ...planned, pools };
 }
 
-/** The server fields that appear in the status. */
+/** The server fields that appear in the status or affect a drain. */
 const statusFields = [
   "name",
   "pool",
@@ -217,6 +227,7 @@ const statusFields = [
   "ip",
   "port",
   "weight",
+  "hasUncountedConnections",
   "state",
   "up",
   "inUse",
@@ -228,6 +239,7 @@ function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
     a.error === b.error &&
     a.process === b.process &&
     a.oldWorkers === b.oldWorkers &&
+    JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
     a.servers.length === b.servers.length &&
     a.servers.every((server, index) =>
       statusFields.every((key) => server[key] === b.servers[index]?.[key]),

@@ -4,6 +4,7 @@ import type {
   AdminStateCause,
   LiveServer,
   MemberRejection,
+  ProxyObservation,
 } from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
 import type { VirtualIpState } from "../vip-claim.js";
@@ -116,6 +117,11 @@ export interface BalancerStatus {
   readonly pools: readonly PoolStatus[];
   readonly holds: readonly WithWallClock<ActiveSafeguard>[];
   readonly refused: readonly MemberRejection[];
+  /**
+   * The pools that are updated by reloads because the runtime API cannot update them. Absent in the
+   * status of an earlier release.
+   */
+  readonly reloadFallbacks?: ProxyObservation["reloadFallbacks"];
   readonly damped: readonly WithWallClock<DampedMember>[];
   /** ID of the serving process, or null if the proxy is unreachable. */
   readonly process: string | null;

@@ -9,7 +9,7 @@ import type {
 } from "../../../src/lb/model.js";
 import { ConfigRejectedError, ProxyBusyError, type ProxyDriver } from "../../../src/lb/proxy.js";
 
-type DriverMethod = "observe" | "render" | "check" | "perform" | "reload";
+type DriverMethod = "observe" | "render" | "check" | "perform" | "reload" | "close";
 
 interface FakeServer {
   readonly pool: string;
@@ -212,6 +212,12 @@ export class FakeProxy implements ProxyDriver {
       this.performed.push(description);
     }
     this.onChange();
+  }
+
+  async closeConnections({ name }: LiveServer): Promise<undefined> {
+    await this.#call("close");
+    const server = this.#servers.get(name);
+    if (server !== undefined) server.inUse = 0;
   }
 
   async reload(_desired: DesiredState, text: string): Promise<void> {

@@ -1,0 +1,48 @@
+import { normalizeIp } from "../../base/address.js";
+import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model.js";
+
+/** A live server that must receive no requests in the desired state. */
+export interface Removal {
+  readonly live: LiveServer;
+  /** The member that owns the server, or undefined if it is not known. */
+  readonly node: string | undefined;
+  readonly pool: DesiredPool;
+  /** The server's entry in the desired state, or undefined if it is no longer listed. */
+  readonly desired: DesiredServer | undefined;
+}
+
+/**
+ * Returns the unfinished removals: the live servers that are unwanted but still receive requests or
+ * have connections. A server whose address is ready in the desired state is never included, even if
+ * the proxy itself has drained it, and neither is a static server that stays in its block.
+ */
+export function listRemovals(state: DesiredState, servers: readonly LiveServer[]): Removal[] {
+  const active = servers.filter(isActive);
+  return state.pools.flatMap((pool) => {
+    const byAddress = new Map(pool.servers.map((server) => [getAddress(server), server]));
+    return active.flatMap((live) => {
+      if (live.pool !== pool.name) return [];
+      const desired = byAddress.get(getAddress(live));
+      const isWanted = desired ? desired.admission === "ready" : mayBeStaticServer(live, pool);
+      return isWanted ? [] : { live, node: live.node ?? desired?.node, pool, desired };
+    });
+  });
+}
+
+/** Returns true if the server can still receive a request or may have one in flight. */
+export function isActive({ state, inUse, hasUncountedConnections }: LiveServer): boolean {
+  return state !== "maint" || inUse > 0 || hasUncountedConnections === true;
+}
+
+export function getAddress({ ip, port }: Pick<LiveServer, "ip" | "port">): string {
+  return `${ip} ${port}`;
+}
+
+/** A static line that has a host name instead of an IP address can match any live address. */
+function mayBeStaticServer(live: LiveServer, { staticServers = [] }: DesiredPool): boolean {
+  if (live.node !== undefined) return false;
+  return staticServers.some(
+    ({ host = "", port = live.port }) =>
+      port === live.port && (normalizeIp(host) ?? live.ip) === live.ip,
+  );
+}
