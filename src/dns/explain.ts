@@ -1,6 +1,7 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
 import { type DnsMembershipSnapshot, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
+import { escapeBackslashes } from "./names.js";
 import type { DnsTarget } from "./targets.js";
 
 /**
@@ -16,7 +17,7 @@ export function explainDnsResolution(
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isQualified = index.find(bare).kind !== "foreign";
   const fqdn = isQualified ? bare : `${bare}.${naming.domain}`;
-  const lookup = index.find(fqdn);
+  const lookup = index.find(escapeBackslashes(fqdn));
   const emptyResult = { name: fqdn, places: [], some: null, members: [] };
   if (lookup.kind === "foreign" || lookup.kind === "unknown") {
     return { ...emptyResult, result: lookup.kind };

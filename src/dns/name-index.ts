@@ -1,10 +1,11 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
-import { groupBy } from "../base/collections.js";
 import { balancerTagName } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
-import { matchesSelector, type TagSelector } from "../lb/selector.js";
+import type { TagSelector } from "../lb/selector.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
+import { emptyNonTerminal, type MemberGroup, MemberGroups } from "./member-groups.js";
+import { collectParentNames, foldCase, maxNameLength, toLookupKey } from "./names.js";
 import {
   computeHashRingPosition,
   type DnsEligibility,
@@ -17,6 +18,8 @@ import {
 export interface DnsNamingConfig {
   /** The cluster domain, in lower case and without a trailing dot. */
   readonly domain: string;
+  /** The lower-case label that may precede the domain, as the datacenter does in Consul. */
+  readonly datacenter: string;
   /**
    * The configured services, keyed by lower-case single-label name. A service selects members by
    * tags in ways that the built-in role and tag names cannot.
@@ -67,23 +70,21 @@ const emptyMatch: DnsTargetMatch = { kind: "group", targetSet: new DnsTargetSet(
 
 /** A valid hostname label. Underscores are allowed because resolvers accept them. */
 const hostLabelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/i;
-const maxNameLength = 253;
 
 /**
- * Resolves DNS names against a snapshot of the member list. Members are indexed by name and role up
- * front. Each name's targets are computed on first use and cached for all clients.
+ * Resolves DNS names against a snapshot of the member list. Each name's targets are
+ * computed on first use and cached for all clients.
  */
 export class DnsNameIndex {
   readonly #naming: DnsNamingConfig;
   readonly #view: DnsMembershipSnapshot;
   readonly #byName = new Map<string, LbMember>();
-  readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
-  /**
-   * Cached lookup results, at most one per existing name. Keys for names other than roles start
-   * with a dot, so that they cannot collide with role names.
-   */
-  readonly #matches = new Map<string, DnsTargetMatch>();
-  #byTag: ReadonlyMap<string, readonly LbMember[]> | undefined;
+  readonly #groups: MemberGroups;
+  /** Cached lookup results, at most one per existing name. */
+  readonly #matches = new Map<MemberGroup, DnsTargetMatch>([[emptyNonTerminal, emptyMatch]]);
+  /** Cached lookup results by balancer name, at most one per existing name. */
+  readonly #balancers = new Map<string, DnsTargetMatch>();
+  #seeds: DnsTargetMatch | undefined;
   #byAddress: ReadonlyMap<string, readonly string[]> | undefined;
   #parents: ReadonlySet<string> | undefined;
 
@@ -91,20 +92,22 @@ export class DnsNameIndex {
     this.#naming = naming;
     this.#view = view;
     for (const member of view.members) {
-      const name = member.name.toLowerCase();
+      const name = toLookupKey(member.name);
       if (this.#byName.get(name)?.status !== "alive") this.#byName.set(name, member);
     }
-    this.#byRole = groupBy(view.members, ({ tags }) => tags.get("role")?.toLowerCase());
+    this.#groups = new MemberGroups(view.members, naming.services);
   }
 
   /** Looks up `name`, which is case-insensitive and has no trailing dot. */
   find(name: string): DnsLookupResult {
     const { domain } = this.#naming;
-    const lowerName = name.toLowerCase();
+    const lowerName = foldCase(name);
     if (lowerName === domain) return { kind: "zone" };
     if (!lowerName.endsWith(`.${domain}`)) return this.#findReverse(lowerName);
     const labels = lowerName.slice(0, -domain.length - 1).split(".");
-    return this.#findOne(labels) ?? this.#findInZone(labels) ?? { kind: "unknown" };
+    const match = this.#findRelative(labels);
+    if (match !== undefined && match !== emptyMatch) return match;
+    return this.#findInDatacenter(labels) ?? match ?? { kind: "unknown" };
   }
 
   /** Returns the member's target, or the reason why it is excluded from responses. */
@@ -119,14 +122,28 @@ export class DnsNameIndex {
   readonly #getTargetName = (member: LbMember, ip: Bytes): string => {
     const { domain } = this.#naming;
     const name = `${member.name}.node.${domain}`;
-    const isKnown = this.#byName.get(member.name.toLowerCase()) === member;
+    const isKnown = this.#byName.get(toLookupKey(member.name)) === member;
     const isHost = member.name.split(".").every((label) => hostLabelPattern.test(label));
     const isUsable = isKnown && isHost && name.length <= maxNameLength;
     return isUsable && formatIp(ip) === member.ip ? name : `${ipToHex(ip)}.addr.${domain}`;
   };
 
+  /** Handles Consul's suffixes for the local datacenter, `.DATACENTER` and `.DATACENTER.dc`. */
+  #findInDatacenter(labels: readonly string[]): DnsTargetMatch | undefined {
+    const { datacenter } = this.#naming;
+    const hasDcLabel = labels.at(-1) === "dc" && labels.at(-2) === datacenter;
+    const isParent = labels.length === 1 && labels[0] === "dc";
+    if (!hasDcLabel && labels.at(-1) !== datacenter) return isParent ? emptyMatch : undefined;
+    const rest = labels.slice(0, hasDcLabel ? -2 : -1);
+    return rest.length === 0 ? emptyMatch : this.#findRelative(rest);
+  }
+
+  #findRelative(labels: readonly string[]): DnsTargetMatch | undefined {
+    return this.#findOne(labels) ?? this.#findInZone(labels);
+  }
+
   /** Handles the `one.` prefix, which limits a name to a single random target. */
-  #findOne([first, ...labels]: readonly string[]): DnsLookupResult | undefined {
+  #findOne([first, ...labels]: readonly string[]): DnsTargetMatch | undefined {
     const isSingleTarget = ["node", "addr", "ns"].includes(labels.at(-1) as string);
     if (first !== "one" || labels.length === 0 || isSingleTarget) return undefined;
     const match = this.#findInZone(labels);
@@ -141,7 +158,8 @@ export class DnsNameIndex {
     const rest = labels.slice(0, -1);
     const last = labels.at(-1);
     if (last === "balancer") return this.#findBalancer(rest.join("."));
-    if (last === "ns") return rest.length > 0 ? undefined : this.#findNode(this.#view.self);
+    if (last === "ns")
+      return rest.length > 0 ? undefined : this.#findNode(toLookupKey(this.#view.self));
     if (labels.join(".") === "_serf._tcp") return this.#findSeeds();
     if (rest.length === 0 && emptyNonTerminals.has(last as string)) return emptyMatch;
     switch (last) {
@@ -150,52 +168,12 @@ export class DnsNameIndex {
       case "addr":
         return this.#findAddress(rest.join("."));
       case "tag":
-        return this.#findTag(rest);
+        return this.#toMatch(this.#groups.findTag(rest));
       case "service":
-        return this.#findService(rest) ?? this.#findByTagValue(rest);
+        return this.#toMatch(this.#groups.findService(rest));
       default:
-        return this.#findService(labels);
+        return this.#toMatch(this.#groups.findShortName(labels));
     }
-  }
-
-  /** Resolves `ROLE`, `_ROLE._tcp`, `_ROLE._udp` and `_ROLE._VALUE`. */
-  #findService(labels: readonly string[]): DnsTargetMatch | undefined {
-    const [first = "", second, ...extra] = labels;
-    if (second === undefined) return first.startsWith("_") ? emptyMatch : this.#findRole(first);
-    if (extra.length > 0 || !first.startsWith("_") || !second.startsWith("_")) return undefined;
-    if (second === "_tcp" || second === "_udp") return this.#findRole(first.slice(1));
-    return this.#findByTagValue([second.slice(1), first.slice(1)]);
-  }
-
-  /** Resolves a role. A configured service takes precedence over members' `role` tags. */
-  #findRole(name: string): DnsTargetMatch | undefined {
-    const selector = this.#naming.services.get(name);
-    if (selector === undefined) return this.#getOrCreateMatch(name, this.#byRole.get(name));
-    const isSelected = ({ tags }: LbMember): boolean => matchesSelector(selector, tags);
-    return (
-      this.#matches.get(name) ?? this.#getOrCreateMatch(name, this.#view.members.filter(isSelected))
-    );
-  }
-
-  /** Resolves `VALUE.ROLE` to the members of the role that have any tag with that value. */
-  #findByTagValue([value = "", role = "", ...extra]: readonly string[]):
-    | DnsTargetMatch
-    | undefined {
-    const members = extra.length > 0 ? undefined : this.#findRole(role)?.members;
-    const selected = members?.filter(({ tags }) =>
-      [...tags.values()].some((tagValue) => tagValue.toLowerCase() === value),
-    );
-    if (selected === undefined || selected.length === 0) return undefined;
-    return this.#getOrCreateMatch(`${value}.${role}`, selected);
-  }
-
-  /** Resolves `VALUE.KEY` to the members with that tag, regardless of role. */
-  #findTag(labels: readonly string[]): DnsTargetMatch | undefined {
-    this.#byTag ??= indexByTag(this.#view.members);
-    const name = labels.join(".");
-    const members = this.#byTag.get(name);
-    if (members === undefined || labels.length > 2) return undefined;
-    return labels.length === 1 ? emptyMatch : this.#getOrCreateMatch(`.tag.${name}`, members);
   }
 
   /**
@@ -203,25 +181,26 @@ export class DnsNameIndex {
    * their virtual IP if one of them holds it.
    */
   #findBalancer(name: string): DnsTargetMatch | undefined {
+    const cached = this.#balancers.get(name);
+    if (cached !== undefined) return cached;
     const balancerMembers = this.#view.members.filter(({ tags }) => {
-      const names = tags.get(balancerTagName)?.toLowerCase() ?? "";
+      const names = toLookupKey(tags.get(balancerTagName) ?? "");
       return name === "" ? names !== "" : names.split(",").includes(name);
     });
     if (balancerMembers.length === 0) return name === "" ? emptyMatch : undefined;
     const virtualIps = balancerMembers.flatMap((member) => getHeldVirtualIp(member) ?? []);
-    if (virtualIps.length === 0)
-      return this.#getOrCreateMatch(`.balancer.${name}`, balancerMembers);
-    return {
-      kind: "group",
-      targetSet: new DnsTargetSet(virtualIps.map((ip) => this.#createAddressTarget(ip))),
-    };
+    const targetSet = new DnsTargetSet(virtualIps.map((ip) => this.#createAddressTarget(ip)));
+    const match: DnsTargetMatch =
+      virtualIps.length === 0 ? this.#createMatch(balancerMembers) : { kind: "group", targetSet };
+    this.#balancers.set(name, match);
+    return match;
   }
 
   #findNode(name: string): DnsTargetMatch | undefined {
-    const member = this.#byName.get(name.toLowerCase());
+    const member = this.#byName.get(name);
     const target = member && this.#getGossipTarget(member);
     if (target !== undefined) return { kind: "group", targetSet: new DnsTargetSet([target]) };
-    this.#parents ??= new Set([...this.#byName.keys()].flatMap(getParentNames));
+    this.#parents ??= collectParentNames(this.#byName.keys());
     return this.#parents.has(name) ? emptyMatch : undefined;
   }
 
@@ -235,19 +214,13 @@ export class DnsNameIndex {
 
   /** Resolves to the gossip addresses and ports of the alive members. */
   #findSeeds(): DnsTargetMatch {
-    const cached = this.#matches.get(".serf");
-    if (cached !== undefined) return cached;
+    if (this.#seeds !== undefined) return this.#seeds;
     const targets = this.#view.members.flatMap((member) => {
       const gossipTarget = this.#getGossipTarget(member);
       return gossipTarget === undefined ? [] : [{ ...gossipTarget, port: member.gossipPort }];
     });
-    const seeds: DnsTargetMatch = {
-      kind: "group",
-      targetSet: new DnsTargetSet(targets),
-      maxTargets: maxSeeds,
-    };
-    this.#matches.set(".serf", seeds);
-    return seeds;
+    this.#seeds = { kind: "group", targetSet: new DnsTargetSet(targets), maxTargets: maxSeeds };
+    return this.#seeds;
   }
 
   #findReverse(name: string): DnsLookupResult {
@@ -257,18 +230,16 @@ export class DnsNameIndex {
     return { kind: "reverse", names };
   }
 
-  #getOrCreateMatch(
-    key: string,
-    members: readonly LbMember[] | undefined,
-  ): DnsTargetMatch | undefined {
+  #toMatch(members: MemberGroup | undefined): DnsTargetMatch | undefined {
     if (members === undefined) return undefined;
-    let match = this.#matches.get(key);
-    if (match === undefined) {
-      const targets = members.flatMap((member) => this.evaluate(member).target ?? []);
-      match = { kind: "group", targetSet: new DnsTargetSet(targets), members };
-      this.#matches.set(key, match);
-    }
+    const match = this.#matches.get(members) ?? this.#createMatch(members);
+    this.#matches.set(members, match);
     return match;
+  }
+
+  #createMatch(members: MemberGroup): DnsTargetMatch {
+    const targets = members.flatMap((member) => this.evaluate(member).target ?? []);
+    return { kind: "group", targetSet: new DnsTargetSet(targets), members };
   }
 
   /** Returns a target for the member's gossip address, or undefined if the member is not alive. */
@@ -316,27 +287,10 @@ function getHeldVirtualIp({ status, tags }: LbMember): Bytes | undefined {
   return ip && unmapIpv4(ip);
 }
 
-/** Indexes members by `value.key` and by `key` alone. */
-function indexByTag(members: readonly LbMember[]): ReadonlyMap<string, readonly LbMember[]> {
-  const byTag = new Map<string, LbMember[]>();
-  for (const member of members) {
-    for (const [key, value] of member.tags) {
-      for (const name of [key, `${value}.${key}`]) addTo(byTag, name.toLowerCase(), member);
-    }
-  }
-  return byTag;
-}
-
 function addTo<T>(lists: Map<string, T[]>, key: string, item: T): void {
   const list = lists.get(key);
   if (list === undefined) lists.set(key, [item]);
   else list.push(item);
-}
-
-/** Returns the parent domains of a name: `b.c` and `c` for `a.b.c`. */
-function getParentNames(name: string): string[] {
-  const labels = name.split(".");
-  return labels.slice(1).map((_, index) => labels.slice(index + 1).join("."));
 }
 
 function ipToHex(ip: Bytes): string {

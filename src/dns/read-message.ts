@@ -1,8 +1,10 @@
 import type { Bytes } from "../base/units.js";
+import { decodeLabel } from "./names.js";
 import {
   type DnsRecord,
   type DnsRecordTypeName,
   dnsRecordTypeCodes,
+  dnssecOkFlag,
   optRecordType,
 } from "./records.js";
 
@@ -10,7 +12,6 @@ export interface DnsQuestion {
   readonly name: string;
   /** Undefined for a type that this server does not support. */
   readonly type: DnsRecordTypeName | undefined;
-  /** The class without its top bit, which multicast DNS uses as a flag. */
   readonly class: number;
 }
 
@@ -20,13 +21,30 @@ export interface QuestionSection {
   readonly bytes: Bytes;
 }
 
+export const emptyQuestionSection: QuestionSection = { count: 0, bytes: new Uint8Array() };
+
 export interface DnsMessage {
   readonly questions: readonly DnsQuestion[];
   readonly questionSection: QuestionSection;
   /** The records of all sections, in order. Records of unknown types are omitted. */
   readonly records: readonly DnsRecord[];
-  /** The sender's EDNS parameters (RFC 6891), or undefined if it sent none. */
-  readonly edns: { readonly maxBytes: number; readonly version: number } | undefined;
+  /** The sender's EDNS parameters, or undefined if it sent none. */
+  readonly edns: EdnsParameters | undefined;
+}
+
+/** The contents of an OPT record (RFC 6891). */
+interface EdnsParameters {
+  readonly maxBytes: number;
+  readonly version: number;
+  /** The DO bit (RFC 3225). */
+  readonly dnssecOk: boolean;
+}
+
+/** The parts of a query that a response refers to. They are kept if a later part is malformed. */
+export interface DnsQuery extends Pick<DnsMessage, "edns"> {
+  /** The question and its bytes. Undefined unless there is exactly one and it is well-formed. */
+  readonly question: (DnsQuestion & { readonly section: QuestionSection }) | undefined;
+  readonly isMalformed: boolean;
 }
 
 export const dnsHeaderBytes = 12;
@@ -54,16 +72,21 @@ export function readDnsHeader(packet: Bytes): DnsHeader | undefined {
 
 /** Parses a message, or returns undefined if it is malformed. Runs in linear time for any input. */
 export function readDnsMessage(packet: Bytes): DnsMessage | undefined {
-  try {
-    return new DnsReader(packet).read();
-  } catch (error) {
-    if (error === malformedError) return undefined;
-    throw error;
-  }
+  const reader = new DnsReader(packet);
+  return reader.read() ? reader.message : undefined;
+}
+
+/** Parses as much of a query as possible. Runs in linear time for any input. */
+export function readDnsQuery(packet: Bytes): DnsQuery {
+  const reader = new DnsReader(packet);
+  const isMalformed = !reader.read();
+  const { edns, questions, questionSection: section } = reader.message;
+  const question = section.count === 1 ? questions[0] : undefined;
+  return { edns, isMalformed, question: question && { ...question, section } };
 }
 
 /**
- * Sentinel that the reader throws for a malformed packet and that `readDnsMessage` catches. It is
+ * Sentinel that the reader throws for a malformed packet and that its `read` method catches. It is
  * reused because capturing a stack trace would cost more than parsing the packet.
  */
 const malformedError = new Error("malformed");
@@ -84,48 +107,71 @@ class DnsReader {
   #offset = dnsHeaderBytes;
   /** Cache of compression pointer targets by offset, so that each is parsed only once. */
   readonly #names = new Map<number, string>();
-  #edns: DnsMessage["edns"];
+  readonly #questions: DnsQuestion[] = [];
+  #questionSection = emptyQuestionSection;
+  readonly #records: DnsRecord[] = [];
+  #edns: EdnsParameters | undefined;
 
   constructor({ buffer, byteOffset, length }: Bytes) {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
   }
 
-  read(): DnsMessage {
-    const [count = 0, ...recordCounts] = [4, 6, 8, 10].map((offset) =>
+  /** The parts of the message that have been read. */
+  get message(): DnsMessage {
+    return {
+      questions: this.#questions,
+      questionSection: this.#questionSection,
+      records: this.#records,
+      edns: this.#edns,
+    };
+  }
+
+  /** Reads the message. Returns false if it is malformed. */
+  read(): boolean {
+    try {
+      this.#readSections();
+      return true;
+    } catch (error) {
+      if (error === malformedError) return false;
+      throw error;
+    }
+  }
+
+  #readSections(): void {
+    const [count = 0, answers = 0, authorities = 0, additionals = 0] = [4, 6, 8, 10].map((offset) =>
       this.#bytes.readUInt16BE(offset),
     );
-    const questions: DnsQuestion[] = [];
-    // The count needs no upper bound, because parsing fails as soon as it reaches the end of the
+    // The counts need no upper bound, because parsing fails as soon as it reaches the end of the
     // packet.
-    for (let remaining = count; remaining > 0; remaining -= 1) questions.push(this.#readQuestion());
-    const questionSection = { count, bytes: this.#bytes.subarray(dnsHeaderBytes, this.#offset) };
-    const records: DnsRecord[] = [];
-    for (
-      let remaining = recordCounts.reduce((sum, n) => sum + n, 0);
-      remaining > 0;
-      remaining -= 1
-    ) {
-      const record = this.#readRecord();
-      if (record !== undefined) records.push(record);
+    while (this.#questions.length < count) this.#questions.push(this.#readQuestion());
+    this.#questionSection = { count, bytes: this.#bytes.subarray(dnsHeaderBytes, this.#offset) };
+    for (let remaining = answers + authorities + additionals; remaining > 0; remaining -= 1) {
+      const record = this.#readRecord(remaining <= additionals);
+      if (record !== undefined) this.#records.push(record);
     }
-    return { questions, questionSection, records, edns: this.#edns };
   }
 
   #readQuestion(): DnsQuestion {
     const name = this.#readName();
     const type = typeNames.get(this.#readUint16());
-    return { name, type, class: this.#readUint16() & 0x7fff };
+    return { name, type, class: this.#readUint16() };
   }
 
-  #readRecord(): DnsRecord | undefined {
+  #readRecord(isAdditional: boolean): DnsRecord | undefined {
     const name = this.#readName();
     const typeNumber = this.#readUint16();
     const recordClass = this.#readUint16();
     const ttl = this.#readUint32();
     const end = this.#readUint16() + this.#offset;
+    if (typeNumber === optRecordType) {
+      // A message has at most one OPT record, which belongs to the root name and is in the
+      // additional section (RFC 6891 section 6.1).
+      const isValid = this.#edns === undefined && name === "" && isAdditional;
+      const dnssecOk = (ttl & dnssecOkFlag) !== 0;
+      this.#edns ??= { maxBytes: recordClass, version: (ttl >> 16) & 0xff, dnssecOk };
+      if (!isValid) throw malformedError;
+    }
     if (end > this.#bytes.length) throw malformedError;
-    if (typeNumber === optRecordType)
-      this.#edns = { maxBytes: recordClass, version: (ttl >> 16) & 0xff };
     const record = this.#readData(name, ttl, typeNames.get(typeNumber), end);
     if (this.#offset > end) throw malformedError;
     this.#offset = end;
@@ -195,7 +241,8 @@ class DnsReader {
         if (name.length > 4 * maxNameBytes) throw malformedError;
         return { name, end: offset + 2 };
       }
-      if (length > 63 || offset + length - start > maxNameBytes) throw malformedError;
+      // The limit includes this label's length byte and the root label.
+      if (length > 63 || offset + length + 2 - start > maxNameBytes) throw malformedError;
       labels.push(this.#readLabel(offset + 1, offset + 1 + length));
       offset += 1 + length;
     }
@@ -203,8 +250,7 @@ class DnsReader {
 
   #readLabel(from: number, to: number): string {
     if (to > this.#bytes.length) throw malformedError;
-    const text = this.#bytes.toString("utf8", from, to);
-    return /[.\\]/.test(text) ? text.replace(/[.\\]/g, "\\$&") : text;
+    return decodeLabel(this.#bytes.subarray(from, to));
   }
 
   #byteAt(offset: number): number {

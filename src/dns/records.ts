@@ -19,6 +19,8 @@ export const dnsRecordTypeCodes = {
 
 /** Type code of the EDNS OPT pseudo-record (RFC 6891). */
 export const optRecordType = 41;
+/** The DO bit in the TTL field of an OPT record (RFC 3225). */
+export const dnssecOkFlag = 0x8000;
 export const dnsClassInternet = 1;
 
 export type DnsRecordTypeName = keyof typeof dnsRecordTypeCodes;
@@ -47,7 +49,7 @@ type RecordData =
     };
 
 /**
- * A resource record. Names have no trailing dot, and a dot or backslash inside a label is escaped
- * with a backslash. `ttl` is in seconds.
+ * A resource record. Names are in the text form of names.ts and have no trailing dot.
+ * `ttl` is in seconds.
  */
 export type DnsRecord = { readonly name: string; readonly ttl: number } & RecordData;

@@ -2,13 +2,15 @@ import { binarySearch } from "../base/collections.js";
 import { type RandomSource, randomIntBelow, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { DnsNameIndex, DnsTargetMatch } from "./name-index.js";
+import { foldCase } from "./names.js";
 import {
   type DnsHeader,
-  type DnsMessage,
+  type DnsQuery,
   type DnsQuestion,
   dnsHeaderBytes,
+  emptyQuestionSection,
   readDnsHeader,
-  readDnsMessage,
+  readDnsQuery,
 } from "./read-message.js";
 import { type DnsRecord, type DnsRecordTypeName, dnsClassInternet } from "./records.js";
 import {
@@ -18,7 +20,6 @@ import {
   type TargetRecordType,
 } from "./targets.js";
 import {
-  emptyQuestionSection,
   getDnsRecordBytes,
   maxDnsMessageBytes,
   type OutgoingDnsMessage,
@@ -93,31 +94,27 @@ export function handleDnsQuery(
   const header = readDnsHeader(packet);
   // Never reply to a response, or two servers could loop forever.
   if (header === undefined || header.isResponse) return undefined;
-  if (header.opcode !== 0)
-    return writeReply(header, undefined, { rcode: "NOTIMP" }, classicUdpBytes);
-  const message = readDnsMessage(packet);
-  const maxBytes = getMaxResponseBytes(message, client);
-  return writeReply(header, message, buildReply(message, client, maxBytes, zone), maxBytes);
+  const query = readDnsQuery(packet);
+  const maxBytes = getMaxResponseBytes(query, client);
+  const reply: DnsReply =
+    header.opcode === 0 ? buildReply(query, client, maxBytes, zone) : { rcode: "NOTIMP" };
+  return writeReply(header, query, reply, maxBytes);
 }
 
 function buildReply(
-  message: DnsMessage | undefined,
+  { edns, isMalformed, question }: DnsQuery,
   { ip }: DnsClientInfo,
   maxBytes: number,
   zone: DnsZone,
 ): DnsReply {
-  const [question, ...extraQuestions] = message?.questions ?? [];
-  if (message === undefined || question === undefined || extraQuestions.length > 0) {
-    return { rcode: "FORMERR" };
-  }
-  const { questionSection, edns } = message;
+  if (isMalformed || question === undefined) return { rcode: "FORMERR" };
   if (edns !== undefined && edns.version > 0) return { rcode: "BADVERS" };
   if (question.type === "AXFR" || question.type === "IXFR") return { rcode: "NOTIMP" };
   if (question.class !== dnsClassInternet) return { rcode: "REFUSED" };
   const remainingBytes =
     maxBytes -
     dnsHeaderBytes -
-    questionSection.bytes.length -
+    question.section.bytes.length -
     (edns === undefined ? 0 : optRecordBytes);
   return lookUp(question, { ip, maxBytes: remainingBytes }, zone);
 }
@@ -134,7 +131,7 @@ function lookUp(
   { directory, domain, random, ttl }: DnsZone,
 ): DnsReply {
   if (directory === undefined) {
-    const isInZone = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
+    const isInZone = `.${foldCase(name)}`.endsWith(`.${domain}`);
     return isInZone ? { rcode: "SERVFAIL", isProvisional: true } : { rcode: "REFUSED" };
   }
   const lookup = directory.find(name);
@@ -154,7 +151,9 @@ function lookUp(
     if (kind === undefined) return { rcode: "NOERROR", ...negative };
     const { targets, isTruncated } = selectTargets(lookup, kind, budget, random);
     if (targets.length === 0) return { rcode: "NOERROR", ...negative };
-    const answers = targets.map((target) => toTargetRecord(kind, target, name, ttl));
+    const answers = targets.map((target) =>
+      toTargetRecord(kind, lookup.targetSet, target, name, ttl),
+    );
     const additionals = kind === "SRV" ? targets.map((target) => toAddressRecord(target, ttl)) : [];
     return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers, additionals };
   }
@@ -197,7 +196,7 @@ function selectTargets(
     const selected: DnsTarget[] = [];
     while (selected.length < Math.min(limit, ring.length) && !isTruncated) {
       const target = ring[(start + selected.length) % ring.length] as DnsTarget;
-      remainingBytes -= getDnsRecordBytes(toTargetRecord(type, target, "", 0));
+      remainingBytes -= getDnsRecordBytes(toTargetRecord(type, targetSet, target, "", 0));
       isTruncated = remainingBytes < 0;
       if (!isTruncated) selected.push(target);
     }
@@ -230,14 +229,14 @@ function resolveRecordType(
 
 function toTargetRecord(
   type: TargetRecordType,
+  targetSet: DnsTargetSet,
   dnsTarget: DnsTarget,
   name: string,
   ttl: number,
 ): DnsRecord {
-  const { ip, port = 0, target, weight } = dnsTarget;
+  const { ip, port = 0, target } = dnsTarget;
   if (type !== "SRV") return { name, ttl, type, data: ip };
-  // Scale the weight by 256, because HAProxy divides SRV weights by 256 to get the server weight.
-  const data = { priority: 1, weight: Math.min(65_535, weight * 256), port, target };
+  const data = { priority: 1, weight: targetSet.getSrvWeight(dnsTarget), port, target };
   return { name, ttl, type, data };
 }
 
@@ -245,19 +244,16 @@ function toAddressRecord({ ip, target }: DnsTarget, ttl: number): DnsRecord {
   return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
 }
 
-function getMaxResponseBytes(
-  message: DnsMessage | undefined,
-  { isLocal, protocol }: DnsClientInfo,
-): number {
+function getMaxResponseBytes({ edns }: DnsQuery, { isLocal, protocol }: DnsClientInfo): number {
   if (protocol === "tcp") return maxDnsMessageBytes;
-  if (message?.edns === undefined) return classicUdpBytes;
+  if (edns === undefined) return classicUdpBytes;
   const limit = isLocal ? loopbackUdpBytes : safeUdpBytes;
-  return Math.max(classicUdpBytes, Math.min(message.edns.maxBytes, limit));
+  return Math.max(classicUdpBytes, Math.min(edns.maxBytes, limit));
 }
 
 function writeReply(
   { id, opcode, recursionDesired }: DnsHeader,
-  message: DnsMessage | undefined,
+  { edns, question }: DnsQuery,
   reply: DnsReply,
   maxBytes: number,
 ): DnsResponse {
@@ -273,13 +269,12 @@ function writeReply(
   const bytes = writeDnsMessage({
     id,
     flags,
-    questionSection:
-      rcode === "FORMERR" || message === undefined ? emptyQuestionSection : message.questionSection,
-    name: rcode === "FORMERR" ? "" : (message?.questions[0]?.name ?? ""),
+    questionSection: question?.section ?? emptyQuestionSection,
+    name: question?.name ?? "",
     answers: reply.answers ?? [],
     authorities: reply.authorities ?? [],
     additionals: reply.additionals ?? [],
-    edns: message?.edns && { maxBytes: safeUdpBytes, highRcode: code >> 4 },
+    edns: edns && { maxBytes: safeUdpBytes, highRcode: code >> 4, dnssecOk: edns.dnssecOk },
     maxBytes,
   });
   return { bytes, rcode, isTruncated, isProvisional };

@@ -9,6 +9,7 @@ import {
   validatePort,
   validateWeight,
 } from "../lb/validation.js";
+import { computeSrvWeights } from "./srv-weights.js";
 
 /** An endpoint that a DNS name resolves to. */
 export interface DnsTarget {
@@ -98,6 +99,7 @@ export interface DnsTargetsByHealth {
 export class DnsTargetSet {
   readonly targets: readonly DnsTarget[];
   readonly #byType: Partial<Record<TargetRecordType, DnsTargetsByHealth>> = {};
+  #srvWeights: ReadonlyMap<number, number> | undefined;
 
   constructor(targets: readonly DnsTarget[]) {
     this.targets = targets;
@@ -106,6 +108,18 @@ export class DnsTargetSet {
   forType(type: TargetRecordType): DnsTargetsByHealth {
     this.#byType[type] ??= this.#select(type);
     return this.#byType[type];
+  }
+
+  /**
+   * Returns the weight of a target's SRV record. It depends on the whole set, so that it is the same
+   * in a truncated response.
+   */
+  getSrvWeight({ weight }: DnsTarget): number {
+    if (this.#srvWeights === undefined) {
+      const { healthy, suspected } = this.forType("SRV");
+      this.#srvWeights = computeSrvWeights([...healthy, ...suspected].map((each) => each.weight));
+    }
+    return this.#srvWeights.get(weight) ?? weight;
   }
 
   /** Removes duplicate records. A duplicate counts as healthy if any of its members is healthy. */

@@ -1,10 +1,12 @@
 import type { Bytes } from "../base/units.js";
+import { encodeLabel } from "./names.js";
 import { dnsHeaderBytes, type QuestionSection } from "./read-message.js";
 import {
   type DnsRecord,
   type DnsRecordTypeName,
   dnsClassInternet,
   dnsRecordTypeCodes,
+  dnssecOkFlag,
   optRecordType,
 } from "./records.js";
 
@@ -22,14 +24,18 @@ export interface OutgoingDnsMessage {
   readonly authorities?: readonly DnsRecord[];
   /** The additional records. Those that do not fit are omitted. */
   readonly additionals?: readonly DnsRecord[];
-  /**
-   * Our UDP payload size and the upper bits of the rcode. If undefined, no OPT record is written.
-   */
-  readonly edns?: { readonly maxBytes: number; readonly highRcode: number } | undefined;
+  /** If undefined, no OPT record is written. */
+  readonly edns?: OutgoingEdns | undefined;
   readonly maxBytes: number;
 }
 
-export const emptyQuestionSection: QuestionSection = { count: 0, bytes: new Uint8Array() };
+interface OutgoingEdns {
+  /** Our UDP payload size. */
+  readonly maxBytes: number;
+  /** The upper bits of the rcode. */
+  readonly highRcode: number;
+  readonly dnssecOk: boolean;
+}
 
 /** Size of the trailing OPT record. */
 export const optRecordBytes = 11;
@@ -87,7 +93,7 @@ export function writeDnsMessage(message: OutgoingDnsMessage): Buffer {
   while (added < additionals.length && writer.tryWriteRecord(additionals[added] as DnsRecord)) {
     added += 1;
   }
-  if (edns !== undefined) writer.writeOpt(edns.maxBytes, edns.highRcode);
+  if (edns !== undefined) writer.writeOpt(edns);
   const counts = [questionSection.count, answers.length, authorities.length];
   return writer.finish([id, flags, ...counts, added + (edns === undefined ? 0 : 1)]);
 }
@@ -119,12 +125,11 @@ class DnsWriter {
 
   /** Registers a name that is already encoded at offset `at` as a compression target. */
   registerName(name: string, at: number): void {
-    if (name.includes("\\")) return;
     let [rest, offset] = [name, at];
     while (rest !== "") {
       this.#nameOffsets.set(rest, offset);
       const end = endOfLabel(rest);
-      offset += 1 + Buffer.byteLength(rest.slice(0, end));
+      offset += 1 + encodeLabel(rest.slice(0, end)).length;
       rest = rest.slice(end + 1);
     }
   }
@@ -148,11 +153,11 @@ class DnsWriter {
     scratch.writeUInt16BE(this.#offset - lengthAt - 2, lengthAt);
   }
 
-  writeOpt(maxBytes: number, highRcode: number): void {
+  writeOpt({ dnssecOk, highRcode, maxBytes }: OutgoingEdns): void {
     this.#writeByte(0);
     this.writeUint16(optRecordType);
     this.writeUint16(maxBytes);
-    this.#writeUint32(highRcode * 0x1000000);
+    this.#writeUint32(highRcode * 0x1000000 + (dnssecOk ? dnssecOkFlag : 0));
     this.writeUint16(0);
   }
 
@@ -168,7 +173,9 @@ class DnsWriter {
       if (pointer === undefined && this.#offset <= maxPointer)
         this.#nameOffsets.set(rest, this.#offset);
       const end = endOfLabel(rest);
-      this.#writeString(rest.slice(0, end));
+      const label = encodeLabel(rest.slice(0, end));
+      this.#writeByte(label.length);
+      this.writeBytes(label);
       rest = rest.slice(end + 1);
     }
     this.#writeByte(0);

@@ -23,7 +23,7 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
   const both = [web1.ip, web2.ip].sort().join(" ");
   await eventually("both members resolve", async () => (await addresses()) === both);
   expect(await resolver.resolveSrv("_web._tcp.gossipd")).toEqual([
-    { name: "web1.node.gossipd", port: 8_080, priority: 1, weight: 25_600 },
+    { name: "web1.node.gossipd", port: 8_080, priority: 1, weight: 1 },
   ]);
 
   await web1.cli(["drain", "web1"]);

@@ -48,7 +48,9 @@ export function respondTo(query: Buffer, options: DnsQueryOptions = {}): DnsResp
     Object.entries(options.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),
   );
   const view = { self: "web1", members: options.members ?? [web1, web2, db1] };
-  const nameIndex = isJoined ? new DnsNameIndex({ domain, services }, view) : undefined;
+  const nameIndex = isJoined
+    ? new DnsNameIndex({ domain, datacenter: "dc1", services }, view)
+    : undefined;
   const { random = defaultRandom, ttl = 0 } = options;
   return handleDnsQuery(
     query,

@@ -66,7 +66,7 @@ test("parses compressed and escaped names in an mDNS service response", () => {
     [0xc0, 12, 0, 99, 0, 1, 0, 0, 0, 120, 0, 1, 7],
   );
   const service = "_ipp._tcp.local";
-  const name = `A\\.b\\\\c.${service}`;
+  const name = `A\\046b\\092c.${service}`;
   expect(readDnsMessage(bytes)?.records).toEqual([
     { name: service, ttl: 120, type: "PTR", data: name },
     {

@@ -28,7 +28,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy with DNS service
       await testbed.waitForSync();
       const servers = await testbed.haproxy.servers();
       const weights = servers.filter(({ state }) => state === "ready").map(({ weight }) => weight);
-      expect(weights.sort()).toEqual([100, 50]);
+      expect(weights.sort()).toEqual([1, 2]);
       await runMemberCommand(testbed, "drain", "web2");
       const time = await waitUntilRemoved(testbed, [address]);
       printMeasurement(`out of HAProxy's servers ${time.toFixed()} ms after the drain`);

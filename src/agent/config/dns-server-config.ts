@@ -27,6 +27,9 @@ const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
  */
 const maxDomainLength = 120;
 
+/** Resolvers treat a larger TTL as 0 (RFC 2181 section 8). */
+const maxTtlSeconds = 2 ** 31 - 1;
+
 /** Labels that have a built-in meaning and cannot be used as service names. See `DnsNameIndex`. */
 const reservedLabels = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
@@ -41,7 +44,7 @@ export async function parseDnsServerConfig(
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
   return {
     addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "HOST:PORT or PORT")),
-    ttl: Math.ceil(dnsTtl / 1_000),
+    ttl: Math.min(maxTtlSeconds, Math.ceil(dnsTtl / 1_000)),
     allow: dnsAllow.map((text) => withErrorPrefix("dns_allow", () => parseIpRange(text))),
     ...(await parseDnsNamingConfig(settings)),
   };
@@ -52,6 +55,7 @@ export async function parseDnsServerConfig(
  * OperatorError}.
  */
 export async function parseDnsNamingConfig({
+  dnsDatacenter,
   dnsDomain,
   dnsServices = {},
 }: Settings): Promise<DnsNamingConfig> {
@@ -67,21 +71,27 @@ export async function parseDnsNamingConfig({
       `dns_domain ${dnsDomain}: .local is reserved for multicast DNS; choose another domain`,
     );
   }
+  const datacenter = parseCustomLabel("dns_datacenter", "datacenter name", dnsDatacenter);
   const services = new Map<string, TagSelector>();
   for (const [name, text] of Object.entries(dnsServices)) {
-    const key = name.toLowerCase();
+    const key = parseCustomLabel("dns_services", "service name", name);
     const errorPrefix = `dns_services ${name}`;
-    if (!labelPattern.test(key) || key.startsWith("_") || reservedLabels.includes(key)) {
-      const reserved = reservedLabels.join(", ");
-      throw new OperatorError(
-        `${errorPrefix}: invalid service name (use only letters, digits and dashes; reserved names: ${reserved})`,
-      );
-    }
     if (typeof text !== "string")
       throw new OperatorError(`${errorPrefix}: expected a selector string such as "role=web"`);
     const { parseSelector } = await lazyImport(() => import("../../lb/selector.js"));
     const selector = withErrorPrefix(errorPrefix, () => parseSelector(text));
     services.set(key, selector);
   }
-  return { domain, services };
+  return { domain, datacenter, services };
+}
+
+/** Returns a label that the operator chose, in lower case. Throws {@link OperatorError}. */
+function parseCustomLabel(key: string, description: string, text: string): string {
+  const label = text.toLowerCase();
+  if (labelPattern.test(label) && !label.startsWith("_") && !reservedLabels.includes(label)) {
+    return label;
+  }
+  throw new OperatorError(
+    `${key} ${text}: invalid ${description} (use only letters, digits and dashes; reserved names: ${reservedLabels.join(", ")})`,
+  );
 }

@@ -1,7 +1,6 @@
-import type { Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
-import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import { formatHostPort } from "../../base/address.js";
+import { type AddressInfo, createServer, type Socket } from "node:net";
+import { formatHostPort, formatIp } from "../../base/address.js";
 import { ConnectionLimiter } from "../../base/connection-limiter.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
@@ -18,6 +17,8 @@ import type { TimeoutScheduler } from "../../system/timers.js";
 import { isLoopbackIp } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 import { bindUdp } from "./sockets.js";
+import { listUdpDestinations } from "./udp-destinations.js";
+import { type DatagramHandler, serveDatagrams, WildcardUdpListener } from "./wildcard-udp.js";
 
 /** Rate limit for DNS queries. Excess queries are dropped so that they cannot delay gossip. */
 const maxQueriesPerSecond = 10_000;
@@ -69,7 +70,7 @@ export class DnsServer {
     dropped: { limit: 0, stranger: 0 },
   };
   readonly #host: DnsServerDeps;
-  readonly #listeners: (UdpSocket | Server)[] = [];
+  readonly #listeners: { close(done: () => void): void }[] = [];
   readonly #connections: ConnectionLimiter<Socket>;
   readonly #ipCache = new IpStringCache(false);
   readonly #clients = new Set<Socket>();
@@ -99,21 +100,8 @@ export class DnsServer {
       this.#listeners.push(server);
       await once(server.listen({ host, port, exclusive: true }), "listening");
       const { address, port: bound } = server.address() as AddressInfo;
-      const udp = await bindUdp(address, bound);
-      this.#listeners.push(udp);
-      udp.on("message", (packet, from) => {
-        const ip = this.#ipCache.parse(from.address, from.port)?.ip;
-        // A datagram can have source port 0, and Node.js throws when sending to it.
-        if (ip === undefined || from.port === 0) return;
-        this.#handleQuery(packet, ip, from.address, "udp", (bytes) => {
-          udp.send(bytes, from.port, from.address, ignore);
-        });
-      });
-      const logError = (error: Error): void => {
-        this.#host.log.debug({ reason: describeSystemError(error) }, "DNS socket error");
-      };
-      server.on("error", logError);
-      udp.on("error", logError);
+      server.on("error", this.#logSocketError);
+      this.#listeners.push(await this.#listenOnUdp(address, bound));
       return formatHostPort(address, bound);
     } catch (error) {
       const hint =
@@ -141,10 +129,36 @@ export class DnsServer {
     );
   }
 
+  async #listenOnUdp(address: string, port: number) {
+    if (address === "0.0.0.0" || address === "::") {
+      return await WildcardUdpListener.bind(address, port, {
+        now: this.#host.now,
+        schedule: this.#host.schedule,
+        listAddresses: listUdpDestinations,
+        onDatagram: this.#handleDatagram,
+        onError: this.#logSocketError,
+      });
+    }
+    const socket = await bindUdp(address, port);
+    socket.on("error", this.#logSocketError);
+    serveDatagrams(socket, this.#handleDatagram);
+    return socket;
+  }
+
+  readonly #logSocketError = (error: unknown): void => {
+    this.#host.log.debug({ reason: describeSystemError(error) }, "DNS socket error");
+  };
+
+  readonly #handleDatagram: DatagramHandler = (packet, from, reply) => {
+    const ip = this.#ipCache.parse(from.address, from.port)?.ip;
+    // A datagram can have source port 0, to which no reply can be sent.
+    if (ip === undefined || from.port === 0) return;
+    this.#handleQuery(packet, ip, "udp", reply);
+  };
+
   #handleQuery(
     packet: Bytes,
     address: Bytes,
-    ip: string,
     protocol: DnsClientInfo["protocol"],
     reply: Reply,
   ): void {
@@ -155,7 +169,7 @@ export class DnsServer {
       return;
     }
     if (this.#applyRateLimit()) return;
-    const client: DnsClientInfo = { ip, protocol, isLocal };
+    const client: DnsClientInfo = { ip: formatIp(address), protocol, isLocal };
     const resolve = (): DnsResponse | undefined => handleDnsQuery(packet, client, zone());
     const response = resolve();
     if (response === undefined) return;
@@ -208,8 +222,7 @@ export class DnsServer {
    * Serves a TCP client. Each message has a two-byte length prefix, and queries may be pipelined.
    */
   #handleConnection(socket: Socket): void {
-    const from = socket.remoteAddress ?? "";
-    const ip = this.#ipCache.parse(from, 0)?.ip;
+    const ip = this.#ipCache.parse(socket.remoteAddress ?? "", 0)?.ip;
     socket.on("error", ignore);
     if (ip === undefined) {
       socket.destroy();
@@ -238,7 +251,7 @@ export class DnsServer {
         }
         const packet = buffered.subarray(2, end);
         buffered = buffered.subarray(end);
-        this.#handleQuery(packet, ip, from, "tcp", reply);
+        this.#handleQuery(packet, ip, "tcp", reply);
       }
     };
     socket.on("data", (chunk: Buffer) => {

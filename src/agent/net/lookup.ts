@@ -1,13 +1,16 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import type { SrvRecord } from "node:dns";
 import { lookup, Resolver } from "node:dns/promises";
+import { readFile } from "node:fs/promises";
 import type { LookupFunction } from "node:net";
+import { hostname } from "node:os";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
 import { createDeferred } from "../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
+import { expandSearchDomains } from "./search-domains.js";
 
 /**
  * Timeout for the preliminary check of whether the name server responds. An unresponsive server can
@@ -46,16 +49,33 @@ export async function lookupPreferIpv4(host: string): Promise<Bytes> {
 const srvTimeout: Millis = 2_000;
 const srvAttempts = 2;
 
-/** Returns a service's SRV records in priority order. Throws {@link OperatorError}. */
+/**
+ * Returns a service's SRV records in priority order. Unlike the system resolver, `resolveSrv` ignores
+ * the search domains, so they are applied here. Throws {@link OperatorError}.
+ */
 export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> {
+  const resolvConf = await readFile("/etc/resolv.conf", "utf8").catch(() => "");
+  const names = expandSearchDomains(service, {
+    resolvConf,
+    env: process.env,
+    hostname: hostname(),
+  });
   const resolver = new Resolver({ timeout: srvTimeout, tries: srvAttempts });
-  try {
-    const records = await resolver.resolveSrv(service);
-    return records.toSorted((a, b) => a.priority - b.priority);
-  } catch (error) {
-    const reason = describeLookupError(getErrnoCode(error) ?? getErrorMessage(error));
-    throw new OperatorError(`lookup ${service}: ${reason}`, { cause: error });
+  let hasTimedOut = false;
+  let cause: unknown;
+  for (const name of names) {
+    // An unresponsive name server would cost one timeout per search domain.
+    if (hasTimedOut && name !== service) continue;
+    try {
+      const records = await resolver.resolveSrv(name);
+      if (records.length > 0) return records.toSorted((a, b) => a.priority - b.priority);
+    } catch (error) {
+      hasTimedOut ||= getErrnoCode(error) === "ETIMEOUT";
+      if (name === service) cause = error;
+    }
   }
+  const code = cause === undefined ? "ENODATA" : (getErrnoCode(cause) ?? getErrorMessage(cause));
+  throw new OperatorError(`lookup ${service}: ${describeLookupError(code)}`, { cause });
 }
 
 /**

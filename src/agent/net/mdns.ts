@@ -8,13 +8,9 @@ import { formatAddress, isSameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { readDnsHeader, readDnsMessage } from "../../dns/read-message.js";
+import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
-import {
-  emptyQuestionSection,
-  encodeQuestionSection,
-  writeDnsMessage,
-} from "../../dns/write-message.js";
+import { encodeQuestionSection, writeDnsMessage } from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { PeerDiscoveryFunction } from "./join-targets.js";
 import {

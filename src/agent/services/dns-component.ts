@@ -1,8 +1,8 @@
-import { parseIp } from "../../base/address.js";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { isSameIp, parseIp } from "../../base/address.js";
+import { asOperatorErrorOrRethrow, catchOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { Bytes, Instant } from "../../base/units.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DnsMembershipSnapshot, DnsNameIndex } from "../../dns/name-index.js";
 import type { DnsZone } from "../../dns/responder.js";
 import type { LbMember } from "../../lb/model.js";
@@ -18,6 +18,7 @@ import {
 import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
 import type { DnsServer, DnsStats } from "../net/dns-server.js";
+import { getHostAddresses } from "../net/interfaces.js";
 import {
   isIpInRanges,
   isLinkLocalIp,
@@ -25,6 +26,9 @@ import {
   isPublicIp,
   isUnspecifiedIp,
 } from "../net/ip-ranges.js";
+
+/** How long the list of this host's addresses is cached. */
+const hostAddressesTtl: Millis = seconds(1);
 
 export interface DnsComponentDeps {
   /** Logger for the `agent.dns` component. */
@@ -54,6 +58,7 @@ export class DnsComponent implements AgentComponent {
   #lastAlive: ReadonlyMap<string, LbMember> = new Map();
   /** Whether the name index was built while the local node was isolated. */
   #wasIsolated = false;
+  #hostAddresses: { readonly ips: readonly Bytes[]; readonly until: Instant } | undefined;
 
   constructor(deps: DnsComponentDeps) {
     this.#deps = deps;
@@ -66,7 +71,7 @@ export class DnsComponent implements AgentComponent {
     const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
     const { DnsNameIndex } = await lazyImport(() => import("../../dns/name-index.js"));
     const zone = (): DnsZone => this.#buildZone(listener.plan, DnsNameIndex);
-    const allows = (ip: Bytes): boolean => isClientAllowed(listener.plan, ip);
+    const allows = (ip: Bytes): boolean => this.#isClientAllowed(listener.plan, ip);
     const listener = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
     this.#listener = listener;
     for (const address of plan.addresses) {
@@ -125,6 +130,21 @@ export class DnsComponent implements AgentComponent {
     await this.#listener?.server.close();
   }
 
+  #isClientAllowed({ allow }: DnsServerConfig, ip: Bytes): boolean {
+    if (allow.length > 0) return isIpInRanges(allow, ip);
+    return isPrivateIp(ip) || isLinkLocalIp(ip) || this.#isHostAddress(ip);
+  }
+
+  /** A local client that queries one of the host's addresses also sends from that address. */
+  #isHostAddress(ip: Bytes): boolean {
+    const now = this.#deps.now();
+    if (this.#hostAddresses === undefined || now >= this.#hostAddresses.until) {
+      const ips = catchOperatorError(getHostAddresses);
+      this.#hostAddresses = { ips: ips instanceof Error ? [] : ips, until: now + hostAddressesTtl };
+    }
+    return this.#hostAddresses.ips.some((address) => isSameIp(address, ip));
+  }
+
   #buildZone(
     { domain, ttl, ...naming }: DnsServerConfig,
     NameIndexClass: typeof DnsNameIndex,
@@ -153,8 +173,4 @@ export class DnsComponent implements AgentComponent {
     this.#wasIsolated = isIsolated;
     return { self: serf.local.name, members };
   }
-}
-
-function isClientAllowed({ allow }: DnsServerConfig, ip: Bytes): boolean {
-  return allow.length === 0 ? isPrivateIp(ip) || isLinkLocalIp(ip) : isIpInRanges(allow, ip);
 }

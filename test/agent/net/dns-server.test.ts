@@ -10,7 +10,7 @@ import { db1, encodeQuery, web1, web2 } from "../../dns/query-helpers.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 const domain = "gossipd";
-const naming = { domain, services: new Map() };
+const naming = { domain, datacenter: "dc1", services: new Map() };
 const directory = new DnsNameIndex(naming, { self: "web1", members: [web1, web2, db1] });
 
 /** Starts a DNS server on an ephemeral port with a manual clock. */

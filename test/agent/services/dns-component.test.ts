@@ -72,12 +72,26 @@ test("applies new DNS settings on reload and keeps the old ones if they are inva
   ]);
 });
 
+test("caps a TTL of 200 years at 2^31 - 1 seconds", async () => {
+  const { dns } = await startDns({ dnsTtl: 200 * 365 * 86_400_000 });
+  const { ttls } = await queryUdp(dns.addresses[0] as string, "A web.gossipd");
+  expect(ttls).toEqual(new Set([2 ** 31 - 1]));
+});
+
+test("serves the configured datacenter and no other", async () => {
+  const { resolve } = await startDns({ dnsDatacenter: "EU-1" });
+  expect(await resolve("A web.service.eu-1.gossipd")).toHaveLength(2);
+  expect(await resolve("A web.service.dc1.gossipd")).toEqual([]);
+});
+
 test.for([
   {
     dnsDomain: "my domain",
     fault: "dns_domain my domain: invalid domain (expected dot-separated labels",
   },
   { dnsDomain: "home.local", fault: ".local is reserved for multicast DNS" },
+  { dnsDatacenter: "eu.west", fault: "dns_datacenter eu.west: invalid datacenter name" },
+  { dnsDatacenter: "node", fault: "dns_datacenter node: invalid datacenter name" },
   { dnsServices: { node: "*" }, fault: "dns_services node: invalid service name" },
   { dnsServices: { a: "role=" }, fault: "dns_services a: invalid selector" },
   { dnsServices: { a: 1 }, fault: 'dns_services a: expected a selector string such as "role=web"' },
