@@ -1,7 +1,8 @@
-import { link, mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json-object.js";
+import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessIdentity } from "../../system/processes.js";
@@ -10,7 +11,6 @@ import { isPidRunning } from "../report/read-status.js";
 import { computeShortHash } from "../text-hash.js";
 import {
   ignoreErrorCode,
-  ignoreMissingFile,
   nodeFileSystem,
   readFileIfExists,
   toFileSystemError,
@@ -88,7 +88,7 @@ export class StateDir {
     try {
       const bytes = await readFileIfExists(nodeFileSystem, path);
       if (bytes === undefined) return undefined;
-      const stored: unknown = JSON.parse(bytes.toString("utf8"));
+      const stored: unknown = parseFirstJsonValue(bytes.toString("utf8"));
       if (isObject(stored) && stored.format === format) return stored.value;
       this.#log.warn({ path }, "ignoring state file in an unsupported format");
     } catch (error) {
@@ -204,8 +204,8 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
  */
 async function nextLockNumber(directory: string): Promise<number> {
   const newest = Math.max(0, ...(await listLockNumbers(directory)));
-  const text = await readFile(join(directory, `lock-${newest}`), "utf8").catch(ignoreMissingFile);
-  const { pid, started } = tryParseJsonObject(text ?? "") ?? {};
+  const bytes = await readFileIfExists(nodeFileSystem, join(directory, `lock-${newest}`));
+  const { pid, started } = tryParseJsonObject(bytes?.toString("utf8") ?? "") ?? {};
   if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
     return newest + 1;
   const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;
