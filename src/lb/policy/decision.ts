@@ -43,19 +43,22 @@ export interface HealthCheckResults {
    * is none.
    */
   fingerprint?(target: HealthCheckTarget): string | undefined;
+  /** Returns false if the pool's protocol cannot be health-checked. The pool then relies on gossip. */
+  canCheck?(pool: string): boolean;
 }
 
 /**
- * Returns the key that deduplicates health checks. It omits the pool, because all pools are assumed
- * to reach a service through the same transport.
+ * Returns the key that deduplicates health checks. It includes the pool, because the pool determines
+ * the transport.
  */
 export function getHealthCheckKey({
+  pool,
   ip,
   port,
   probe,
   failOnlyIfRefused,
 }: HealthCheckTarget): string {
-  return `${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;
+  return `${pool} ${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;
 }
 
 /** An operator command that the policy handles. */

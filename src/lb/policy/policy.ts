@@ -99,7 +99,7 @@ export class BalancerPolicy {
         isolated: view.health.isolated,
         reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
-        pool: config,
+        pool: healthChecks.canCheck?.(name) === false ? { ...config, probe: undefined } : config,
         guard: this.#config.guard,
         settleLimit,
         now,
