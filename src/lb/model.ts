@@ -91,6 +91,8 @@ export interface DesiredServer {
   readonly tags: ReadonlyMap<string, string>;
   /** The options of the {@link StaticServer} that this member replaced, if any. */
   readonly inheritedOptions?: string;
+  /** The {@link StaticServer.line} that this member replaced, if any. */
+  readonly inheritedLine?: string;
 }
 
 /** A server line that the operator wrote inside a managed block. */
@@ -175,6 +177,8 @@ export interface LiveServer {
   readonly ip: string;
   readonly port: number;
   readonly weight: number;
+  /** {@link weight} on the scale of the desired weights, if the driver rescales them. */
+  readonly nominalWeight?: number;
   readonly state: "ready" | "drain" | "maint";
   /**
    * Whether the server passes the proxy's own health checks. Always true if the proxy does not

@@ -21,6 +21,7 @@ import {
   validateTagValue,
   validateWeight,
 } from "../validation.js";
+import { defaultWeight } from "../weights.js";
 
 /** The address and weight of a member's service. */
 export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "cause"> {
@@ -258,7 +259,7 @@ function validateCandidate(
   if (port === undefined && !member.tags.has(portTag)) {
     errors.push(`no service port; set the member's ${portTag} tag or the pool's "port"`);
   }
-  const weight = parseTag(weightTag, validateWeight) ?? pool.weight;
+  const weight = parseTag(weightTag, validateWeight) ?? pool.weight ?? defaultWeight;
   const epoch = exclusive && parseTag(exclusive.epochTag, validateEpoch);
   for (const tag of pool.requiredTags) {
     // Treat an empty tag as missing, because an empty token breaks most config lines.
