@@ -4,22 +4,21 @@ import type { PanicThreshold } from "./panic-threshold.js";
 import {
   addDesiredServer,
   getHealthCheckTarget,
-  getHealthCheckTimeout,
   getServerRemovalDelay,
   type PoolContext,
   recordActiveSafeguard,
   requestHealthCheck,
   resolveRequestedState,
 } from "./pool-context.js";
+import type { PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
   type DownPoolEntry,
   getPoolEntryEndpoint,
-  isServerDown,
   type PoolEntry,
-  type PoolEntryTable,
-} from "./pool-entries.js";
+} from "./pool-entry.js";
 import { getDrainDeadline } from "./server-failure.js";
+import { isOut, isUp } from "./server-state.js";
 
 /**
  * The servers of a non-exclusive pool, classified for one policy decision. Servers that are leaving
@@ -63,7 +62,7 @@ export function assignAdminStates(
     if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
     else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
   }
-  for (const entry of entries.all()) if (isServerDown(entry)) addFailedServer(ctx, entry);
+  for (const entry of entries.all()) addFailedServer(ctx, entry);
   addDrainingServers(ctx);
   return (
     addAliveServers(ctx, alive, entries.panicThreshold, held.length + disputed.length) ||
@@ -75,13 +74,13 @@ export function assignAdminStates(
  * Lists a failed server that was taken out of rotation as `drain` or `out` until its sessions have
  * been closed.
  */
-function addFailedServer(ctx: PoolContext, entry: DownPoolEntry): void {
-  const { phase, reason, releasedAt } = entry.downState;
-  const end = releasedAt + getServerRemovalDelay(ctx.pool);
-  if (phase !== "released" || reason !== "failed" || ctx.now >= end) return;
-  const drainUntil = getDrainDeadline(ctx, entry);
+function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void {
+  if (!isOut(state) || state.failure.reason !== "failed") return;
+  const end = state.releasedAt + getServerRemovalDelay(ctx.pool);
+  if (ctx.now >= end) return;
+  const drainUntil = getDrainDeadline(ctx, state);
   ctx.deadlines.push(end, drainUntil);
-  addDesiredServer(ctx, entry.endpoint, drainUntil === undefined ? "out" : "drain", "failed");
+  addDesiredServer(ctx, endpoint, drainUntil === undefined ? "out" : "drain", "failed");
 }
 
 /**
@@ -109,7 +108,11 @@ function addAliveServers(
   otherServers: number,
 ): boolean {
   const { onSuspect } = ctx.pool;
-  const pending = new Set(alive.filter((entry) => evaluateInitialCheck(ctx, entry)));
+  const pending = new Set(
+    alive.filter(
+      (entry) => !isForced(ctx, entry) && entry.initialCheck.isPending(ctx, entry.endpoint),
+    ),
+  );
   const verified = alive.filter((entry) => !pending.has(entry));
   const damped = selectDampedServers(ctx, verified, threshold);
   // If no other server is available, admit those that have not passed a health check yet rather
@@ -119,63 +122,35 @@ function addAliveServers(
   const suspended = selectSuspendedServers(ctx, ready);
   let hasReadyServer = false;
   for (const entry of alive) {
-    entry.suspended = suspended.has(entry);
+    if (suspended.has(entry)) entry.apply("suspend", ctx.now);
+    else entry.apply(pending.has(entry) && !isLastResort ? "wait" : "admit", ctx.now);
     const add = (
       adminState: AdminState,
       cause: AdminStateCause,
       endpoint = entry.endpoint,
     ): void => {
-      entry.listed = true;
+      entry.initialCheck.isListed = true;
       addDesiredServer(ctx, endpoint, adminState, cause);
       if (adminState === "ready" && !pending.has(entry)) hasReadyServer = true;
     };
-    if (entry.forced) add("ready", "overridden");
+    if (isForced(ctx, entry)) add("ready", "overridden");
     else if (damped.has(entry)) add("drain", "damped");
-    else if (pending.has(entry) && !isLastResort) {
-      if (!isFirstCheckInFlight(ctx, entry)) add("drain", "pending");
-    } else if (!entry.suspended) add("ready", "alive");
+    else if (entry.state.name === "pending") {
+      if (!entry.initialCheck.isInFlight(ctx, entry.endpoint)) add("drain", "pending");
+    } else if (entry.state.name === "alive") add("ready", "alive");
     else if (onSuspect === "weight") add("ready", "suspected", withReducedWeight(entry.endpoint));
     else add(onSuspect === "out" ? "out" : "drain", "suspected");
   }
   return hasReadyServer;
 }
 
-/**
- * Returns true if a new server must still wait for its first successful health check, and records
- * the result on `entry`. If no result arrives in time, the server is admitted.
- */
-function evaluateInitialCheck(ctx: PoolContext, entry: PoolEntry): boolean {
-  if (entry.admitted || entry.forced) return false;
-  const target = getHealthCheckTarget(ctx, entry.endpoint);
-  if (target === undefined) return false;
-  // One successful check is enough, and no further checks are requested.
-  if (ctx.healthChecks.result(target) === "yes") {
-    entry.admitted = true;
-    entry.fingerprint = ctx.healthChecks.fingerprint?.(target) || undefined;
-    return false;
-  }
-  const result = requestHealthCheck(ctx, target);
-  if (result === "no" || entry.checkStartedAt === undefined) entry.checkStartedAt = ctx.now;
-  const deadline = entry.checkStartedAt + getHealthCheckTimeout(target.probe);
-  if (result === "unknown") ctx.deadlines.push(deadline);
-  return ctx.now < deadline;
+/** Returns true if an operator override forces the server to be ready. */
+function isForced({ overrides }: PoolContext, { endpoint }: PoolEntry): boolean {
+  return overrides.get(endpoint.node) === "ready";
 }
 
-/**
- * Returns true if a new server's first health check is still within its timeout. The server is not
- * listed yet, because the result is imminent and listing it as pending would cause an extra proxy
- * update.
- */
-function isFirstCheckInFlight(
-  ctx: PoolContext,
-  { checkStartedAt, endpoint, listed }: PoolEntry,
-): boolean {
-  const target = getHealthCheckTarget(ctx, endpoint);
-  if (listed || target === undefined || checkStartedAt === undefined) return false;
-  const deadline = checkStartedAt + target.probe.timeout;
-  if (ctx.now >= deadline || requestHealthCheck(ctx, target) !== "unknown") return false;
-  ctx.deadlines.push(deadline);
-  return true;
+function isSuspended({ state }: PoolEntry): boolean {
+  return state.name === "suspended";
 }
 
 /**
@@ -188,7 +163,9 @@ function selectDampedServers(
 ): ReadonlySet<PoolEntry> {
   const { damping, deadlines, now } = ctx;
   const flapping = verified.flatMap((entry) => {
-    const until = entry.forced ? undefined : damping.suppressedUntil(now, entry.endpoint.node);
+    const until = isForced(ctx, entry)
+      ? undefined
+      : damping.suppressedUntil(now, entry.endpoint.node);
     return until === undefined ? [] : [{ entry, until }];
   });
   if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
@@ -219,16 +196,19 @@ function selectSuspendedServers(
   if (onSuspect === "none" || isolated) return new Set();
   const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
   const suspects = ready.filter((entry) => {
-    if (entry.forced || candidates.byKey.get(entry.endpoint.key)?.suspected !== true) return false;
+    if (isForced(ctx, entry) || candidates.byKey.get(entry.endpoint.key)?.suspected !== true)
+      return false;
     // A degraded agent suspends no new servers. Those already suspended stay so, because their
     // members may be the cause of the raised awareness score.
-    if (isDegraded && !entry.suspended) return false;
+    if (isDegraded && !isSuspended(entry)) return false;
     if (probe === undefined) return true;
     const result = requestHealthCheck(ctx, getHealthCheckTarget(ctx, entry.endpoint));
-    if (result === "no") entry.checkFailed = true;
-    return result === "no" || (result === "unknown" && entry.suspended);
+    if (result === "no" && isUp(entry.state)) entry.state.checkFailed = true;
+    return result === "no" || (result === "unknown" && isSuspended(entry));
   });
-  suspects.sort((a, b) => Number(b.suspended) - Number(a.suspended) || compareEntriesByKey(a, b));
+  suspects.sort(
+    (a, b) => Number(isSuspended(b)) - Number(isSuspended(a)) || compareEntriesByKey(a, b),
+  );
   return new Set(suspects.slice(0, computeMaxSuspendedServers(ready.length, maxSuspects)));
 }
 

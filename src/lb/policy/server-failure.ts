@@ -5,7 +5,8 @@ import {
   type PoolContext,
   requestHealthCheck,
 } from "./pool-context.js";
-import type { DownPoolEntry } from "./pool-entries.js";
+import type { DownPoolEntry } from "./pool-entry.js";
+import { isFinal, isHeld, isOut, type OutState } from "./server-state.js";
 
 // Decides whether the server of a member that gossip reports as failed is really dead.
 //
@@ -31,7 +32,7 @@ type AddressVerdict = "unknown" | "unreachable" | "other-service" | "service";
 const reconnectGrace: Millis = seconds(3);
 
 /**
- * Updates the down state of a failed server from its health checks. Returns true if the failure is
+ * Updates the failure of a failed server from its health checks. Returns true if the failure is
  * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
  * servers of the pool.
  */
@@ -40,10 +41,10 @@ export function crossCheckFailureWithHealthChecks(
   entry: DownPoolEntry,
   held: readonly DownPoolEntry[],
 ): boolean {
-  const deadline = entry.downState.at + ctx.guard.disputeLimit;
+  const deadline = entry.state.failure.at + ctx.guard.disputeLimit;
   const isExpired = ctx.now >= deadline;
-  if (isExpired && entry.downState.phase !== "held") return false;
-  updateDownState(ctx, entry, held);
+  if (isExpired && !isHeld(entry.state)) return false;
+  updateFailure(ctx, entry, held);
   if (isExpired || !hasPassedAllHealthChecks(ctx, entry)) return false;
   ctx.deadlines.push(deadline);
   return true;
@@ -51,7 +52,7 @@ export function crossCheckFailureWithHealthChecks(
 
 /** Returns true if the service has passed every health check since its member failed. */
 export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry): boolean {
-  const { orphaned, checkFailed } = entry.downState;
+  const { orphaned, checkFailed } = entry.state.failure;
   if (!isHealthChecked(ctx, entry) || ctx.isolated || checkFailed || orphaned) return false;
   return checkAddress(ctx, entry) === "service";
 }
@@ -63,45 +64,42 @@ export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry)
  */
 export function isPossibleFalseFailure(
   { guard, isolated, now }: PoolContext,
-  { downState }: DownPoolEntry,
+  { state }: DownPoolEntry,
   healthy: number,
 ): boolean {
+  const { at, checkFailed, reason } = state.failure;
   // A server that was confirmed down and removed comes back only when its member rejoins.
-  if (downState.final || (downState.checkFailed && downState.phase === "released")) return false;
+  if (isFinal(state) || (checkFailed && isOut(state))) return false;
   if (isolated || healthy < Math.max(1, guard.minServers)) return true;
   // Stop holding a server once its member has been unknown to the cluster for the whole
   // `guard.window`.
-  if (downState.reason === "vanished" && now >= downState.at + guard.window) return false;
-  return !downState.checkFailed;
+  if (reason === "vanished" && now >= at + guard.window) return false;
+  return !checkFailed;
 }
 
 /**
  * Returns the time until which a failed server that is out of rotation keeps its sessions, because
  * its service may still be up. Returns undefined if they should be closed now.
  */
-export function getDrainDeadline(
-  ctx: PoolContext,
-  { downState, wasInPool }: DownPoolEntry,
-): Instant | undefined {
-  if (!wasInPool || downState.final || downState.checkFailed) return undefined;
+export function getDrainDeadline(ctx: PoolContext, state: OutState): Instant | undefined {
+  const { failure, releasedAt } = state;
+  if (isFinal(state) || failure.checkFailed) return undefined;
   const { guard, now, pool } = ctx;
-  const limit = downState.at + guard.disputeLimit;
-  const end = pool.probe
-    ? Math.min(downState.releasedAt + getHealthCheckTimeout(pool.probe), limit)
-    : now;
-  return now < end || downState.orphaned ? end : undefined;
+  const limit = failure.at + guard.disputeLimit;
+  const end = pool.probe ? Math.min(releasedAt + getHealthCheckTimeout(pool.probe), limit) : now;
+  return now < end || failure.orphaned ? end : undefined;
 }
 
-function updateDownState(
+function updateFailure(
   ctx: PoolContext,
   entry: DownPoolEntry,
   held: readonly DownPoolEntry[],
 ): void {
-  const { downState } = entry;
+  const { failure } = entry.state;
   if (!isHealthChecked(ctx, entry)) return;
   if (ctx.isolated) {
     // An isolated agent cannot reach any service either, so failed checks prove nothing.
-    downState.checkFailed = false;
+    failure.checkFailed = false;
     return;
   }
   const verdict = checkAddress(ctx, entry);
@@ -110,20 +108,21 @@ function updateDownState(
     ctx.deadlines.push(graceEnd);
     return;
   }
-  if (verdict === "unreachable") downState.checkFailed = true;
-  if (verdict === "other-service") downState.orphaned = true;
-  if (!downState.checkFailed || verdict === "unreachable" || verdict === "unknown") return;
+  if (verdict === "unreachable") failure.checkFailed = true;
+  if (verdict === "other-service") failure.orphaned = true;
+  if (!failure.checkFailed || verdict === "unreachable" || verdict === "unknown") return;
   // If several servers are held, the cause was probably a partition and their agents may still
   // return, so the removal is not made permanent.
   const isOnlyHeld = held.every((heldEntry) => heldEntry === entry);
-  if (downState.phase !== "held" || verdict === "other-service" || isOnlyHeld)
-    downState.final = true;
+  if (!isHeld(entry.state) || verdict === "other-service" || isOnlyHeld)
+    entry.confirmFailure(ctx.now);
 }
 
 function checkAddress(
   ctx: PoolContext,
-  { endpoint, downState, fingerprint }: DownPoolEntry,
+  { endpoint, state, initialCheck }: DownPoolEntry,
 ): AddressVerdict {
+  const { fingerprint } = initialCheck;
   const target = getHealthCheckTarget(ctx, endpoint);
   const result = requestHealthCheck(ctx, target);
   if (target === undefined || result === "unknown") return "unknown";
@@ -132,13 +131,13 @@ function checkAddress(
   if (fingerprint !== undefined && currentFingerprint && fingerprint !== currentFingerprint)
     return "other-service";
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
-  if (!downState.checkFailed || port === undefined) return "service";
+  if (!state.failure.checkFailed || port === undefined) return "service";
   const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
   return requestHealthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no"
     ? "other-service"
     : "service";
 }
 
-function isHealthChecked({ pool }: PoolContext, { downState, wasInPool }: DownPoolEntry): boolean {
-  return pool.probe !== undefined && downState.reason === "failed" && wasInPool && !downState.final;
+function isHealthChecked({ pool }: PoolContext, { state }: DownPoolEntry): boolean {
+  return pool.probe !== undefined && state.failure.reason === "failed" && !isFinal(state);
 }

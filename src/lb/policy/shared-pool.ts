@@ -3,22 +3,20 @@ import { pluralize } from "../../base/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
 import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
+import { correlatedFailureWindow, type PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
-  correlatedFailureWindow,
-  createServerDownState,
   type DownPoolEntry,
   getPoolEntryEndpoint,
   isServerDown,
-  markServerOutOfRotation,
   type PoolEntry,
-  type PoolEntryTable,
-} from "./pool-entries.js";
+} from "./pool-entry.js";
 import {
   crossCheckFailureWithHealthChecks,
   hasPassedAllHealthChecks,
   isPossibleFalseFailure,
 } from "./server-failure.js";
+import { createServerFailure, isOut, isUp } from "./server-state.js";
 
 /**
  * The policy for a pool with any number of ready servers.
@@ -55,10 +53,10 @@ export class SharedPoolPolicy implements PoolPolicy {
     this.#reportHolds(ctx, present);
     const hasReadyServer = assignAdminStates(ctx, entries, snapshot);
     entries.listed = new Set(ctx.servers.keys());
-    for (const { endpoint, downState } of down) {
-      if (downState.counted || downState.phase !== "released") continue;
-      downState.counted = true;
-      if (downState.reason !== "refused") ctx.flapped.add(endpoint.node);
+    for (const { endpoint, state } of down) {
+      if (state.failure.counted || !isOut(state)) continue;
+      state.failure.counted = true;
+      if (state.failure.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
     return hasReadyServer;
   }
@@ -66,10 +64,8 @@ export class SharedPoolPolicy implements PoolPolicy {
   releaseHeld(now: Instant): readonly string[] {
     const held = this.#entries.held();
     for (const entry of held) {
-      const { downState } = entry;
-      entry.seenSinceStart = true;
-      if (downState.reason === "failed" || downState.reason === "refused")
-        markServerOutOfRotation(downState, now, true);
+      const { reason } = entry.state.failure;
+      if (reason === "failed" || reason === "refused") entry.apply("confirm", now);
       else this.#entries.removeGracefully(now, entry);
     }
     this.#entries.panicThreshold.reset(
@@ -92,10 +88,8 @@ export class SharedPoolPolicy implements PoolPolicy {
       if (!isServerDown(entry)) alive.push(entry);
       else if (crossCheckFailureWithHealthChecks(ctx, entry, held)) {
         disputed.push(entry);
-        // Once the dispute ends, the failure is evaluated like any other.
-        entry.downState.phase = "fresh";
-      } else if (entry.wasInPool && entry.downState.reason !== "left" && !isAwaitingRejoin(entry))
-        down.push(entry);
+        entry.apply("dispute", ctx.now);
+      } else if (!["absent", "restored", "retained"].includes(entry.state.name)) down.push(entry);
     }
     alive.sort(compareEntriesByKey);
     return { alive, disputed, down, present: alive.length + disputed.length };
@@ -111,23 +105,21 @@ export class SharedPoolPolicy implements PoolPolicy {
     const unconfirmed = new Set(
       down.filter((entry) => isPossibleFalseFailure(ctx, entry, healthy)),
     );
-    const unreleased = [...unconfirmed].filter(
-      ({ downState }) => downState.phase !== "released",
-    ).length;
+    const unreleased = [...unconfirmed].filter(({ state }) => !isOut(state)).length;
     // Pass the current pool size, including members that just joined, so that evaluating the same
     // view twice gives the same result.
     const isPanicking =
       isolated || present < this.#entries.panicThreshold.valueAt(now, present + unreleased);
-    const hasNewFailure = [...unconfirmed].some(({ downState }) => downState.phase === "fresh");
+    // Once a dispute ends, the failure is evaluated like a new one.
+    const isNew = ({ state }: PoolEntry) => state.name === "failed" || state.name === "disputed";
+    const hasNewFailure = [...unconfirmed].some(isNew);
     for (const entry of down) {
-      const { downState } = entry;
       const isSameIncident =
-        (hasNewFailure || isolated) && now < downState.at + correlatedFailureWindow;
-      if (!unconfirmed.has(entry)) {
-        if (downState.phase !== "released") markServerOutOfRotation(downState, now, false);
-      } else if (!isPanicking) {
-        if (downState.phase === "fresh") markServerOutOfRotation(downState, now, false);
-      } else if (downState.phase !== "released" || isSameIncident) downState.phase = "held";
+        (hasNewFailure || isolated) && now < entry.state.failure.at + correlatedFailureWindow;
+      if (!unconfirmed.has(entry)) entry.apply("release", now);
+      else if (!isPanicking) {
+        if (isNew(entry)) entry.apply("release", now);
+      } else if (!isOut(entry.state) || isSameIncident) entry.apply("hold", now);
     }
     return isPanicking;
   }
@@ -137,9 +129,12 @@ export class SharedPoolPolicy implements PoolPolicy {
     const held = this.#entries.held();
     const capacity = Math.max(1, pool.maxServers - present);
     if (held.length <= capacity) return;
-    held.sort((a, b) => a.downState.at - b.downState.at || compareEntriesByKey(a, b));
-    for (const { downState } of held.slice(0, -capacity))
-      markServerOutOfRotation(downState, now, true);
+    held.sort((a, b) => a.state.failure.at - b.state.failure.at || compareEntriesByKey(a, b));
+    for (const entry of held.slice(0, -capacity)) {
+      // A member that has not been rediscovered yet has not flapped.
+      if (entry.state.name === "restored") entry.state.failure.counted = true;
+      entry.apply("confirm", now);
+    }
   }
 
   /**
@@ -151,13 +146,13 @@ export class SharedPoolPolicy implements PoolPolicy {
     { down, present }: ClassifiedPoolServers,
     isPanicking: boolean,
   ): void {
-    const held = down.filter(({ downState }) => downState.phase === "held");
+    const held = down.filter(({ state }) => state.name === "held");
     const counts = `${present} ${held.length}`;
     if (isPanicking || held.length === 0) this.#recovery = undefined;
     else if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
     if (this.#recovery === undefined || now < this.#recovery.end) return;
     this.#recovery = undefined;
-    for (const { downState } of held) markServerOutOfRotation(downState, now, false);
+    for (const entry of held) entry.apply("release", now);
   }
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
@@ -166,27 +161,21 @@ export class SharedPoolPolicy implements PoolPolicy {
     departing: readonly PoolEntry[],
     present: number,
   ): void {
-    const retained = this.#entries.all().filter(({ downState }) => downState?.reason === "left");
-    const leaving = [...new Set([...retained, ...departing])];
+    const left = this.#entries
+      .all()
+      .filter(({ state }) => !isUp(state) && state.failure.reason === "left");
+    const leaving = [...new Set([...left, ...departing])].sort(compareEntriesByKey);
     const keepsOne = present === 0 && this.#countHeldFailures() === 0 && !guard.allowEmpty;
-    const [last] = (keepsOne ? leaving : [])
-      .filter(
-        ({ downState, wasInPool }) =>
-          wasInPool && (downState === undefined || downState.phase === "held"),
-      )
-      .sort((a, b) => retentionPriority(b) - retentionPriority(a) || compareEntriesByKey(a, b));
+    const last = keepsOne
+      ? (leaving.find(({ state }) => state.name === "retained") ??
+        leaving.find(({ state }) => isUp(state)))
+      : undefined;
     for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
-    if (last === undefined) return;
-    last.downState = {
-      ...createServerDownState("left", now),
-      at: last.downState?.at ?? now,
-      phase: "held",
-      counted: true,
-    };
+    last?.apply("retain", now, { ...createServerFailure("left", now), counted: true });
   }
 
   #countHeldFailures(): number {
-    return this.#entries.held().filter(({ downState }) => downState.reason !== "left").length;
+    return this.#entries.held().filter(({ state }) => state.name !== "retained").length;
   }
 
   /** Reports why down servers are still in rotation and when that may end. */
@@ -196,27 +185,25 @@ export class SharedPoolPolicy implements PoolPolicy {
     const held = this.#entries.held();
     if (held.length === 0) return;
     deadlines.push(panicThreshold.nextChange(now));
-    const restored = held.filter(isAwaitingRejoin).map(getPoolEntryEndpoint);
+    const restored = held
+      .filter(({ state }) => state.name === "restored")
+      .map(getPoolEntryEndpoint);
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
       const reason =
         "keeping previously configured servers until their members are rediscovered after the restart";
       recordActiveSafeguard(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
-    const left = held
-      .filter(({ downState }) => downState.reason === "left")
-      .map(getPoolEntryEndpoint);
+    const left = held.filter(({ state }) => state.name === "retained").map(getPoolEntryEndpoint);
     if (left.length > 0) {
       const reason =
         'all members have left; keeping the last servers until a member joins or you run "gossipd lb accept" (set allow_empty to allow an empty pool)';
       recordActiveSafeguard(ctx, "last server", left, reason);
     }
-    const failed = held.filter(
-      (entry) => !isAwaitingRejoin(entry) && entry.downState.reason !== "left",
-    );
+    const failed = held.filter(({ state }) => state.name === "held");
     if (failed.length === 0) return;
-    for (const { downState } of failed) {
-      if (downState.reason === "vanished") deadlines.push(downState.at + guard.window);
+    for (const { state } of failed) {
+      if (state.failure.reason === "vanished") deadlines.push(state.failure.at + guard.window);
     }
     deadlines.push(this.#recovery?.end);
     const endpoints = failed.map(getPoolEntryEndpoint);
@@ -242,20 +229,4 @@ export class SharedPoolPolicy implements PoolPolicy {
       recordActiveSafeguard(ctx, "mass loss", endpoints, reason);
     }
   }
-}
-
-/**
- * Returns true for a server restored after a restart whose member the cluster has not reported yet.
- */
-function isAwaitingRejoin({ seenSinceStart, downState }: DownPoolEntry): boolean {
-  return !seenSinceStart && downState.reason === "vanished" && downState.phase === "held";
-}
-
-/**
- * Ranks departing servers to choose which one stays in rotation so that the pool is not empty. The
- * server that is already being kept ranks highest, followed by one that has not failed.
- */
-function retentionPriority({ downState }: PoolEntry): number {
-  if (downState?.reason === "left") return 2;
-  return downState === undefined ? 1 : 0;
 }
