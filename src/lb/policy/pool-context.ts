@@ -1,6 +1,11 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { HealthCheckConfig, PoolConfig, PoolSafeguardConfig } from "../config/config.js";
+import {
+  getDrainLimit,
+  type HealthCheckConfig,
+  type PoolConfig,
+  type PoolSafeguardConfig,
+} from "../config/config.js";
 import type { ActiveSafeguard, AdminState, AdminStateCause, DesiredServer } from "../model.js";
 import type { AdminOverrides } from "./admin-overrides.js";
 import type {
@@ -135,6 +140,6 @@ export function getHealthCheckTimeout({ timeout, tries }: HealthCheckConfig): Mi
 /**
  * Returns how long a dead server stays listed as out, which is long enough to close its sessions.
  */
-export function getServerRemovalDelay({ drainLimit }: PoolConfig): Millis {
-  return Math.max(drainLimit, 10_000);
+export function getServerRemovalDelay(pool: PoolConfig): Millis {
+  return Math.max(getDrainLimit(pool), 10_000);
 }
