@@ -2,9 +2,10 @@ import { stat } from "node:fs/promises";
 import { normalizeIp } from "../base/address.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
+import { parseHaproxyArgs } from "../lb/haproxy/command-line.js";
 import { type DeclaredServer, listDeclaredServers } from "../lb/haproxy/config-servers.js";
 import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
-import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/launch-info.js";
+import { HaproxyLaunchWatcher } from "../lb/haproxy/launch-info.js";
 import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
@@ -32,7 +33,7 @@ export async function createHaproxyInspector(
   text: string,
 ): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
-  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now());
+  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now(), proxy.binary);
   await launchWatcher.refresh();
   const { launch } = launchWatcher;
   const parsed = new ParsedHaproxyConfig(text, launchWatcher.context);

@@ -36,9 +36,10 @@ export interface ScaledPool {
  * every member are used as they are.
  */
 export function scalePoolWeights(pool: DesiredPool, context: WeightContext): ScaledPool {
-  const { weight: poolWeight = defaultWeight, weightTag } = context.settings;
+  const { weight: configured, weightTag } = context.settings;
+  const poolWeight = configured ?? defaultWeight;
   const isTagged = ({ tags }: DesiredServer): boolean => tags.has(weightTag);
-  const isLiteral = poolWeight !== defaultWeight || pool.servers.every(isTagged);
+  const isLiteral = configured !== undefined || pool.servers.every(isTagged);
   const base = isLiteral ? defaultWeight : chooseBaseWeight(pool, context);
   const hundredths = pool.servers.map((server) => {
     const options = isTagged(server) ? undefined : server.inheritedOptions;

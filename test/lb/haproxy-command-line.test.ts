@@ -3,13 +3,13 @@ import {
   buildDebianCommandLine,
   parseEnvironmentFile,
   parseHaproxyArgs,
-} from "../../src/lb/haproxy/launch-info.js";
+} from "../../src/lb/haproxy/command-line.js";
 
 test.for([
   {
     title: "from the Docker image",
     line: "-W -db -f /usr/local/etc/haproxy/haproxy.cfg",
-    read: { configurations: ["/usr/local/etc/haproxy/haproxy.cfg"] },
+    read: { configurations: ["/usr/local/etc/haproxy/haproxy.cfg"], flags: ["-W"] },
   },
   {
     title: "from a systemd unit after a reload",
@@ -18,6 +18,7 @@ test.for([
       configurations: ["/etc/haproxy/haproxy.cfg", "conf.d"],
       masterSocket: "/run/master.sock",
       pidFile: "/run/haproxy.pid",
+      flags: ["-W"],
     },
   },
   {
@@ -26,17 +27,23 @@ test.for([
     read: {
       configurations: ["one.cfg", "two.cfg"],
       folder: "/etc/haproxy",
+      flags: ["-n", "100"],
       masterSocket: "m.sock",
     },
   },
   {
     title: "with a TCP master socket",
     line: "-W -S 127.0.0.1:9999 -f a",
-    read: { configurations: ["a"] },
+    read: { configurations: ["a"], flags: ["-W"] },
   },
-  { title: "with a missing -f argument", line: "-W -f", read: { configurations: [] } },
+  {
+    title: "with flags that affect validation",
+    line: "-D -q -dr -dW -L lb1 -f a -st 12",
+    read: { configurations: ["a"], flags: ["-dr", "-dW", "-L", "lb1"] },
+  },
+  { title: "with a missing -f argument", line: "-f", read: { configurations: [] } },
 ])("parses an HAProxy command line ($title)", ({ line, read }) => {
-  const defaults = { folder: undefined, masterSocket: undefined, pidFile: undefined };
+  const defaults = { flags: [], folder: undefined, masterSocket: undefined, pidFile: undefined };
   expect(parseHaproxyArgs(line.split(" "))).toEqual({ ...defaults, ...read });
 });
 

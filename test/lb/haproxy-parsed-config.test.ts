@@ -1,14 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
-import {
-  findEffectiveDirective,
-  ParsedHaproxyConfig,
-  tokenizeHaproxyLine,
-} from "../../src/lb/haproxy/parsed-config.js";
+import { findEffectiveDirective, ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { tokenizeHaproxyLine } from "../../src/lb/haproxy/tokenizer.js";
 
 describe("tokenizeHaproxyLine", () => {
-  const variables = { HOST: "10.0.0.1", EMPTY: "" };
+  const variables = { HOST: "10.0.0.1", EMPTY: "", LIST: "ssl check" };
 
   test.for([
     ["  bind  :80\tssl ", ["bind", ":80", "ssl"]],
@@ -24,6 +21,7 @@ describe("tokenizeHaproxyLine", () => {
     [`bind "\${EMPTY-:81}" x`, ["bind", "", "x"]],
     [`bind "\${NOT}"`, ["bind", ""]],
     ['a "\\$HOST \\"b\\" \\x"', ["a", '$HOST "b" \\x']],
+    [`a "\${LIST[*]}" "\${LIST}"`, ["a", "ssl", "check", "ssl check"]],
     ['a "never ends', ["a", "never ends"]],
     ["bind :80\r", ["bind", ":80"]],
     ['a"b"c ""', ["abc", ""]],

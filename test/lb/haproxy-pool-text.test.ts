@@ -1,11 +1,7 @@
 import { expect, test } from "vitest";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import {
-  buildPoolServerLines,
-  rejectSharedBackends,
-  type ServerLineMode,
-} from "../../src/lb/haproxy/pool-lines.js";
-import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
+import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
+import { rejectSharedBackends, type ServerLineMode } from "../../src/lb/haproxy/pool-lines.js";
 import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
 
 const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd end ${pool}\n`;
@@ -48,11 +44,11 @@ function renderFirstLine(
     canShrink: false,
     stateStore,
   };
-  const all = sampleDesiredState({ web1: "ready" }).pools.flatMap((pool) =>
-    buildPoolServerLines(pool, request),
+  const all = sampleDesiredState({ web1: "ready" }).pools.flatMap(
+    (pool) => renderPoolBlock(pool, request).lines,
   );
-  const [line = ""] = all.map(renderServerLine);
-  return line.replace(/^server \S+ \S+ weight \d+ ?/, "");
+  const [line = ""] = all;
+  return line.replace(/^server \S+ \S+ (id \d+ )?weight \d+ ?/, "");
 }
 
 test.for([
@@ -73,9 +69,34 @@ test.for([
     options: "ssl ",
   },
   {
-    title: "none if they contain a comment character",
+    title: "including a quoted comment character",
     block: ["server a 10.0.0.9:443 ssl sni str('a#b')"],
-    options: "",
+    options: "ssl sni str('a#b') ",
+  },
+  {
+    title: "from servers with host names",
+    block: ["server a app1:80 check maxconn 20", "server b app2:80 check maxconn 20"],
+    options: "check maxconn 20 ",
+  },
+  {
+    title: "without the options of individual servers",
+    block: [
+      "server a 10.0.0.7:80 id 7 weight 3 cookie a track up/a maxconn 5",
+      "server b 10.0.0.8:80 id 8 cookie b track up/b maxconn 5",
+      "server c 10.0.0.9:80 backup",
+    ],
+    options: "maxconn 5 ",
+  },
+  {
+    title: "without backup if no other server would be active",
+    block: ["server sorry 10.0.0.9:80 check backup"],
+    options: "check ",
+  },
+  {
+    title: "with backup if the block backs up other servers",
+    others: ["server b 10.0.0.8:80"],
+    block: ["server spare 10.0.0.9:80 backup"],
+    options: "backup ",
   },
   {
     title: "none if the other servers disagree",
@@ -115,7 +136,7 @@ test("adds a per-server cookie when the backend uses cookie persistence", () => 
   const lines = ["cookie SRV insert indirect nocache", "# gossipd begin", "# gossipd end"];
   expect(renderFirstLine(lines, "slots")).toBe("cookie s01 # web1");
   expect(renderFirstLine(lines, "named")).toMatch(/^cookie [0-9a-f]{12} # web1$/);
-  expect(renderFirstLine(lines, "dynamic")).not.toContain("cookie");
+  expect(renderFirstLine(lines, "dynamic")).toMatch(/^cookie [0-9a-f]{12} # web1$/);
   expect(renderFirstLine(lines, "slots", "cookie x")).toBe("cookie x # web1");
   const dynamic = ["cookie SRV insert dynamic", "# gossipd begin", "# gossipd end"];
   expect(renderFirstLine(dynamic, "slots")).toBe("# web1");

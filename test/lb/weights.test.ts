@@ -34,6 +34,7 @@ test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
   ["a tag of 0", [null, 0], {}, [1, 0]],
   ["only tagged members", [100, 50], {}, [100, 50]],
   ["a pool weight", [null, 10], { settings: { weight: 30, weightTag: "weight" } }, [30, 10]],
+  ["a pool weight of 100", [null], { settings: { weight: 100, weightTag: "weight" } }, [100]],
   ["neighbours of weight 100", [null], { neighbourWeights: [100, 100] }, [100]],
   ["a neighbour without a weight", [null], { neighbourWeights: [100, 1] }, [1]],
   ["a product above the maximum", [null, 33], { implicitWeight: 3 }, [100, 33]],

@@ -13,13 +13,15 @@ export const maxCachedTexts = 4;
 export class HaproxyConfigCache {
   readonly #file: string;
   readonly #pools: readonly string[];
+  readonly #isFromTemplate: boolean;
   readonly #launchWatcher: HaproxyLaunchWatcher;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ParsedHaproxyConfig>();
 
-  constructor({ file, pools }: BalancerConfig, launchWatcher: HaproxyLaunchWatcher) {
+  constructor({ file, pools, template }: BalancerConfig, launchWatcher: HaproxyLaunchWatcher) {
     this.#file = file;
     this.#pools = pools.map(({ name }) => name);
+    this.#isFromTemplate = template !== undefined;
     this.#launchWatcher = launchWatcher;
   }
 
@@ -33,7 +35,7 @@ export class HaproxyConfigCache {
 
   /** Returns the locations of all pools. Throws OperatorError if any is missing or misplaced. */
   requirePools(config: ParsedHaproxyConfig): readonly PoolLocation[] {
-    return config.locatePools(this.#pools, this.#file);
+    return config.locatePools(this.#pools, this.#file, this.#isFromTemplate);
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */

@@ -4,24 +4,28 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { replaceManagedBlocks } from "../file/marker.js";
 import type { HealthCheckTransport } from "../health-check.js";
-import type { DesiredState, LiveServer } from "../model.js";
+import type { DesiredState, LiveServer, StaticServer } from "../model.js";
 import type { ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
+import { listStaticServers } from "./block-entries.js";
 import type { HaproxyConfigCache } from "./config-cache.js";
-import { listDeclaredServers, parseCheckTransport } from "./config-servers.js";
-import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import {
-  buildPoolServerLines,
   getPoolServerDefaults,
+  listDeclaredServers,
+  parseCheckTransport,
+} from "./config-servers.js";
+import { isManagedLine } from "./line-origin.js";
+import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
+import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import {
   matchServerLinesToMembers,
   rejectSharedBackends,
-  resolveServerOptions,
   type ServerLineMode,
   stripRuntimeSettingsFromConfig,
 } from "./pool-lines.js";
+import { detectPoolTransport } from "./pool-transport.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
-import { renderServerLine } from "./server-lines.js";
-import { findNodesWithoutSlot } from "./slots.js";
+import { resolveServerOptions } from "./shared-options.js";
 
 interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
   readonly configs: HaproxyConfigCache;
@@ -54,8 +58,10 @@ export class HaproxyConfigRenderer {
       location,
       this.#deps.stateStore,
     );
-    return parseCheckTransport(`${getPoolServerDefaults(location)} ${options}`);
+    return detectPoolTransport(location, options);
   });
+  /** The conversions to nominal weights that the last render used, by pool. */
+  readonly #weightScales = new Map<string, PoolBlock["toNominalWeight"]>();
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: RendererDeps) {
     this.#config = config;
@@ -88,10 +94,15 @@ export class HaproxyConfigRenderer {
     };
     const blocks = new Map<string, readonly string[]>();
     for (const pool of desired.pools) {
-      const lines = buildPoolServerLines(pool, { ...request, kind: lineMode(config, pool.name) });
-      const nodes = findNodesWithoutSlot(pool, lines);
+      const block = renderPoolBlock(pool, { ...request, kind: lineMode(config, pool.name) });
+      const { lines, nodesWithoutSlot: nodes } = block;
       if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
-      blocks.set(pool.name, lines.map(renderServerLine));
+      blocks.set(pool.name, lines);
+      // A template that writes its own server lines uses nominal weights.
+      const location = request.locations.find((candidate) => candidate.pool === pool.name);
+      if (template === undefined || location?.lines.some(isManagedLine))
+        this.#weightScales.set(pool.name, block.toNominalWeight);
+      else this.#weightScales.delete(pool.name);
     }
     if (template !== undefined) {
       const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
@@ -111,6 +122,20 @@ export class HaproxyConfigRenderer {
       file,
     );
     return text;
+  }
+
+  /** Adds the nominal weight to each server that belongs to a member. */
+  addNominalWeights(servers: readonly LiveServer[]): readonly LiveServer[] {
+    return servers.map((server) => {
+      const convert = server.node === undefined ? undefined : this.#weightScales.get(server.pool);
+      return convert === undefined ? server : { ...server, nominalWeight: convert(server) };
+    });
+  }
+
+  listStaticServers(config: ParsedHaproxyConfig): ReadonlyMap<string, readonly StaticServer[]> {
+    if (this.#config.template !== undefined) return new Map();
+    const locations = this.#deps.configs.requirePools(config);
+    return new Map(locations.map((location) => [location.pool, listStaticServers(location)]));
   }
 
   populatedPools(config: ParsedHaproxyConfig): ReadonlySet<string> {

@@ -1,11 +1,14 @@
 import { normalizeIp } from "../../base/address.js";
+import { weakMemoize } from "../../base/collections.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import {
   type ConfigDirective,
   type ConfigSection,
   findDirectives,
   type ParsedHaproxyConfig,
+  type PoolLocation,
 } from "./parsed-config.js";
+import { getOptionValue, isOptionEnabled } from "./server-options.js";
 
 /** A server declared in the config file, whether managed or not. */
 export interface DeclaredServer {
@@ -17,7 +20,7 @@ export interface DeclaredServer {
   readonly host: string;
   /** Canonical IP address, or undefined if {@link host} is a name. */
   readonly ip: string | undefined;
-  /** The port, or 0 if omitted, in which case HAProxy uses the client's destination port. */
+  /** The port, or 0 if omitted or relative, in which case HAProxy uses the client's destination port. */
   readonly port: number;
   readonly weight: number | undefined;
   /**
@@ -33,28 +36,37 @@ const maxTemplateServers = 10_000;
 
 /** Returns all servers in the configuration, with preceding `default-server` options applied. */
 export function listDeclaredServers(config: ParsedHaproxyConfig): readonly DeclaredServer[] {
-  return config.backends.flatMap((section) => {
+  return config.backends.flatMap((section) => listSectionServers(section));
+}
+
+/** Returns the servers of one section, with preceding `default-server` options applied. */
+export const listSectionServers = weakMemoize(
+  (section: ConfigSection): readonly DeclaredServer[] => {
     let defaults = getDefaultServerOptions(section.defaults);
     return section.directives.flatMap((directive) => {
       const [keyword, ...words] = directive.words;
       if (keyword === "default-server") defaults = [...defaults, ...words];
       return parseServerDirective(section, directive, defaults);
     });
-  });
+  },
+);
+
+/** Returns the `default-server` options that apply to a server that is added to a pool. */
+export function getPoolServerDefaults({ section, insertionLine }: PoolLocation): string {
+  return getDefaultServerOptions(section, insertionLine).join(" ");
 }
 
-/** Returns the options from a section's `default-server` lines. */
-export function getDefaultServerOptions(section: ConfigSection | undefined): readonly string[] {
-  return findDirectives(section, "default-server").flatMap(({ words }) => words.slice(1));
-}
-
-/** Returns true if an option is enabled. The last of `KEYWORD` and `no-KEYWORD` wins. */
-function isOptionEnabled(
-  words: readonly string[],
-  keyword: string,
-  opposite = `no-${keyword}`,
-): boolean {
-  return words.lastIndexOf(keyword) > words.lastIndexOf(opposite);
+/** Returns a section's inherited `default-server` options, and its own before the line `end`. */
+function getDefaultServerOptions(
+  section: ConfigSection | undefined,
+  end = Number.POSITIVE_INFINITY,
+): readonly string[] {
+  if (section === undefined) return [];
+  const own = findDirectives(section, "default-server").filter(({ line }) => line < end);
+  return [
+    ...getDefaultServerOptions(section.defaults),
+    ...own.flatMap(({ words }) => words.slice(1)),
+  ];
 }
 
 function parseServerDirective(
@@ -85,7 +97,7 @@ function parseServerDirective(
 function parseAddress(address: string): Pick<DeclaredServer, "host" | "ip" | "port"> {
   const plain = address.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
   const [, bracketed, bare, port = "0"] =
-    /^(?:\[([^\]]*)\]|(.*?))(?::\+?(\d+))?$/.exec(plain) ?? [];
+    /^(?:\[([^\]]*)\]|(.*?))(?::(\d+)|:[+-]\d+|:)?$/.exec(plain) ?? [];
   const host = bracketed ?? bare ?? "";
   return { host, ip: normalizeIp(host), port: Number(port) };
 }
@@ -103,8 +115,12 @@ export function parseCheckTransport(options: string): HealthCheckTransport {
   const isProxyV2 = words.some(
     (word) => word.startsWith("send-proxy-v2") && isOptionEnabled(words, word),
   );
+  const isTls = isOptionEnabled(words, "ssl");
+  const mayUseHttp2 = isTls && /\bh2\b/.test(getOptionValue(options, "alpn") ?? "");
+  const isHttp1 = (getOptionValue(options, "proto") ?? "h1") === "h1" && !mayUseHttp2;
   return {
-    tls: isOptionEnabled(words, "ssl") ? { name } : undefined,
+    ...(isHttp1 ? {} : { protocol: "tcp" }),
+    tls: isTls ? { name } : undefined,
     proxyHeader: isProxyV2 ? 2 : isOptionEnabled(words, "send-proxy") ? 1 : undefined,
   };
 }

@@ -15,7 +15,10 @@ import { getShowInfoField } from "./responses.js";
  */
 const maxErrorLines = 3;
 
-/** Validates the `staged` file with `haproxy -c`. Throws OperatorError with HAProxy's output. */
+/**
+ * Validates the `staged` file with `haproxy -c`, using the other files, flags, directory and
+ * environment of the running process. Throws OperatorError with HAProxy's output.
+ */
 export async function validateHaproxyConfig(
   watcher: HaproxyLaunchWatcher,
   binary: string,
@@ -23,8 +26,9 @@ export async function validateHaproxyConfig(
   timeout: Millis,
 ): Promise<void> {
   const { file } = watcher;
-  const { directory: cwd, variables: env } = watcher.launch;
-  const argv = [binary, "-c", ...watcher.filesWith(staged).flatMap((path) => ["-f", path])];
+  const { directory: cwd, flags, variables: env } = watcher.launch;
+  const files = watcher.filesWith(staged).flatMap((path) => ["-f", path]);
+  const argv = [binary, "-c", ...flags, ...files];
   const result = await runProgram(argv, { timeout, cwd, env });
   if (result.missing) {
     throw new OperatorError(

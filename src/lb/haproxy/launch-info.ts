@@ -1,7 +1,7 @@
-import { readdir, readFile, stat } from "node:fs/promises";
+import { readdir, stat } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import type { Instant } from "../../base/units.js";
+import { type Instant, minutes } from "../../base/units.js";
 import type { Environment } from "../../system/process-group.js";
 import {
   listProcesses,
@@ -11,9 +11,16 @@ import {
   readProcessLink,
   sharesRootDirectory,
 } from "../../system/processes.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
 import { CachedFile } from "../file/disk.js";
 import { ProcessLocator } from "../process-locator.js";
-import { type HaproxyConfigContext, parseUnixSocketPath } from "./parsed-config.js";
+import { buildDebianCommandLine, parseEnvironmentFile, parseHaproxyArgs } from "./command-line.js";
+import {
+  buildConditionScript,
+  findTakenBranches,
+  type TakenBranches,
+} from "./conditional-blocks.js";
+import type { HaproxyConfigContext } from "./parsed-config.js";
 import { isHaproxyProcess } from "./process-table.js";
 
 /**
@@ -34,6 +41,8 @@ export interface HaproxyLaunchInfo {
   readonly directory: string;
   /** The config files and directories, in load order. */
   readonly configurations: readonly string[];
+  /** The other arguments that affect whether a config is valid, such as `-dr` or `-L NAME`. */
+  readonly flags: readonly string[];
   readonly masterSocket?: string | undefined;
   readonly pidFile?: string | undefined;
   readonly variables: Environment;
@@ -43,7 +52,7 @@ export interface HaproxyLaunchInfo {
  * Environment variables that a master passes to itself on re-exec. They would make `haproxy -c`
  * behave like a master.
  */
-const reexecVariables = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
+const reexecVariables = /^HAPROXY_(MWORKER_|PROCESSES$|LOAD_SUCCESS$)/;
 
 /**
  * Finds how the HAProxy that loads `file` was launched. If none is running, assumes the defaults of
@@ -65,7 +74,8 @@ export async function findHaproxyLaunchInfo(file: string): Promise<HaproxyLaunch
 /** Returns the fallback launch details, which assume that HAProxy loads only `file`. */
 function createDefaultLaunchInfo(file: string): HaproxyLaunchInfo {
   const directory = process.cwd();
-  return { process: undefined, directory, configurations: [file], variables: process.env };
+  const variables = process.env;
+  return { process: undefined, directory, configurations: [file], flags: [], variables };
 }
 
 /** Returns all config files in load order. `own` is the index of `file` among them, or -1. */
@@ -95,8 +105,11 @@ async function inspectProcess(entry: ProcessEntry): Promise<HaproxyLaunchInfo | 
     ? { root: "", directory: cwd }
     : { root: `/proc/${pid}/root`, directory: `/proc/${pid}/cwd` };
   const inherited = Object.entries(variables).filter(([name]) => !reexecVariables.test(name));
+  const paths = resolveLaunchPaths(args.slice(1), mounts, true);
+  // A master sets this variable after it has started, so it is defined at every reload.
+  if (paths.flags.includes("-W")) inherited.push(["HAPROXY_MWORKER", "1"]);
   return {
-    ...resolveLaunchPaths(args.slice(1), mounts),
+    ...paths,
     process: entry,
     program: sharesFileSystem ? program : undefined,
     variables: Object.fromEntries(inherited),
@@ -105,7 +118,7 @@ async function inspectProcess(entry: ProcessEntry): Promise<HaproxyLaunchInfo | 
 
 async function readDebianLaunchInfo(): Promise<HaproxyLaunchInfo> {
   const settings = parseEnvironmentFile(
-    await readFile("/etc/default/haproxy", "utf8").catch(() => ""),
+    await readTextAnyEncoding("/etc/default/haproxy").catch(() => ""),
   );
   const launchInfo = resolveLaunchPaths(buildDebianCommandLine(settings), {
     root: "",
@@ -123,16 +136,22 @@ async function readDebianLaunchInfo(): Promise<HaproxyLaunchInfo> {
 
 /**
  * Resolves the paths in a command line. `mounts` gives the process's root and working directory as
- * seen from this process.
+ * seen from this process. A running process has already changed to the directory given by `-C`.
  */
-function resolveLaunchPaths(args: readonly string[], mounts: { root: string; directory: string }) {
+function resolveLaunchPaths(
+  args: readonly string[],
+  mounts: { root: string; directory: string },
+  isRunning = false,
+) {
   const line = parseHaproxyArgs(args);
   const resolveIn = (directory: string, path: string): string =>
     isAbsolute(path) ? mounts.root + path : join(directory, path);
-  const directory = resolveIn(mounts.directory, line.folder ?? "");
+  const { folder = "" } = line;
+  const directory = resolveIn(mounts.directory, isRunning && !isAbsolute(folder) ? "" : folder);
   const resolvePath = (path: string): string => resolveIn(directory, path);
   return {
     directory,
+    flags: line.flags,
     configurations: line.configurations.map(resolvePath),
     masterSocket: line.masterSocket && resolvePath(line.masterSocket),
     pidFile: line.pidFile && resolvePath(line.pidFile),
@@ -153,54 +172,12 @@ async function isSameFile(a: string, b: string): Promise<boolean> {
   return first !== undefined && first.dev === second?.dev && first.ino === second.ino;
 }
 
-/** Command-line options that take an argument. */
-const optionsWithValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p", "-x"]);
-
-/** Parses HAProxy's command-line arguments (management guide, section 3). */
-export function parseHaproxyArgs(args: readonly string[]) {
-  const configurations: string[] = [];
-  const last = new Map<string, string>();
-  const rest = args.values();
-  for (const word of rest) {
-    if (word === "--") configurations.push(...rest);
-    // The PIDs that follow -sf and -st do not look like options, so they are ignored.
-    const value = optionsWithValue.has(word) ? rest.next().value : undefined;
-    if (value === undefined) continue;
-    if (word === "-f") configurations.push(value);
-    else last.set(word, value);
-  }
-  const socket = last.get("-S")?.split(",")[0];
-  return {
-    configurations,
-    folder: last.get("-C"),
-    masterSocket: socket && parseUnixSocketPath(socket),
-    pidFile: last.get("-p"),
-  };
-}
-
-/**
- * Returns the command line of Debian's systemd unit with the overrides from `/etc/default/haproxy`.
- * Used while HAProxy is not running.
- */
-export function buildDebianCommandLine(
-  settings: Readonly<Record<string, string>>,
-): readonly string[] {
-  const {
-    CONFIG = "/etc/haproxy/haproxy.cfg",
-    PIDFILE = "/run/haproxy.pid",
-    EXTRAOPTS = "-S /run/haproxy-master.sock",
-  } = settings;
-  return ["-f", CONFIG, "-p", PIDFILE, ...EXTRAOPTS.split(/\s+/).filter(Boolean)];
-}
-
-/** Parses the subset of systemd's `EnvironmentFile=` syntax that is commonly used for HAProxy. */
-export function parseEnvironmentFile(text: string): Readonly<Record<string, string>> {
-  const pairs = text.split(/\r?\n/).flatMap((line) => {
-    const [, name, value = ""] = /^\s*(?:export\s+)?([A-Za-z_]\w*)=(.*?)\s*$/.exec(line) ?? [];
-    if (name === undefined) return [];
-    return [[name, value.replace(/^(["'])(.*)\1$/, "$2")] as const];
-  });
-  return Object.fromEntries(pairs);
+interface Evaluation {
+  readonly texts: readonly string[];
+  readonly inputs: { readonly script: string | undefined };
+  readonly result: Promise<TakenBranches | undefined> | undefined;
+  /** The time after which a failed evaluation is repeated. */
+  readonly retryAt: Instant;
 }
 
 /**
@@ -219,9 +196,16 @@ export class HaproxyLaunchWatcher {
   readonly #locator: ProcessLocator<HaproxyLaunchInfo>;
   #files: readonly CachedFile[] = [];
   #managedIndex = 0;
+  readonly #now: () => Instant;
+  readonly #binary: string | undefined;
+  /** The inputs and the result of the last evaluation of the conditional blocks. */
+  #evaluation: Evaluation | undefined;
 
-  constructor(file: string, now: () => Instant) {
+  /** `binary` is the configured HAProxy binary, if any. */
+  constructor(file: string, now: () => Instant, binary?: string) {
     this.file = file;
+    this.#now = now;
+    this.#binary = binary;
     this.#locator = new ProcessLocator(() => findHaproxyLaunchInfo(file), now);
     this.launch = createDefaultLaunchInfo(file);
   }
@@ -243,13 +227,13 @@ export class HaproxyLaunchWatcher {
     // Unreadable files are ignored here, because `haproxy -c` reports them.
     const readOrEmpty = async (cached: CachedFile) =>
       (await cached.read().catch(() => undefined))?.text ?? "";
-    const contents = await Promise.all(
-      this.#files.map((cached, index) => (index === this.#managedIndex ? "" : readOrEmpty(cached))),
-    );
+    const contents = await Promise.all(this.#files.map(readOrEmpty));
     const context = {
       before: contents.slice(0, this.#managedIndex),
       after: contents.slice(this.#managedIndex + 1),
       variables: this.launch.variables,
+      directory: this.launch.directory,
+      branches: await this.#evaluateConditions(contents),
     };
     if (!isDeepStrictEqual(context, this.context)) this.context = context;
   }
@@ -260,5 +244,25 @@ export class HaproxyLaunchWatcher {
    */
   resetBackoff(): void {
     this.#locator.resetBackoff();
+  }
+
+  /** Asks HAProxy which branches it takes, unless the conditions and the launch are unchanged. */
+  async #evaluateConditions(texts: readonly string[]): Promise<TakenBranches | undefined> {
+    const last = this.#evaluation;
+    const { directory: cwd, flags, program, variables: env } = this.launch;
+    const script = isDeepStrictEqual(last?.texts, texts)
+      ? last?.inputs.script
+      : buildConditionScript(texts);
+    const command = [this.#binary ?? program ?? "haproxy", "-c", ...flags];
+    const inputs = { script, command, cwd, env };
+    if (last !== undefined && isDeepStrictEqual(last.inputs, inputs)) {
+      this.#evaluation = { ...last, texts };
+      const result = await last.result;
+      if (result !== undefined || this.#now() < last.retryAt) return result;
+    }
+    const result =
+      script === undefined ? undefined : findTakenBranches(script, command, { cwd, env });
+    this.#evaluation = { texts, inputs, result, retryAt: this.#now() + minutes(1) };
+    return await result;
   }
 }

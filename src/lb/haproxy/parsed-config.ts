@@ -1,7 +1,11 @@
+import { resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
-import { findManagedBlocks } from "../file/marker.js";
+import { findManagedBlocks, type ManagedBlock } from "../file/marker.js";
+import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
+import { isManagedLine } from "./line-origin.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
+import { tokenizeHaproxyLine } from "./tokenizer.js";
 
 /** A config line that is neither blank nor a comment. */
 export interface ConfigDirective {
@@ -28,16 +32,23 @@ export interface ConfigSection {
 export interface PoolLocation {
   readonly pool: string;
   readonly section: ConfigSection;
+  /** The sections of all files, which may refer to the pool's servers. */
+  readonly allSections: readonly ConfigSection[];
+  /** The pool's servers. In a managed block, static servers are not among them. */
   readonly lines: readonly ServerLine[];
+  /** The text between the markers by 1-based line number, without the markers' indentation. */
+  readonly blockLines: ReadonlyMap<number, string>;
+  /** The line number at which servers are added. Only earlier `default-server` lines apply. */
+  readonly insertionLine: number;
   /** 1-based numbers of the lines that belong to the pool. */
   readonly lineNumbers: ReadonlySet<number>;
-  /** Whether the pool is delimited by markers, in which case all of its lines are managed. */
+  /** Whether the pool is delimited by markers. */
   readonly marked: boolean;
 }
 
 /** Keywords that start a section when they are the first token of a line. */
 const sectionKeywords: ReadonlySet<string> = new Set(
-  `backend cache crt-store defaults fcgi-app frontend global http-errors listen log-forward log-profile
+  `acme backend cache crt-store defaults fcgi-app frontend global http-errors listen log-forward log-profile
    mailers peers program resolvers ring traces userlist`.split(/\s+/),
 );
 
@@ -48,19 +59,25 @@ export interface HaproxyConfigContext {
   readonly after: readonly string[];
   /** Environment of the HAProxy process, which may differ from ours. */
   readonly variables: Environment;
+  /** Working directory of the HAProxy process, against which relative paths are resolved. */
+  readonly directory?: string | undefined;
+  /** How HAProxy evaluates the conditional blocks of these files and the managed file. */
+  readonly branches?: TakenBranches | undefined;
 }
 
 /**
  * The sections and directives of an HAProxy config file and of the files loaded with it, tokenised
  * as HAProxy does.
  *
- * This is not a full parser. Conditionals (`.if`) are ignored, so all branches count, and
- * validation is left to `haproxy -c`.
+ * This is not a full parser, and validation is left to `haproxy -c`. If the context does not say
+ * which conditional branches HAProxy takes, all of them count.
  */
 export class ParsedHaproxyConfig {
   readonly text: string;
   readonly context: Partial<HaproxyConfigContext>;
   readonly sections: readonly ConfigSection[];
+  /** 1-based numbers of the managed file's lines that are in branches that HAProxy skips. */
+  readonly #skippedLines = new Set<number>();
   /** Memoises the last call to `locatePools`. */
   #poolCache:
     | { readonly pools: readonly string[]; readonly locations: readonly PoolLocation[] }
@@ -72,7 +89,7 @@ export class ParsedHaproxyConfig {
   constructor(text: string, context: Partial<HaproxyConfigContext> = {}) {
     this.text = text;
     this.context = context;
-    this.sections = parseSections(text, context);
+    this.sections = parseSections(text, context, this.#skippedLines);
   }
 
   /** Path of the first admin-level runtime socket, or else of the first runtime socket. */
@@ -83,7 +100,7 @@ export class ParsedHaproxyConfig {
         const path = parseUnixSocketPath(words[2] ?? "");
         return path === undefined ? [] : [{ path, level: words[words.indexOf("level") + 1] }];
       });
-    return (sockets.find(({ level }) => level === "admin") ?? sockets[0])?.path;
+    return this.#resolve((sockets.find(({ level }) => level === "admin") ?? sockets[0])?.path);
   }
 
   /**
@@ -94,12 +111,12 @@ export class ParsedHaproxyConfig {
     const name = this.global("server-state-file").at(-1)?.words[1];
     if (name === undefined || name.startsWith("/")) return name;
     const base = this.global("server-state-base").at(-1)?.words[1];
-    return base === undefined ? name : `${base}/${name}`;
+    return this.#resolve(base === undefined ? name : `${base}/${name}`);
   }
 
   /** Path of the master's PID file. */
   get pidFile(): string | undefined {
-    return this.global("pidfile").at(-1)?.words[1];
+    return this.#resolve(this.global("pidfile").at(-1)?.words[1]);
   }
 
   get maxconn(): number | undefined {
@@ -124,25 +141,24 @@ export class ParsedHaproxyConfig {
 
   /**
    * Locates each pool by its markers or, in a file without markers, as the whole backend of the
-   * same name. Throws OperatorError if a pool is missing or lies outside a backend.
+   * same name. Throws OperatorError if a pool is missing or lies outside a backend. A file that
+   * is generated from a template has no static servers.
    */
-  locatePools(pools: readonly string[], file: string): readonly PoolLocation[] {
+  locatePools(
+    pools: readonly string[],
+    file: string,
+    isFromTemplate = false,
+  ): readonly PoolLocation[] {
     if (this.#poolCache?.pools !== pools)
-      this.#poolCache = { pools, locations: this.#findPools(pools, file) };
+      this.#poolCache = { pools, locations: this.#findPools(pools, file, isFromTemplate) };
     return this.#poolCache.locations;
   }
 
-  #findPools(pools: readonly string[], file: string): readonly PoolLocation[] {
+  #findPools(pools: readonly string[], file: string, isFromTemplate: boolean) {
     const hasMarkers = /^[ \t]*# gossipd begin\b/m.test(this.text);
     if (!hasMarkers) return pools.map((pool) => this.#locateByBackendName(pool, file));
-    const locations = findManagedBlocks(this.text, pools, { file }).map(
-      ({ name, line, lines }) => ({
-        pool: name,
-        section: this.#sectionAt(line, name, file),
-        lines: parseServerLines(lines),
-        lineNumbers: new Set(lines.map((_, index) => line + 1 + index)),
-        marked: true,
-      }),
+    const locations = findManagedBlocks(this.text, pools, { file }).map((block) =>
+      this.#locateBlock(block, file, isFromTemplate),
     );
     return locations.sort((a, b) => pools.indexOf(a.pool) - pools.indexOf(b.pool));
   }
@@ -153,7 +169,37 @@ export class ParsedHaproxyConfig {
     return globals.flatMap((section) => findDirectives(section, keyword));
   }
 
+  #resolve(path: string | undefined): string | undefined {
+    const { directory } = this.context;
+    return path === undefined || directory === undefined ? path : resolve(directory, path);
+  }
+
+  #locateBlock(block: ManagedBlock, file: string, isFromTemplate: boolean): PoolLocation {
+    const { indent, line: begin, name: pool } = block;
+    const section = this.#sectionAt(begin, pool, file);
+    const blockLines = new Map(
+      block.lines.map((text, index) => [
+        begin + 1 + index,
+        text.startsWith(indent) ? text.slice(indent.length) : text.trimStart(),
+      ]),
+    );
+    const active = block.lines.filter((_, index) => !this.#skippedLines.has(begin + 1 + index));
+    const lines = parseServerLines(active).filter((line) => isFromTemplate || isManagedLine(line));
+    const lastGenerated = lines.findLast(({ adopted }) => adopted === undefined)?.name;
+    const last = findDirectives(section, "server").find(({ words }) => words[1] === lastGenerated);
+    return {
+      ...{ pool, section, allSections: this.sections, lines, blockLines, marked: true },
+      insertionLine: last?.line ?? begin + 1 + block.lines.length,
+      lineNumbers: new Set(blockLines.keys()),
+    };
+  }
+
   #sectionAt(line: number, pool: string, file: string): ConfigSection {
+    if (this.#skippedLines.has(line)) {
+      throw new OperatorError(
+        `${file}, line ${line}: the markers for pool ${pool} are in a conditional block that HAProxy skips; move them out of it, or remove the pool`,
+      );
+    }
     const section = this.sections.findLast(
       (candidate) => candidate.isInManagedFile && candidate.line < line,
     );
@@ -179,7 +225,11 @@ export class ParsedHaproxyConfig {
     const lines = parseServerLines(
       numbers.map((line) => (textLines[line - 1] ?? "").replace(/\r$/, "")),
     );
-    return { pool, section, lines, lineNumbers: new Set(numbers), marked: false };
+    return {
+      ...{ pool, section, allSections: this.sections, lines, blockLines: new Map(), marked: false },
+      insertionLine: numbers.at(-1) ?? Number.POSITIVE_INFINITY,
+      lineNumbers: new Set(numbers),
+    };
   }
 }
 
@@ -192,15 +242,15 @@ export function findDirectives(
 }
 
 /**
- * Returns the last directive with `keyword` in a section, falling back to its `defaults` section.
+ * Returns the last directive with `keyword` in a section, or else in the `defaults` sections
+ * that it inherits from.
  */
 export function findEffectiveDirective(
   section: ConfigSection,
   keyword: string,
 ): ConfigDirective | undefined {
-  return (
-    findDirectives(section, keyword).at(-1) ?? findDirectives(section.defaults, keyword).at(-1)
-  );
+  const own = findDirectives(section, keyword).at(-1);
+  return own ?? (section.defaults && findEffectiveDirective(section.defaults, keyword));
 }
 
 export function formatSectionHeader({ keyword, name }: ConfigSection): string {
@@ -213,23 +263,31 @@ export function parseUnixSocketPath(address: string): string | undefined {
   return path.startsWith("/") || path !== address ? path : undefined;
 }
 
-/** Parses all files in load order, because definitions in one file apply to the later files. */
+/**
+ * Parses all files in load order, because definitions in one file apply to the later files. Adds
+ * the numbers of the managed file's skipped lines to `skippedLines`.
+ */
 function parseSections(
   managedText: string,
   context: Partial<HaproxyConfigContext>,
+  skippedLines: Set<number>,
 ): ConfigSection[] {
   const { before = [], after = [], variables = process.env } = context;
   const sections: ConfigSection[] = [];
   const env = { ...variables };
-  for (const [fileIndex, text] of [...before, managedText, ...after].entries()) {
+  const texts = [...before, managedText, ...after];
+  const branches = new BranchTracker(texts, context.branches);
+  for (const [fileIndex, text] of texts.entries()) {
     const isInManagedFile = fileIndex === before.length;
     let directives: ConfigDirective[] | undefined;
     for (const [index, line] of text.split("\n").entries()) {
-      const words = tokenizeHaproxyLine(line, env);
-      const [keyword, name = "", ...rest] = words;
-      if (keyword === undefined) continue;
+      const isRead = branches.advance(line);
+      if (!isRead && isInManagedFile) skippedLines.add(index + 1);
+      const words = isRead ? tokenizeHaproxyLine(line, env) : [];
+      const [keyword, name = ""] = words;
+      if (keyword === undefined || keyword.startsWith(".")) continue;
       if (sectionKeywords.has(keyword)) {
-        const defaults = keyword === "defaults" ? undefined : findDefaultsSection(sections, rest);
+        const defaults = findDefaultsSection(sections, words);
         directives = [];
         sections.push({ keyword, name, isInManagedFile, line: index + 1, directives, defaults });
       } else if (directives !== undefined) {
@@ -241,14 +299,17 @@ function parseSections(
   return sections;
 }
 
-/** Returns the `defaults` section named by `from`, or else the most recent one. */
+/**
+ * Returns the `defaults` section that a section `header` names with `from`. Without `from`, a proxy
+ * uses the most recent one, and a `defaults` section starts afresh.
+ */
 function findDefaultsSection(
   sections: readonly ConfigSection[],
-  rest: readonly string[],
+  header: readonly string[],
 ): ConfigSection | undefined {
   const all = sections.filter(({ keyword }) => keyword === "defaults");
-  const from = rest[0] === "from" ? rest[1] : undefined;
-  return from === undefined ? all.at(-1) : all.findLast(({ name }) => name === from);
+  if (header.at(-2) === "from") return all.findLast(({ name }) => name === header.at(-1));
+  return header[0] === "defaults" ? undefined : all.at(-1);
 }
 
 function setVariable(words: readonly string[], env: Record<string, string | undefined>): void {
@@ -257,41 +318,7 @@ function setVariable(words: readonly string[], env: Record<string, string | unde
     env[name] = value;
   } else if (keyword === "unsetenv") {
     for (const unsetName of words.slice(1)) env[unsetName] = undefined;
+  } else if (keyword === "resetenv") {
+    for (const key of Object.keys(env)) if (!words.includes(key, 1)) env[key] = undefined;
   }
-}
-
-/** Maximum length of a config line. Longer lines are truncated to bound the parsing cost. */
-const maxLineLength = 64 * 1024;
-
-/** Matches `$NAME`, `${NAME}` and, as in HAProxy 2.4 and later, `${NAME-default}`. */
-const variable = /\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?\})/.source;
-
-/** Matches a backslash escape or a single- or double-quoted string. */
-const quoting = new RegExp(String.raw`\\(.)|'([^']*)'?|"((?:\\.|${variable}|[^"])*)"?`, "gs");
-const wordOrComment = new RegExp(String.raw`(?:${quoting.source}|[^\s#])+|#.*`, "gs");
-
-/**
- * Matches the substitutions inside double quotes: an escaped quote, backslash or dollar sign, or a
- * variable.
- */
-const inDoubleQuotes = new RegExp(String.raw`\\(["\\$])|${variable}`, "g");
-
-const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
-
-/**
- * Tokenises a line as HAProxy does (configuration manual, section 2.2). Resolves quotes and
- * escapes, strips comments, and expands variables only inside double quotes. An unterminated quote
- * ends at the end of the line. `${LIST[*]}` stays a single token.
- */
-export function tokenizeHaproxyLine(line: string, variables: Environment): readonly string[] {
-  const expand = (_: string, escaped?: string, bare?: string, braced = "", fallback = ""): string =>
-    escaped ?? variables[bare ?? braced] ?? fallback;
-  const unquote = (_: string, escaped?: string, single?: string, double = ""): string => {
-    if (escaped !== undefined) return escapes[escaped] ?? escaped;
-    return single ?? double.replace(inDoubleQuotes, expand);
-  };
-  const all = line.slice(0, maxLineLength).match(wordOrComment) ?? [];
-  const words = all.filter((word) => !word.startsWith("#"));
-  // Fast path: very few of a file's thousands of lines contain quotes or escapes.
-  return /['"\\]/.test(line) ? words.map((word) => word.replace(quoting, unquote)) : words;
 }

@@ -5,6 +5,7 @@ import { assert } from "../../base/errors.js";
 import { type DesiredServer, getServerKey } from "../model.js";
 import { computeShortHash } from "../text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../validation.js";
+import { getOptionValue, joinOptions, splitWords, stripComment } from "./server-options.js";
 
 /** A parsed `server` line in the format that gossipd writes. */
 export interface ServerLine {
@@ -22,8 +23,10 @@ export interface ServerLine {
   readonly disabled: boolean;
   /** The owning member, taken from the trailing comment. Undefined for a free slot. */
   readonly node: string | undefined;
-  /** The previous owner of a free slot. Tracked only for sticky backends. */
+  /** The previous owner of a free slot. Tracked only for sticky backends and adopted lines. */
   readonly previousOwner?: string | undefined;
+  /** Set if the line was written by hand. `weight` is the weight that it had, if it had its own. */
+  readonly adopted?: { readonly weight: number | undefined };
 }
 
 /**
@@ -38,23 +41,28 @@ export const freeSlotAddress = { ip: "127.0.0.1", port: 1 } as const;
  */
 const maxLineLength = 4_096;
 
-/**
- * Matches a line up to its comment. Any unescaped, unquoted `#` starts a comment, even inside a
- * token.
- */
-const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
+/** Matches the end of an adopted line's comment. */
+const adoptionNote = /\[adopted(?:, weight (\d{1,3}))?\]/;
 
 export function renderServerLine(line: ServerLine): string {
   assert(/^[A-Za-z0-9._:-]+$/.test(line.name), `invalid server name: ${line.name}`);
-  assert(!/[\r\n#]/.test(line.options), `invalid server options: ${line.options}`);
+  const isSafe = !/[\r\n]/.test(line.options) && stripComment(line.options) === line.options;
+  assert(isSafe, `invalid server options: ${line.options}`);
   const tokens = ["server", line.name, formatHostPort(line.ip, line.port)];
   if (line.id !== undefined) tokens.push(`id ${line.id}`);
   if (line.weight !== undefined) tokens.push(`weight ${line.weight}`);
   if (line.options !== "") tokens.push(line.options);
   if (line.disabled) tokens.push("disabled");
-  if (line.node !== undefined) tokens.push(`# ${line.node}`);
-  else if (line.previousOwner !== undefined) tokens.push(`# (${line.previousOwner})`);
+  const comment = formatComment(line);
+  if (comment !== "") tokens.push(`# ${comment}`);
   return tokens.join(" ");
+}
+
+function formatComment({ adopted, node, previousOwner }: ServerLine): string {
+  const owner = node ?? (previousOwner === undefined ? "" : `(${previousOwner})`);
+  if (adopted === undefined) return owner;
+  const weight = adopted.weight === undefined ? "" : `, weight ${adopted.weight}`;
+  return `${owner} [adopted${weight}]`.trimStart();
 }
 
 /**
@@ -63,9 +71,9 @@ export function renderServerLine(line: ServerLine): string {
  */
 export function parseServerLine(text: string): ServerLine | undefined {
   if (text.length > maxLineLength) return undefined;
-  const code = beforeComment.exec(text)?.[0] ?? text;
+  const code = stripComment(text);
   const comment = text.slice(code.length + 1);
-  const [keyword, name, addressText, ...rest] = code.trim().split(/\s+/);
+  const [keyword, name, addressText, ...rest] = splitWords(code);
   if (keyword !== "server" || name === undefined || addressText === undefined) return undefined;
   const address = parseIpAndPort(addressText);
   if (address === undefined) return undefined;
@@ -88,7 +96,11 @@ export function parseServerLine(text: string): ServerLine | undefined {
   }
   const [, previousOwner = ""] = /^\s*\((\S+)\)/.exec(comment) ?? [];
   const node = comment.trim().split(/\s+/)[0] ?? "";
+  const [note, ownWeight] = adoptionNote.exec(comment) ?? [];
   return {
+    ...(note === undefined
+      ? {}
+      : { adopted: { weight: ownWeight ? Number(ownWeight) : undefined } }),
     name,
     ...address,
     id,
@@ -111,7 +123,8 @@ export function parseServerLines(lines: readonly string[]): readonly ServerLine[
  * Switching between lines with the same structure needs no reload.
  */
 export function stripRuntimeSettingsFromServerLine(line: ServerLine): string {
-  return `server ${line.name} ${line.options}`.trimEnd();
+  const id = line.id === undefined ? "" : `id ${line.id}`;
+  return joinOptions(`server ${line.name}`, id, line.options);
 }
 
 /** Appends a persistence cookie with `value` to server options. */
@@ -135,7 +148,8 @@ export function toServerLine(
  *
  * With `withIds`, IDs are derived from the node name so that every balancer builds the same hash
  * ring, and servers in `existing` keep theirs. With `sticky`, each line gets a cookie that is
- * stable for its member.
+ * stable for its member. A server in `existing` keeps its cookie, so that its clients stay with it
+ * when the pool switches from slots to named lines.
  */
 export function buildNamedServerLines(
   servers: readonly DesiredServer[],
@@ -161,9 +175,9 @@ export function buildNamedServerLines(
     }
     // The cookie value is a hash, so that it is the same on every balancer and does not reveal the
     // node name to clients.
-    const lineOptions = sticky
-      ? appendCookieOption(options, computeShortHash(server.node))
-      : options;
+    const previous = before.get(getServerKey(server))?.options ?? "";
+    const cookie = getOptionValue(previous, "cookie") ?? computeShortHash(server.node);
+    const lineOptions = sticky ? appendCookieOption(options, cookie) : options;
     return toServerLine(server, { name, id, options: lineOptions });
   });
 }

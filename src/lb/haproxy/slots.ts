@@ -35,6 +35,8 @@ export interface SlotAssignmentRequest {
    * member gets its previous slot if that is free.
    */
   readonly sticky?: boolean;
+  /** Names that no slot may have, because other servers in the backend use them. */
+  readonly reserved?: ReadonlySet<string>;
 }
 
 /**
@@ -46,8 +48,8 @@ export interface SlotAssignmentRequest {
  * are added when they run out, and removed only when a reload is pending anyway.
  */
 export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine[] {
-  const { pool, options, sticky = false } = request;
-  const slots = collectSlots(request);
+  const { pool, options, sticky = false, reserved = new Set() } = request;
+  const slots = collectSlots(request).filter(({ number }) => !reserved.has(slotName(number)));
   const wanted = new Set(pool.servers.map(getServerKey));
   const assignments = new Map<string, number>();
   for (const slot of slots) {
@@ -68,9 +70,9 @@ export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine
   const count = pool.servers.length;
   // The target size leaves spare slots beyond the current servers.
   const targetCount = Math.max(request.slots, withSpares(count));
-  if (slots.length === 0) grow(numbers, targetCount);
+  if (slots.length === 0) grow(numbers, targetCount, reserved);
   else if (unassigned.length > free.length) {
-    grow(numbers, Math.max(withSpares(slots.length), count + busy.length));
+    grow(numbers, Math.max(withSpares(slots.length), count + busy.length), reserved);
   }
   const before = new Map(slots.map((slot) => [slot.number, slot]));
   const added = [...numbers].filter((number) => !before.has(number));
@@ -209,8 +211,10 @@ function hasLastOwner({ lastOwner }: KnownSlot): boolean {
 }
 
 /** Adds the lowest unused slot numbers until there are `size`. */
-function grow(numbers: Set<number>, size: number): void {
-  for (let number = 1; numbers.size < Math.min(size, maxSlots); number += 1) numbers.add(number);
+function grow(numbers: Set<number>, size: number, reserved: ReadonlySet<string>): void {
+  for (let number = 1; number <= maxSlots && numbers.size < size; number += 1) {
+    if (!reserved.has(slotName(number))) numbers.add(number);
+  }
 }
 
 function withSpares(count: number): number {

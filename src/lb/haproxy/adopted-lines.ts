@@ -1,0 +1,170 @@
+import type { DesiredPool, DesiredServer, LiveServer } from "../model.js";
+import { getServerKey } from "../model.js";
+import type { BlockEntry, StaticEntry } from "./block-entries.js";
+import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
+import {
+  buildNamedServerLines,
+  freeSlotAddress,
+  type ServerLine,
+  toServerLine,
+} from "./server-lines.js";
+import { getOptionValue, removeOptions } from "./server-options.js";
+
+// A member that has the address of a static server takes over that server's line. The line keeps
+// its name, position and options, because clients can observe all three: `use-server`, `track` and
+// stick tables refer to the name, and the position determines the server's ID and its share of a
+// hash. For the same reason, the line stays when its member is gone. It is then disabled until the
+// member returns or the operator deletes it.
+
+export interface AdoptionRequest {
+  readonly pool: DesiredPool;
+  readonly location: PoolLocation;
+  readonly entries: readonly BlockEntry[];
+  /** Weight of a new line that has none. */
+  readonly implicitWeight: number;
+  /** Returns true if a server that has left the pool may still have connections. */
+  isBusy(name: LiveServer["name"]): boolean;
+}
+
+/**
+ * Returns the block's entries after members have claimed their lines and the static servers that
+ * are no longer wanted have been removed. Weights are nominal.
+ */
+export function adoptLines(request: AdoptionRequest): readonly BlockEntry[] {
+  const { pool, implicitWeight } = request;
+  const kept = new Set(pool.staticServers?.map(({ line }) => line));
+  const entries = appendMissingLines(request, kept);
+  const owners = assignOwners(pool, entries, kept);
+  const lastOwned = entries.findLastIndex((entry) => owners.has(entry));
+  return entries.flatMap((entry, index): BlockEntry | [] => {
+    const owner = owners.get(entry);
+    if (entry.kind === "adopted") {
+      const line = owner ? assignLine(entry.line, owner) : releaseLine(entry.line, request);
+      return { kind: "adopted", line };
+    }
+    if (entry.kind !== "static") return entry;
+    const line = toAdoptedLine(entry, implicitWeight);
+    if (owner !== undefined) return { kind: "adopted", line: assignLine(line, owner) };
+    if (kept.has(entry.server.line) || (entry.declared.disabled && kept.size > 0)) return entry;
+    const isNeeded = !entry.isTemplate && isLineNeeded(line.name, request, index < lastOwned);
+    return isNeeded ? { kind: "adopted", line } : [];
+  });
+}
+
+/** Returns the member that each adopted or newly claimed line belongs to. */
+function assignOwners(
+  { servers }: DesiredPool,
+  entries: readonly BlockEntry[],
+  kept: ReadonlySet<string>,
+): ReadonlyMap<BlockEntry, DesiredServer> {
+  const owners = new Map<BlockEntry, DesiredServer>();
+  const unassigned = new Set(servers);
+  const assign = (entry: BlockEntry, matches: (server: DesiredServer) => boolean): void => {
+    const owner = owners.has(entry) ? undefined : [...unassigned].find(matches);
+    if (owner === undefined) return;
+    owners.set(entry, owner);
+    unassigned.delete(owner);
+  };
+  const withOwnLine = new Set(
+    entries.flatMap((entry) => (entry.kind === "generated" ? getServerKey(entry.line) : [])),
+  );
+  for (const entry of entries) {
+    if (entry.kind === "adopted") assign(entry, (server) => isSameServer(server, entry.line));
+  }
+  for (const entry of entries) {
+    if (entry.kind === "static" && !kept.has(entry.server.line))
+      assign(entry, (server) => hasClaimed(server, entry));
+    if (entry.kind !== "adopted") continue;
+    assign(
+      entry,
+      (server) => wasOwner(server, entry.line) && !withOwnLine.has(getServerKey(server)),
+    );
+  }
+  return owners;
+}
+
+/** Adds a line for each member that has inherited options from a line that no longer exists. */
+function appendMissingLines(
+  { entries, pool }: AdoptionRequest,
+  kept: ReadonlySet<string>,
+): readonly BlockEntry[] {
+  const owned = new Set(assignOwners(pool, entries, kept).values());
+  const heirs = pool.servers.filter(
+    (server) => server.inheritedOptions !== undefined && !owned.has(server),
+  );
+  const added = buildNamedServerLines(heirs, "", false, [], "adopted").map((line, index) => {
+    const options = heirs[index]?.inheritedOptions ?? "";
+    // Another member may hold the original line, and HAProxy rejects duplicate IDs.
+    const own = removeOptions(options, ["weight", "id", "guid"], stateFlags);
+    const adopted = { weight: parseWeightOption(options) };
+    return { kind: "adopted", line: { ...line, options: own, adopted } } as const;
+  });
+  return [...entries, ...added];
+}
+
+function isSameServer({ ip, node, port }: DesiredServer, line: ServerLine): boolean {
+  return node === line.node && ip === line.ip && port === line.port;
+}
+
+function hasClaimed(member: DesiredServer, { server }: StaticEntry): boolean {
+  if (member.inheritedLine !== undefined) return member.inheritedLine === server.line;
+  const hasAddress = member.ip === server.host && member.port === (server.port ?? member.port);
+  return hasAddress && member.inheritedOptions !== undefined;
+}
+
+function wasOwner({ inheritedLine, node }: DesiredServer, line: ServerLine): boolean {
+  return node === (line.node ?? line.previousOwner) || inheritedLine?.split(/\s+/)[1] === line.name;
+}
+
+/** The options that gossipd sets according to the member's state. */
+const stateFlags = ["disabled", "enabled"];
+
+export function parseWeightOption(options: string): number | undefined {
+  const weight = Number(getOptionValue(options, "weight"));
+  return Number.isInteger(weight) ? weight : undefined;
+}
+
+/** Converts a static line to an adopted line that has no member. */
+function toAdoptedLine({ declared, server }: StaticEntry, implicitWeight: number): ServerLine {
+  // A `default-server` line inside the block can give this line a weight that later lines lack.
+  const { weight = 1 } = declared;
+  const id = Number(getOptionValue(server.options, "id")) || undefined;
+  const hasOwnWeight =
+    weight !== implicitWeight || getOptionValue(server.options, "weight") !== undefined;
+  return {
+    ...{ name: declared.name, ...freeSlotAddress, id, weight: undefined },
+    options: removeOptions(server.options, id ? ["id", "weight"] : ["weight"], stateFlags),
+    ...{ disabled: true, node: undefined, adopted: { weight: hasOwnWeight ? weight : undefined } },
+  };
+}
+
+function assignLine(line: ServerLine, owner: DesiredServer): ServerLine {
+  return { ...toServerLine(owner, line), previousOwner: undefined };
+}
+
+/** Disables a line whose member is gone. It keeps its address until its connections have ended. */
+function releaseLine(line: ServerLine, { isBusy }: AdoptionRequest): ServerLine {
+  if (line.node !== undefined && isBusy(line.name)) return { ...line, disabled: true };
+  const previousOwner = line.node ?? line.previousOwner;
+  const unowned = { weight: undefined, disabled: true, node: undefined, previousOwner };
+  return { ...line, ...freeSlotAddress, ...unowned };
+}
+
+/**
+ * Returns true if removing a static line would make the config invalid, or would renumber adopted
+ * servers on a consistent hash ring.
+ */
+function isLineNeeded(name: string, { location }: AdoptionRequest, precedesOwned: boolean) {
+  const { section, allSections } = location;
+  if (precedesOwned && findEffectiveDirective(section, "hash-type")?.words[1] === "consistent")
+    return true;
+  return allSections.some((other) =>
+    other.directives.some(({ words }) =>
+      words.some((word, index) => {
+        if (word !== "track" && word !== "use-server") return false;
+        const target = words[index + 1];
+        return target === `${section.name}/${name}` || (other === section && target === name);
+      }),
+    ),
+  );
+}

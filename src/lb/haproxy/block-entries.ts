@@ -1,0 +1,63 @@
+import { weakMemoize } from "../../base/collections.js";
+import type { StaticServer } from "../model.js";
+import { type DeclaredServer, listSectionServers } from "./config-servers.js";
+import type { PoolLocation } from "./parsed-config.js";
+import { parseServerLine, type ServerLine } from "./server-lines.js";
+import { splitWords, stripComment } from "./server-options.js";
+
+/** A `server` or `server-template` line that the operator wrote. */
+export interface StaticEntry {
+  readonly kind: "static";
+  readonly text: string;
+  readonly server: StaticServer;
+  readonly declared: DeclaredServer;
+  readonly isTemplate: boolean;
+}
+
+/**
+ * One line of a managed block. A `generated` line is a slot or a member's own line. An `adopted`
+ * line was static until a member claimed it. `other` is a comment, another directive, or a line in
+ * a conditional branch that HAProxy skips.
+ */
+export type BlockEntry =
+  | { readonly kind: "generated" | "adopted"; readonly line: ServerLine }
+  | StaticEntry
+  | { readonly kind: "other"; readonly text: string };
+
+/** Returns the lines of a pool's managed block, or none if the pool has no markers. */
+export const listBlockEntries = weakMemoize((location: PoolLocation): readonly BlockEntry[] => {
+  const declaredAt = new Map(listSectionServers(location.section).map((at) => [at.line, at]));
+  const managedNames = new Set(location.lines.map(({ name }) => name));
+  const seen = new Set<string>();
+  return [...location.blockLines].flatMap(([number, text]): BlockEntry | [] => {
+    const declared = declaredAt.get(number);
+    if (declared === undefined) return { kind: "other", text };
+    const line = managedNames.has(declared.name) ? parseServerLine(text) : undefined;
+    if (line === undefined) return toStaticEntry(text, declared);
+    // HAProxy rejects duplicate names, so only the first of such lines is kept.
+    if (seen.has(line.name)) return [];
+    seen.add(line.name);
+    return { kind: line.adopted === undefined ? "generated" : "adopted", line };
+  });
+});
+
+/** Returns the enabled servers that the operator wrote in a pool's managed block. */
+export function listStaticServers(location: PoolLocation): readonly StaticServer[] {
+  return listBlockEntries(location).flatMap((entry) =>
+    entry.kind === "static" && !entry.declared.disabled ? entry.server : [],
+  );
+}
+
+function toStaticEntry(text: string, declared: DeclaredServer): StaticEntry {
+  const words = splitWords(stripComment(text));
+  const isTemplate = words[0] === "server-template";
+  // Unix sockets and other address families cannot be the address of a member.
+  const hasHost = !isTemplate && !/^$|[/@]/.test(declared.host);
+  const server = {
+    line: text.trim(),
+    host: hasHost ? (declared.ip ?? declared.host) : undefined,
+    port: hasHost && declared.port > 0 ? declared.port : undefined,
+    options: words.slice(isTemplate ? 4 : 3).join(" "),
+  };
+  return { kind: "static", text, server, declared, isTemplate };
+}

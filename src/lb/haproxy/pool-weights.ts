@@ -1,0 +1,66 @@
+import type { PoolConfig } from "../config/config.js";
+import type { DesiredPool } from "../model.js";
+import { getServerKey } from "../model.js";
+import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
+import { parseWeightOption } from "./adopted-lines.js";
+import type { BlockEntry } from "./block-entries.js";
+import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
+import { isManagedLine } from "./line-origin.js";
+import type { PoolLocation } from "./parsed-config.js";
+
+/** The largest weight that HAProxy accepts. */
+const maxWeight = 256;
+
+export interface PoolWeightRequest {
+  readonly settings: Pick<PoolConfig, "serverOptions" | "weight" | "weightTag">;
+  readonly location: PoolLocation | undefined;
+  /** Whether another pool is in the same backend. */
+  readonly sharesBackend: boolean;
+  /** The block's entries, with the adopted lines assigned to their members. */
+  readonly entries: readonly BlockEntry[];
+}
+
+/** Returns the weight that a new line in the pool has if it does not set one. */
+export function getImplicitWeight(location: PoolLocation | undefined, serverOptions = ""): number {
+  return (
+    parseWeightOption(`${location ? getPoolServerDefaults(location) : ""} ${serverOptions}`) ?? 1
+  );
+}
+
+/** Converts the weights of a pool's members to the scale of its backend. */
+export function scaleToBackend(pool: DesiredPool, request: PoolWeightRequest): ScaledPool {
+  const { entries, location, settings, sharesBackend } = request;
+  // The file records the inherited weights, so that they do not depend on the saved state.
+  const inherited = new Map(
+    entries.flatMap((entry) => {
+      if (entry.kind !== "adopted") return [];
+      const weight = entry.line.adopted?.weight;
+      return [[getServerKey(entry.line), weight === undefined ? "" : `weight ${weight}`] as const];
+    }),
+  );
+  const servers = pool.servers.map((server) => {
+    const inheritedOptions = inherited.get(getServerKey(server));
+    return inheritedOptions === undefined ? server : { ...server, inheritedOptions };
+  });
+  return scalePoolWeights(
+    { ...pool, servers },
+    {
+      // Scaling each pool separately would change the ratio between the pools of one backend.
+      settings: sharesBackend
+        ? { ...settings, weight: settings.weight ?? defaultWeight }
+        : settings,
+      implicitWeight: getImplicitWeight(location, settings.serverOptions),
+      neighbourWeights: location === undefined ? [] : listNeighbourWeights(location),
+      maxWeight,
+      parseWeight: parseWeightOption,
+    },
+  );
+}
+
+function listNeighbourWeights(location: PoolLocation): readonly number[] {
+  const { blockLines, lines, section } = location;
+  const managed = new Set(lines.filter(isManagedLine).map(({ name }) => name));
+  return listSectionServers(section)
+    .filter(({ line, name }) => !blockLines.has(line) && !managed.has(name))
+    .map(({ weight = 1 }) => weight);
+}

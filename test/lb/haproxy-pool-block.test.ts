@@ -1,0 +1,219 @@
+import { describe, expect, test } from "vitest";
+import { listStaticServers } from "../../src/lb/haproxy/block-entries.js";
+import { getPoolServerDefaults } from "../../src/lb/haproxy/config-servers.js";
+import { ParsedHaproxyConfig, type PoolLocation } from "../../src/lb/haproxy/parsed-config.js";
+import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
+import {
+  type ServerLineMode,
+  stripRuntimeSettingsFromConfig,
+} from "../../src/lb/haproxy/pool-lines.js";
+import { detectPoolTransport } from "../../src/lb/haproxy/pool-transport.js";
+import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
+import type { DesiredServer, LiveServer } from "../../src/lb/model.js";
+import { createMemoryStore, sampleBalancer } from "./support/samples.js";
+
+const modes = ["slots", "dynamic", "named"] as const;
+
+function buildConfig(block: readonly string[], before = "backend web", after = ""): string {
+  return [before, "# gossipd begin web", ...block, "# gossipd end web", after].join("\n");
+}
+
+function locate(text: string): PoolLocation {
+  const config = new ParsedHaproxyConfig(text, { variables: { PORT: "81" } });
+  const [location] = config.locatePools(["web"], "proxy.cfg");
+  if (location === undefined) throw new Error("the pool was not found");
+  return location;
+}
+
+function member(number: number, changes: Partial<DesiredServer> = {}): DesiredServer {
+  const address = { node: `web${number}`, ip: `10.0.0.${number}`, port: 80 };
+  const state = { admission: "ready", cause: "alive" } as const;
+  return { ...address, ...state, weight: 100, tags: new Map(), ...changes };
+}
+
+/** Returns a member that has claimed the hand-written `line`. */
+function heir(number: number, line: string): DesiredServer {
+  const inheritedOptions = line.split(" ").slice(3).join(" ");
+  return member(number, { inheritedLine: line, inheritedOptions });
+}
+
+interface Scenario {
+  readonly kind?: ServerLineMode;
+  /** The static lines that the policy keeps. */
+  readonly keep?: readonly string[];
+  readonly served?: readonly LiveServer[];
+  readonly serverOptions?: string;
+}
+
+/** Renders the block without its free slots, and with the generated names and IDs masked. */
+function render(text: string, servers: readonly DesiredServer[], scenario: Scenario = {}) {
+  return renderAll(text, servers, scenario)
+    .filter((line) => !/^server s\d+ 127\.0\.0\.1:1 /.test(line))
+    .map((line) => line.replace(/^server (s\d+|\S+-[0-9a-f]{4}) (\S+)( id \d+)?/, "server * $2"));
+}
+
+function renderAll(text: string, servers: readonly DesiredServer[], scenario: Scenario = {}) {
+  const { keep = [], kind = "slots", served = [], serverOptions } = scenario;
+  const location = locate(text);
+  const staticServers = listStaticServers(location).filter(({ line }) => keep.includes(line));
+  const sample = sampleBalancer();
+  const pools = sample.pools.map((pool) => ({ ...pool, weight: undefined, serverOptions }));
+  const request = {
+    ...{ config: { ...sample, pools }, locations: [location], kind, served },
+    ...{ slots: 1, canShrink: false, stateStore: createMemoryStore() },
+  };
+  return renderPoolBlock({ name: "web", servers, staticServers }, request).lines;
+}
+
+describe("listStaticServers", () => {
+  test.for([
+    ["server a 10.0.0.1:80 check maxconn 5 # rack1", "10.0.0.1", 80, "check maxconn 5"],
+    ["server s01 10.0.0.1:80 check", "10.0.0.1", 80, "check"],
+    ["server web-0001 10.0.0.1:80 # rack1", "10.0.0.1", 80, ""],
+    ["server a [fd00:0::1]:80", "fd00::1", 80, ""],
+    ["server a app.internal check", "app.internal", undefined, "check"],
+    ['server a "10.0.0.1:$PORT" agent-send "a  b"', "10.0.0.1", 81, 'agent-send "a  b"'],
+    ["server a unix@/run/app.sock", undefined, undefined, ""],
+    ["server-template a 3 app:80 check", undefined, undefined, "check"],
+  ] as const)("lists %s", ([line, host, port, options]) => {
+    const servers = listStaticServers(locate(buildConfig([`  ${line}`])));
+    expect(servers).toEqual([{ line, host, port, options }]);
+  });
+
+  test.for([
+    "server s01 10.0.0.1:80 weight 100 check # web1",
+    "server s02 127.0.0.1:1 check disabled",
+    "server web1-3fa2 10.0.0.1:80 id 7 weight 100 # web1",
+    "server a 10.0.0.1:80 weight 1 # web1 [adopted]",
+    "server a 10.0.0.1:80 disabled",
+    "# server a 10.0.0.1:80",
+  ])("does not list %s", (line) => {
+    expect(listStaticServers(locate(buildConfig([line])))).toEqual([]);
+  });
+});
+
+describe.for(modes)("a block in %s mode", (kind) => {
+  const a = "server a app1:80 id 9 cookie A check weight 3";
+  const b = "server b 10.0.0.2:80 cookie B check # rack2";
+  const c = "server c 10.0.0.3:80 check backup";
+  const block = ["# production", a, "default-server maxconn 5", b, c];
+  const adopted = [
+    "# production",
+    "server a 10.0.0.1:80 id 9 weight 3 cookie A check # web1 [adopted, weight 3]",
+    "default-server maxconn 5",
+    b,
+    "server c 10.0.0.3:80 weight 1 check backup # web3 [adopted]",
+    "server * 10.0.0.4:80 weight 1 check # web4",
+  ];
+  const members = [heir(1, a), heir(3, c), member(4)];
+  const written = renderAll(buildConfig(block), members, { kind, keep: [b] });
+
+  test("gives members the lines that they claim and leaves everything else in place", () => {
+    expect(render(buildConfig(block), members, { kind, keep: [b] })).toEqual(adopted);
+  });
+
+  test("renders the same lines again, even if the inherited options were not saved", () => {
+    for (const servers of [members, [member(1), member(3), member(4)]])
+      expect(renderAll(buildConfig(written), servers, { kind, keep: [b] })).toEqual(written);
+  });
+
+  test("keeps the line of a member that has left, and gives it back when the member returns", () => {
+    const without = renderAll(buildConfig(written), [member(1), member(4)], { kind, keep: [b] });
+    expect(without[4]).toBe("server c 127.0.0.1:1 check backup disabled # (web3) [adopted]");
+    const returned = [member(1), member(3), member(4)];
+    expect(renderAll(buildConfig(without), returned, { kind, keep: [b] })).toEqual(written);
+  });
+
+  test("removes a static server unless another directive refers to it", () => {
+    const lines = ["server a 10.0.0.7:80", "server b 10.0.0.8:80", "server c 10.0.0.9:80"];
+    const others = "use-server a if TRUE\nbackend api\nserver x 10.0.1.1:80 track web/b";
+    expect(render(buildConfig(lines, "backend web", others), [member(1)], { kind })).toEqual([
+      "server a 127.0.0.1:1 disabled # [adopted]",
+      "server b 127.0.0.1:1 disabled # [adopted]",
+      "server * 10.0.0.1:80 weight 1 # web1",
+    ]);
+  });
+
+  test("needs a reload to add, edit or remove a static server", () => {
+    const shape = (...lines: string[]): string => {
+      const text = buildConfig(lines);
+      return stripRuntimeSettingsFromConfig(text, [locate(text)], kind);
+    };
+    const shapes = [shape(), shape("server a 10.0.0.1:80"), shape("server a 10.0.0.2:80")];
+    expect(new Set(shapes).size).toBe(3);
+  });
+});
+
+test("keeps the address of an adopted line while its member's connections are open", () => {
+  const line = "server a 10.0.0.1:80 weight 1 # web1 [adopted]";
+  const live = { pool: "web", name: "a", node: "web1", ip: "10.0.0.1", port: 80, weight: 1 };
+  const served = [{ ...live, state: "maint", up: true, inUse: 1 } as const];
+  expect(render(buildConfig([line]), [], { served })).toEqual([
+    "server a 10.0.0.1:80 weight 1 disabled # web1 [adopted]",
+  ]);
+});
+
+test("appends server_options to an adopted line once", () => {
+  const line = "server a 10.0.0.1:80 backup";
+  const scenario = { kind: "named", serverOptions: "check" } as const;
+  const first = renderAll(buildConfig([line]), [heir(1, line)], scenario);
+  expect(first).toEqual(["server a 10.0.0.1:80 weight 1 backup check # web1 [adopted]"]);
+  expect(renderAll(buildConfig(first), [heir(1, line)], scenario)).toEqual(first);
+});
+
+test("skips slot names that other servers use as a name or a cookie", () => {
+  const line = "server s01 10.0.0.8:80 cookie s02";
+  const text = buildConfig([line], "backend web\nserver s03 10.0.0.9:80");
+  expect(renderAll(text, [member(1)], { keep: [line] })[1]).toMatch(/^server s04 10\.0\.0\.1:80/);
+});
+
+test("keeps a member's cookie when the pool switches from slots to named lines", () => {
+  const before = "backend web\ncookie SRV insert";
+  const slots = renderAll(buildConfig([], before), [member(1)]);
+  expect(render(buildConfig(slots, before), [member(1)], { kind: "named" })).toEqual([
+    "server * 10.0.0.1:80 weight 1 cookie s01 # web1",
+  ]);
+});
+
+test.for([
+  ["backend web", "", "weight 1"],
+  ["backend web\ndefault-server weight 10", "", "weight 10"],
+  ["backend web", "default-server weight 10", "weight 1"],
+  ["backend web", "server old 10.0.0.9:80 weight 100", "weight 100"],
+  ["backend web\ndefault-server disabled", "", "weight 1 enabled"],
+  ["defaults a\ncookie S insert\ndefaults b from a\nbackend web", "", "weight 1 cookie s01"],
+  ["defaults a\ncookie S insert\ndefaults from a\nbackend web", "", "weight 1 cookie s01"],
+  ["defaults a\ncookie S insert\ndefaults b\nbackend web from a", "", "weight 1 cookie s01"],
+  ["defaults a\ncookie S insert\ndefaults b\nbackend web", "", "weight 1"],
+  ["frontend web\nbind :80\nbackend web", "cookie S insert", "weight 1 cookie s01"],
+] as const)("renders a member between %j and %j with %j", ([before, after, options]) => {
+  expect(render(buildConfig([], before, after), [member(1)])).toEqual([
+    `server * 10.0.0.1:80 ${options} # web1`,
+  ]);
+});
+
+test("applies inherited default-server options and those before the block, but no later ones", () => {
+  const before = "defaults a\ndefault-server check\ndefaults b from a\nbackend web";
+  const text = buildConfig(["default-server maxconn 5"], before, "default-server backup");
+  expect(getPoolServerDefaults(locate(text))).toBe("check maxconn 5");
+});
+
+const tls = { ...plainTcpTransport, tls: { name: undefined } };
+
+test.for([
+  ["mode http", "", plainTcpTransport],
+  ["", "", connectOnlyTransport],
+  ["mode tcp", "", connectOnlyTransport],
+  ["mode http\ndefault-server ssl", "", tls],
+  ["mode http", "ssl alpn h2", { ...tls, protocol: "tcp" }],
+  ["mode http", "proto h2", connectOnlyTransport],
+  ["mode http\nuse-fcgi-app php", "proto fcgi", connectOnlyTransport],
+] as const)("detects the transport for %j with the options %j", ([lines, options, expected]) => {
+  const location = locate(buildConfig([], `backend web\n${lines}`));
+  expect(detectPoolTransport(location, options)).toEqual(expected);
+});
+
+test("only connects if the lines of a block use different protocols", () => {
+  const location = locate(buildConfig(["server a 10.0.0.1:443 ssl"], "backend web\nmode http"));
+  expect(detectPoolTransport(location, "")).toEqual(connectOnlyTransport);
+});
