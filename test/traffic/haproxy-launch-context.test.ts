@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
@@ -73,7 +73,7 @@ ${markers}`);
   expect(config.locatePools(["web"], file).map(getPoolServerDefaults)).toEqual([
     "maxconn 2 maxqueue 3",
   ]);
-  expect(config.statsSocket).toBe(join(directory, "admin.sock"));
+  expect(statSync(config.statsSocket ?? "").ino).toBe(statSync(join(directory, "admin.sock")).ino);
 });
 
 testWithHaproxy("rejects markers in a branch that HAProxy skips", async () => {
