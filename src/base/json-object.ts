@@ -1,3 +1,5 @@
+import { findExcessiveNesting } from "./json-structure.js";
+
 /** Returns an own property of a parsed JSON object. A null value is treated as absent. */
 export function getJsonField(object: Readonly<Record<string, unknown>>, key: string): unknown {
   return Object.hasOwn(object, key) ? (object[key] ?? undefined) : undefined;
@@ -12,8 +14,9 @@ export function asNumberInRange(value: unknown, min: number, max: number): numbe
   return typeof value === "number" && value >= min && value <= max ? value : undefined;
 }
 
-/** Parses JSON, returning undefined if `text` is invalid. */
+/** Parses JSON, returning undefined if `text` is invalid or nested too deeply. */
 export function tryParseJson(text: string): unknown {
+  if (findExcessiveNesting(text) !== undefined) return undefined;
   try {
     return JSON.parse(text);
   } catch {

@@ -1,4 +1,5 @@
 import { OperatorError } from "./errors.js";
+import { findExcessiveNesting, maxJsonDepth } from "./json-structure.js";
 
 /** The first syntax error in a JSON document. */
 interface JsonSyntaxError {
@@ -26,10 +27,10 @@ const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)
 
 /**
  * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
- * reads an operator's file must report the ignored data with `warnAboutTrailingData`.
+ * reads an operator's file must report the ignored data with `warnAboutIgnoredJson`.
  *
- * Throws {@link OperatorError} if the text is blank, is in another format, is truncated or has a
- * syntax error, whose position the message then gives. The message never quotes the input.
+ * Throws {@link OperatorError} if the text is blank, is in another format, is truncated, is nested
+ * too deeply or has a syntax error. The message gives the position but never quotes the input.
  */
 export function parseFirstJsonValue(text: string): unknown {
   const start = text.search(/[^ \t\r\n]/);
@@ -41,6 +42,11 @@ export function parseFirstJsonValue(text: string): unknown {
   const end = findValueEnd(text, start);
   if (end === undefined) {
     throw new OperatorError("unexpected end of file; check for a missing closing bracket or quote");
+  }
+  const tooDeep = findExcessiveNesting(text.slice(0, end));
+  if (tooDeep !== undefined) {
+    const position = formatLineAndColumn(text, tooDeep);
+    throw new OperatorError(`JSON is nested more than ${maxJsonDepth} levels deep at ${position}`);
   }
   try {
     return JSON.parse(text.slice(start, end));

@@ -1,0 +1,49 @@
+/*
+ * Recognizes values that are accepted but probably do not mean what the operator intended. They
+ * cause warnings instead of errors, because a configuration that started Serf or an earlier release
+ * must still start with the same meaning.
+ */
+
+/**
+ * A pattern and the mistake that it indicates. The description follows the value in a warning, so
+ * it starts with a verb and ends with the fix.
+ */
+export type MistakeRule = readonly [pattern: RegExp, description: string];
+
+/** Returns the description of the first rule that matches `text`. */
+export function findMistake(rules: readonly MistakeRule[], text: string): string | undefined {
+  return rules.find(([pattern]) => pattern.test(text))?.[1];
+}
+
+/** Characters that are hard to see. These rules also apply to secrets, which may hold any text. */
+export const invisibleCharacterRules: readonly MistakeRule[] = [
+  [/^\s|\s$/, "starts or ends with whitespace or a line break; remove it"],
+  [/[\p{Cc}\p{Cf}\u00a0]/u, "contains a control character or an invisible character; remove it"],
+];
+
+/** Syntax that a shell, a template engine or a word processor has left in a value. */
+export const textRules: readonly MistakeRule[] = [
+  ...invisibleCharacterRules,
+  [/\$[{(]?[A-Za-z_]|\{\{/, "contains a variable, which is not expanded; write its value instead"],
+  [/\s#(\s|$)/, "contains a comment, which is read as part of the value; remove the comment"],
+  [/^[“”‘’„]|[“”]$/, "includes typographic quotes; remove them"],
+  [/^["'][^"']*$|^[^"']*"$/, "includes an unmatched quote; remove it"],
+];
+
+export const pathRules: readonly MistakeRule[] = [
+  ...textRules,
+  [/^~(\/|$)/, 'starts with "~", which is not expanded; write the full path'],
+  [/^(file|unix)[:@]/, "starts with a scheme, which is read as part of the path; remove it"],
+];
+
+/** Maximum number of characters of a value that a warning shows. */
+const maxQuotedLength = 80;
+
+/** Quotes a value for a warning, shortening it and escaping invisible characters. */
+export function quoteValue(text: string): string {
+  const shown = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
+  return JSON.stringify(shown).replace(
+    /[\p{Cf}\u00a0]/gu,
+    (character) => `\\u${character.codePointAt(0)?.toString(16).padStart(4, "0")}`,
+  );
+}
