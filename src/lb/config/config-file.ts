@@ -1,12 +1,11 @@
-import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
+import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
-import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
-import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerConfigSchema,
@@ -15,6 +14,7 @@ import {
   maxBalancers,
   type poolConfigSchema,
 } from "./config-keys.js";
+import { findLbConfigMistakes } from "./config-mistakes.js";
 import {
   ConfigLocation,
   type DecodeResult,
@@ -29,8 +29,9 @@ import {
   rejectUnknownKeys,
 } from "./decode.js";
 import { enumDecoder, isIdentifier } from "./decoders.js";
+import { findMistypedMarkers, tryReadProxyFile } from "./proxy-file-warnings.js";
 
-/** Maximum number of errors that are reported at once. */
+/** Maximum number of errors or warnings that are reported at once. */
 const maxErrors = 50;
 
 type PoolKeys = InferConfig<typeof poolConfigSchema>;
@@ -55,29 +56,48 @@ export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
     "balancers",
     agentSectionKey,
   ]);
-  warnAboutTrailingData({ path, text, knownKeys }, warn);
+  warnAboutIgnoredJson({ path, text, knownKeys }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const baseDir = dirname(resolve(path));
   const isAgentConfig = isObject(value) && getJsonField(value, "balancers") === undefined;
   const section = isAgentConfig ? getJsonField(value, agentSectionKey) : undefined;
-  if (section !== undefined) return decodeLbConfig(section, `${path}: ${agentSectionKey}`, baseDir);
-  return decodeLbConfig(value, path, baseDir);
+  if (section !== undefined)
+    return decodeLbConfig(section, `${path}: ${agentSectionKey}`, baseDir, warn);
+  return decodeLbConfig(value, path, baseDir, warn);
 }
 
 /**
  * Validates a JSON value as a load balancer configuration and applies defaults.
  *
  * Relative paths are resolved against `baseDir`. Throws {@link OperatorError} with one line per
- * error, each prefixed with `source` and the JSON path.
+ * error, each prefixed with `source` and the JSON path. `warn` receives the values and marker
+ * lines that are probably misread.
  */
-export function decodeLbConfig(value: unknown, source: string, baseDir = process.cwd()): LbConfig {
+export function decodeLbConfig(
+  value: unknown,
+  source: string,
+  baseDir = process.cwd(),
+  warn?: WarningCallback,
+): LbConfig {
   const errors: string[] = [];
-  const config = decodeTopLevel(value, new ConfigLocation("", baseDir, errors));
-  if (config !== invalidValue && errors.length === 0) return config;
+  const warnings: string[] = [];
+  const config = decodeTopLevel(value, new ConfigLocation("", baseDir, errors, warnings));
+  // These warnings also come before errors, because a misread path may be the cause of an error.
+  for (const warning of warnings.slice(0, maxErrors)) warn?.(`Warning: ${source}: ${warning}`);
+  if (config !== invalidValue && errors.length === 0) {
+    if (warn !== undefined) reportMistakes(config, source, warn);
+    return config;
+  }
   const lines = errors.slice(0, maxErrors).map((message) => `${source}: ${message}`);
   if (errors.length > maxErrors)
     lines.push(`${source}: and ${pluralize(errors.length - maxErrors, "more error")}`);
   throw new OperatorError(lines.join("\n"));
+}
+
+function reportMistakes(config: LbConfig, source: string, warn: WarningCallback): void {
+  const values = findLbConfigMistakes(config).slice(0, maxErrors);
+  for (const mistake of values) warn(`Warning: ${source}: ${mistake}`);
+  for (const mistake of config.balancers.flatMap(findMistypedMarkers)) warn(`Warning: ${mistake}`);
 }
 
 function decodeTopLevel(value: unknown, location: ConfigLocation): DecodeResult<LbConfig> {
@@ -159,8 +179,13 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeRe
   const file = getJsonField(value, "config");
   if (typeof file !== "string") return invalidValue;
   const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
+  const path = resolve(location.baseDir, file);
+  const kind = detectProxyKind(path);
+  if (kind !== undefined) return kind;
+  const text = tryReadProxyFile(path);
+  if (typeof text !== "string") location.key("config").warn(`cannot read ${path}: ${text.message}`);
   const message = `cannot detect the proxy type from the name or content of ${formatValueForError(file)}; set it to one of ${choice}`;
-  return detectProxyKind(resolve(location.baseDir, file)) ?? location.key("kind").reject(message);
+  return location.key("kind").reject(message);
 }
 
 /** Reports unknown keys and keys that belong to another kind of proxy. */
@@ -225,15 +250,13 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult
   return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
 }
 
-/** Maximum size of a proxy config file that is read to detect its kind. */
-const maxFileBytes = 16 * 1024 * 1024;
-
 /**
  * Detects which proxy a config file is for, by its content or else by its name. Returns undefined
  * if neither is conclusive.
  */
 export function detectProxyKind(file: string): ProxyKind | undefined {
-  const kind = detectProxyKindFromContent(readTextOrEmpty(file));
+  const text = tryReadProxyFile(file);
+  const kind = typeof text === "string" ? detectProxyKindFromContent(text) : undefined;
   if (kind !== undefined) return kind;
   const name = basename(file).toLowerCase();
   if (name.includes("haproxy")) return "haproxy";
@@ -258,20 +281,4 @@ export function detectProxyKindFromContent(text: string): ProxyKind | undefined 
   const header = marker < 0 ? headers[0] : headers.at(-1);
   if (header === undefined) return undefined;
   return header[1] === undefined ? "nginx" : "haproxy";
-}
-
-/**
- * Returns an empty string if the file is unreadable. The balancer reports that error when it opens
- * the file.
- */
-function readTextOrEmpty(path: string): string {
-  try {
-    const stats = statSync(path);
-    // Reading a FIFO would block.
-    return stats.isFile() && stats.size <= maxFileBytes
-      ? decodeFileLossless(readFileSync(path)).text
-      : "";
-  } catch {
-    return "";
-  }
 }

@@ -8,18 +8,20 @@ export type DecodeResult<T> = T | typeof invalidValue;
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
-/** The position of a value in the configuration. Also collects the validation errors. */
+/** The position of a value in the configuration. Also collects the errors and warnings. */
 export class ConfigLocation {
   /** JSON path, such as `balancers[0].pools`. Empty for the root. */
   readonly path: string;
   /** Directory against which relative paths are resolved. */
   readonly baseDir: string;
   readonly #errors: string[];
+  readonly #warnings: string[];
 
-  constructor(path: string, baseDir: string, errors: string[]) {
+  constructor(path: string, baseDir: string, errors: string[], warnings: string[] = []) {
     this.path = path;
     this.baseDir = baseDir;
     this.#errors = errors;
+    this.#warnings = warnings;
   }
 
   key(key: string): ConfigLocation {
@@ -37,8 +39,13 @@ export class ConfigLocation {
     return invalidValue;
   }
 
+  /** Records that the value at this location is accepted but probably misread. */
+  warn(message: string): void {
+    this.#warnings.push(`${this.path}: ${message}`);
+  }
+
   #child(path: string): ConfigLocation {
-    return new ConfigLocation(path, this.baseDir, this.#errors);
+    return new ConfigLocation(path, this.baseDir, this.#errors, this.#warnings);
   }
 }
 

@@ -1,6 +1,7 @@
 import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { findMistake, type MistakeRule, pathRules, quoteValue } from "../../base/input-mistakes.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { parseIpv4Network } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
@@ -160,14 +161,28 @@ export function isIdentifier(text: string): boolean {
   return /^\w[\w.-]{0,63}$/.test(text);
 }
 
+const filePathRules: readonly MistakeRule[] = [
+  ...pathRules,
+  [/^[^/]*:\d+$/, "is read as a file name, not as a network address; write a path"],
+];
+
+/** Decodes a path as it is written, and warns about syntax that paths do not support. */
+function rawPathDecoder(expects: string): Decoder<string> {
+  return refineDecoder(singleLineDecoder(expects), (name, location) => {
+    const mistake = findMistake(filePathRules, name);
+    if (mistake !== undefined) location.warn(`${quoteValue(name)} ${mistake}`);
+    return name;
+  });
+}
+
 /** Decodes a path. Relative paths are resolved against the directory of the config file. */
 export function filePathDecoder(expects: string): Decoder<string> {
-  return refineDecoder(singleLineDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
+  return refineDecoder(rawPathDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
 }
 
 /** Decodes the path of an executable, or a bare name to look up in PATH. */
 export function executableDecoder(expects: string): Decoder<string> {
-  return refineDecoder(singleLineDecoder(expects), (name, { baseDir }) =>
+  return refineDecoder(rawPathDecoder(expects), (name, { baseDir }) =>
     name.includes("/") ? resolve(baseDir, name) : name,
   );
 }

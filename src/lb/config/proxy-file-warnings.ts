@@ -1,0 +1,76 @@
+import { catchOperatorError, OperatorError } from "../../base/errors.js";
+import { quoteValue } from "../../base/input-mistakes.js";
+import { getPathKind } from "../../system/paths.js";
+import { maxProxyConfigBytes, readFileBytes } from "../../system/read-text.js";
+import { decodeFileLossless } from "../../system/text-encoding.js";
+import { findManagedBlocks, formatMarkers } from "../file/marker.js";
+import type { BalancerConfig } from "./config.js";
+
+/** Maximum number of mistyped markers that are reported for one file. */
+const maxReportedMarkers = 10;
+
+/**
+ * Matches a line that consists of the words of a marker in any letter case and order, with any
+ * comment characters and separators. A commented-out marker, which has two separate "#", does not
+ * match.
+ */
+const markerLikePattern =
+  /^(?:#+|\/\/|;+)?\s*(?:gossipd?[\s:_-]*(begin|start|end|stop)|(begin|start|end|stop)[\s:_-]+gossipd)(?:[\s:]+([\w.-]+))?(?:\s*[#;(].*)?$/i;
+
+/** A longer line is not examined, which bounds the time spent in {@link markerLikePattern}. */
+const maxMarkerLength = 200;
+
+/**
+ * Reads a proxy's configuration file or template. Returns an `OperatorError` with the reason if it
+ * is missing, unreadable or too large.
+ */
+export function tryReadProxyFile(path: string): string | OperatorError {
+  // Reading a FIFO would block.
+  if (getPathKind(path) === "other") return new OperatorError("not a regular file");
+  return catchOperatorError(
+    () => decodeFileLossless(readFileBytes(path, maxProxyConfigBytes)).text,
+  );
+}
+
+/** Describes each line of a balancer's file that resembles a marker but is not recognized as one. */
+export function findMistypedMarkers({ file, template }: BalancerConfig): string[] {
+  const text = template === undefined ? tryReadProxyFile(file) : "";
+  if (typeof text !== "string") return [];
+  const mistakes: string[] = [];
+  for (const [index, line] of text.split("\n").entries()) {
+    const marker = suggestMarker(line.replace(/^[ \t]+/, ""));
+    if (marker === undefined) continue;
+    mistakes.push(
+      `${file}, line ${index + 1}: ${quoteValue(line.trim())} is not recognized as a marker; write "${marker}"`,
+    );
+    if (mistakes.length === maxReportedMarkers) break;
+  }
+  return mistakes;
+}
+
+/**
+ * Describes why the balancer cannot manage its file at present. This is not an error, because the
+ * file may be created or corrected after the agent has started.
+ */
+export function findProxyFileProblem(balancer: BalancerConfig): string | undefined {
+  const { file, name, pools, template } = balancer;
+  const [key, path] = template === undefined ? ["config", file] : ["template", template];
+  const text = tryReadProxyFile(path);
+  if (typeof text !== "string")
+    return `balancer ${name}: cannot read ${path}: ${text.message}; check the file and the balancer's "${key}" key`;
+  if (template !== undefined) return undefined;
+  const names = pools.map((pool) => pool.name);
+  const blocks = catchOperatorError(() => findManagedBlocks(text, names, { file }));
+  return blocks instanceof OperatorError ? `balancer ${name}: ${blocks.message}` : undefined;
+}
+
+/** Returns the marker that an unindented line was meant to be, unless it is a valid marker. */
+function suggestMarker(line: string): string | undefined {
+  const match = line.length > maxMarkerLength ? null : markerLikePattern.exec(line.trim());
+  if (match === null) return undefined;
+  const [, verbAfter, verbBefore, name = ""] = match;
+  const [begin, end] = formatMarkers(name);
+  const marker = (/begin|start/i.test(verbAfter ?? verbBefore ?? "") ? begin : end).trim();
+  const isValid = /^# gossipd (begin|end)([ \t]+\S+)?[ \t]*\r?$/.test(line);
+  return isValid ? undefined : marker;
+}
