@@ -130,7 +130,9 @@ function resolveHostPort(
   text: string,
 ): Promise<PartialAdvertiseAddress & { ip: Bytes }> {
   return withErrorPrefixAsync(`Invalid ${option} address`, async () => {
-    const { host, port } = splitHostPort(text);
+    // The port is optional, so an IPv6 address needs no brackets. Kubernetes provides a pod's
+    // address in that form.
+    const { host, port } = splitHostPort(parseIp(text) === undefined ? text : `[${text}]`);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
     return { ip: ip ?? (await keepProcessAliveUntil(lookupPreferIpv4(host))), port };
   });

@@ -136,8 +136,8 @@ async function resolveService(service: string): Promise<Address[]> {
 }
 
 /**
- * Parses `[name/]host[:port]` and discards the name. Unlike in `-bind`, an IPv6 address does not
- * need brackets.
+ * Parses `[name/]host[:port]` and discards the name. An IPv6 address does not need brackets, and
+ * may have a zone.
  */
 export function parseJoinTarget(text: string, defaultPort: number) {
   if (parseSeedCommand(text) !== undefined) {
