@@ -5,15 +5,17 @@ import {
   fsyncSync,
   lstatSync,
   openSync,
+  readdirSync,
   readlinkSync,
   realpathSync,
   renameSync,
   rmSync,
   type Stats,
   statSync,
+  unlinkSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { getErrnoCode } from "../base/system-errors.js";
 import { trySyscall } from "./paths.js";
 import { withFileDescriptor } from "./read-text.js";
@@ -49,6 +51,20 @@ export function replaceFile(path: string, text: string, permissions: FileModePol
   // Sync the directory to make the rename durable. This is best effort, because not all file
   // systems support it.
   trySyscall(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
+}
+
+/**
+ * Deletes the temporary files that {@link replaceFile} left next to `path` when a process crashed.
+ * They may contain secrets that have since been removed from the file. This is best effort, because
+ * the directory may be read-only.
+ */
+export function removeLeftoverTemporaryFiles(path: string): void {
+  const target = trySyscall(() => resolveTarget(path)) ?? path;
+  const [directory, prefix] = [dirname(target), `${basename(target)}.`];
+  for (const name of trySyscall(() => readdirSync(directory)) ?? []) {
+    if (name.startsWith(prefix) && /^\d+\.tmp$/.test(name.slice(prefix.length)))
+      trySyscall(() => unlinkSync(join(directory, name)));
+  }
 }
 
 /**

@@ -1,8 +1,11 @@
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
-import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
+import { describeTagMistake } from "../../base/tag-mistakes.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFileIfExists } from "../../system/read-text.js";
+import { removeLeftoverTemporaryFiles } from "../../system/replace-file.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
@@ -17,18 +20,21 @@ export interface InitialTagsAndKeyring {
 }
 
 /**
- * Reads the tags file and the keyring. Throws {@link OperatorError} if they conflict with the
- * settings.
+ * Reads the tags file and the keyring, and deletes the temporary files that a crash left behind.
+ * Throws {@link OperatorError} if the files conflict with the settings.
  */
 export function loadInitialTagsAndKeyring(
   settings: Settings,
   warn?: WarningCallback,
 ): InitialTagsAndKeyring {
   checkTagsFileConflict(settings);
-  return {
-    tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
-    keyring: loadKeyring(settings, warn),
-  };
+  const tags = readTagsFile(settings.tagsFile, warn) ?? settings.tags;
+  const keyring = loadKeyring(settings, warn);
+  // This comes last, because a temporary file may be the only copy of a keyring that failed to load.
+  for (const path of [settings.keyringFile, settings.tagsFile, settings.handlerJournal]) {
+    if (path !== "") removeLeftoverTemporaryFiles(path);
+  }
+  return { tags, keyring };
 }
 
 /**
@@ -44,8 +50,15 @@ export function readTagsFile(
     readTextFileIfExists(path),
   );
   if (text === undefined) return undefined;
-  warnAboutTrailingData({ path, text }, warn);
-  return withErrorPrefix("Failed to decode tags file", () => decodeTags(parseFirstJsonValue(text)));
+  warnAboutIgnoredJson({ path, text }, warn);
+  const tags = withErrorPrefix("Failed to decode tags file", () =>
+    decodeTags(parseFirstJsonValue(text)),
+  );
+  for (const [name, value] of tags) {
+    const mistake = describeTagMistake(name, value);
+    if (mistake !== undefined) warn?.(`Warning: ${path}: ${mistake}`);
+  }
+  return tags;
 }
 
 function decodeTags(value: unknown): ReadonlyMap<string, string> {
