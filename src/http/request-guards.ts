@@ -1,8 +1,8 @@
-import { readFileSync } from "node:fs";
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { createTokenVerifier, getClientIp } from "../rpc/listener.js";
+import { readTextFile } from "../system/read-text.js";
 import { HttpError } from "./http-error.js";
 import type { HttpExchange } from "./route.js";
 
@@ -134,7 +134,7 @@ function isPrivateHostname(name: string): boolean {
 function readSearchDomains(): readonly string[] {
   let text: string;
   try {
-    text = readFileSync("/etc/resolv.conf", "utf8");
+    text = readTextFile("/etc/resolv.conf");
   } catch {
     return [];
   }

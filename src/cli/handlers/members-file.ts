@@ -1,9 +1,10 @@
 import { parseIp } from "../../base/address.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { isObject, isStringArray } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { Member } from "../../base/member.js";
-import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
@@ -31,7 +32,7 @@ export const sampleMembers: readonly Member[] = [
  */
 export function readMembersFile(path: string, warn?: WarningCallback): readonly Member[] {
   const text = withErrorPrefix(path, () => readTextFile(path, maxBytes));
-  warnAboutTrailingData({ path, text }, warn);
+  warnAboutIgnoredJson({ path, text }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);

@@ -12,6 +12,7 @@ import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
+import { readFileHead } from "../../doctor/paths.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,
@@ -241,7 +242,7 @@ function createShims(directory: string, sources: readonly string[], path: string
  */
 function readRecordedCalls(directory: string): HostileRun["commands"] {
   if (getPathKind(`${directory}.record`) === "missing") return [];
-  const text = readFileSync(`${directory}.record`).toString("utf8", 0, maxCallLogBytes);
+  const text = readFileHead(`${directory}.record`, maxCallLogBytes).toString("utf8");
   const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
   return calls.filter((call) => call.length > 0);
 }

@@ -160,6 +160,9 @@ function formatAssignment(variable: string, value: string): string {
  */
 const templateLimits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_000 };
 
+/** Maximum number of tags and outputs. LiquidJS takes minutes to parse several hundred thousand. */
+const maxTemplateTags = 10_000;
+
 /**
  * Renders a LiquidJS template. `template` is either inline text, in which newline and tab escapes
  * are expanded, or `@FILE`. The template receives `members`, each with name, address (`ip:port`),
@@ -178,6 +181,11 @@ export async function renderMembersTemplate(
     path === undefined
       ? template.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
       : withErrorPrefix(`-template=${template}: cannot read file`, () => readTextFile(path));
+  if ((text.match(/\{[{%]/g)?.length ?? 0) > maxTemplateTags) {
+    throw new OperatorError(
+      `${path ?? "-template"} has more than ${maxTemplateTags} Liquid tags and output expressions`,
+    );
+  }
   const { Liquid } = await import("liquidjs");
   const engine = new Liquid({
     strictVariables: true,
