@@ -8,7 +8,7 @@ import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
 import { createAgentComponents } from "./components.js";
 import type { AgentConfig } from "./config/config.js";
-import { loadLbConfig } from "./config/lb-config.js";
+import { loadAndCheckLbConfig } from "./config/lb-config.js";
 import {
   type AgentContext,
   type AgentEmbeddingOptions,
@@ -164,7 +164,7 @@ export class Agent {
     // Always reload the load balancer configuration, because its file may have changed even if no
     // setting did.
     void lbComponent
-      .reload(() => loadLbConfig(config, warn))
+      .reload(() => loadAndCheckLbConfig(config, warn))
       .then((result) => {
         if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");
       });

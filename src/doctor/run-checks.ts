@@ -29,7 +29,10 @@ export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorRep
   const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
     const tasks: DoctorCheckGroup[] = [
-      ["agent configuration", checkAgentConfig(options.agentConfig)],
+      [
+        "agent configuration",
+        checkAgentConfig(options.agentConfig, connection?.setup?.configWarnings),
+      ],
       ["agent", checkAgent(options, connectResult)],
       ...createCheckTasks(options, connection),
     ];
@@ -152,18 +155,18 @@ function* createClusterTasks(connection: AgentConnection): Generator<DoctorCheck
   yield ["DNS resolution", resolution.then(checkDnsResolution)];
 }
 
-function checkAgentConfig({
-  errors,
-  isConfigured,
-  warnings,
-  appendConfigFlags,
-}: AgentConfigSummary): readonly Finding[] {
+/** Reports the problems of the given configuration and of the one that the running agent loaded. */
+function checkAgentConfig(
+  { errors, isConfigured, warnings, appendConfigFlags }: AgentConfigSummary,
+  agentWarnings: readonly string[] = [],
+): readonly Finding[] {
   const findings = new FindingCollector("config", "agent configuration");
   const show = appendConfigFlags("gossipd config show");
   for (const problem of errors) {
     findings.fail(problem.line, { remedy: suggestConfigRemedy(problem, show) });
   }
-  for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
+  for (const line of new Set([...warnings, ...agentWarnings]))
+    findings.warn(line.replace(/^Warning: /, ""));
   if (isConfigured || findings.hasProblems) return findings.okIfNoProblems("valid");
   return findings.skip("not checked (pass -config-file or agent flags to check it)");
 }

@@ -84,6 +84,7 @@ export async function launchEmbeddedAgent(
     else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
+  for (const mistake of config.mistakes) warn(mistake);
   const plan = await runConfigStep(() => resolveStartupConfig(config, warn));
   const files = await runConfigStep(() => loadInitialTagsAndKeyring(settings, warn));
   for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);

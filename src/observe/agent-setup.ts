@@ -26,6 +26,8 @@ export interface AgentDiagnosticInfo {
   readonly seeds: readonly string[];
   /** Absolute path of the load balancer config file, or null if there is no such file. */
   readonly lbFile: string | null;
+  /** Warnings about configuration input that is ignored or misread. Undefined for older agents. */
+  readonly configWarnings?: readonly string[];
   /** Working directory of the handlers. */
   readonly folder: string;
   /** The values of {@link reportedEnvVars} that handlers inherit. */

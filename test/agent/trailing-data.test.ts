@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readTagsFile, writeTagsFile } from "../../src/agent/disk/agent-files.js";
@@ -51,11 +51,12 @@ test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
       "lb.json": "-lb",
     }[name];
     const path = join(directory, name);
+    chmodSync(path, 0o600);
     const { code, stdout } = await run("config", "check", "-bind=127.0.0.1", flag, path);
     expect(code).toBe(0);
     expect(stdout.trimEnd().split("\n")).toEqual([
       expect.stringContaining(expectedWarning(directory, name)),
-      "The agent would start, but part of the configuration is ignored. See the warnings above.",
+      "The agent would start, but part of the configuration is ignored or may not work as intended. See the warnings above.",
     ]);
     expect(stdout).not.toContain(ignoredKey);
   },

@@ -1,4 +1,4 @@
-import { symlinkSync } from "node:fs";
+import { chmodSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
@@ -77,6 +77,12 @@ describe("config check", () => {
     });
   });
 
+  test("rejects tags that do not fit in max_packet_size", async () => {
+    const args = ["check", bind, `-tag=a=${"x".repeat(480)}`];
+    expect((await runConfig([...args, "-max-packet-size=1232"])).code).toBe(0);
+    expect((await runConfig([...args, "-max-packet-size=512"])).stdout).toContain("shorten it by");
+  });
+
   test("lists every error with its source", async () => {
     const directory = tempDir({
       "a.json": '{"nodename":"x","protocol":9,"start_join":["/x","ok"]}',
@@ -84,6 +90,7 @@ describe("config check", () => {
       "keys.json": '["abc"]',
       "tags.json": "[]",
     });
+    chmodSync(join(directory, "keys.json"), 0o600);
     const [a, b] = [join(directory, "a.json"), join(directory, "b.json")];
     const args = [
       "check",

@@ -1,16 +1,15 @@
-import { readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { formatTruncatedList } from "../../base/format-text.js";
+import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import { findClosestMatch } from "../../base/suggest.js";
-import { type WarningCallback, warnAboutTrailingData } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
-import { wrapSystemError } from "../../system/system-errors.js";
+import { hasOtherPurpose, listConfigDirectory, wrapReadError } from "./config-directory.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
-import type { ConfigLayer } from "./merge.js";
+import { type ConfigLayer, mergeConfigLayers } from "./merge.js";
 import {
   findSettingByFlag,
   type PartialSettings,
@@ -19,54 +18,67 @@ import {
   settingDefinitions,
 } from "./settings.js";
 
+/** A configuration file, with the errors and warnings that apply if it is used. */
+interface ConfigFile {
+  readonly path: string;
+  readonly isFromDirectory: boolean;
+  readonly layer: ConfigLayer;
+  readonly errors: readonly OperatorError[];
+  readonly warnings: readonly string[];
+}
+
 /**
- * Reads configuration files in the given order. A directory expands to its `*.json` files in byte
- * order, without recursion. Error messages include the file name.
+ * Reads configuration files in the given order. A directory expands to its `*.json` files, except
+ * for those that the files or `overrides` assign another purpose. Error messages include the file
+ * name.
  */
 export function readConfigPaths(
   paths: readonly string[],
   onError: ConfigErrorHandler,
   warn?: WarningCallback,
+  overrides: readonly ConfigLayer[] = [],
 ): ConfigLayer[] {
   const files = paths.flatMap(
-    (path) => tryOrReportError(onError, () => listConfigFiles(path)) ?? [],
+    (path) => tryOrReportError(onError, () => readPath(path, warn)) ?? [],
   );
-  return files.flatMap(
-    (path) => tryOrReportError(onError, () => readConfigFile(path, onError, warn)) ?? [],
-  );
+  const { settings } = mergeConfigLayers([...files.map(({ layer }) => layer), ...overrides]);
+  return files.flatMap(({ errors, isFromDirectory, layer, path, warnings }) => {
+    if (isFromDirectory && hasOtherPurpose(path, layer.values, settings)) return [];
+    for (const warning of warnings) warn?.(warning);
+    for (const error of errors) onError(error);
+    return layer;
+  });
 }
 
-function listConfigFiles(path: string): string[] {
-  if (!isDirectory(path)) return [path];
-  return wrapReadError(path, () => readdirSync(path))
-    .filter((name) => name.endsWith(".json"))
-    .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)))
-    .map((name) => join(path, name))
-    .filter((file) => !isDirectory(file));
-}
-
-function isDirectory(path: string): boolean {
-  return wrapReadError(path, () => statSync(path).isDirectory());
+function readPath(path: string, warn?: WarningCallback): ConfigFile[] {
+  const listed = listConfigDirectory(path, warn);
+  return (listed ?? [path]).map((file) => {
+    const errors: OperatorError[] = [];
+    const warnings: string[] = [];
+    const onError: ConfigErrorHandler = (error) => errors.push(error);
+    const read = () => readConfigFile(file, onError, (warning) => warnings.push(warning));
+    const layer: ConfigLayer = {
+      values: tryOrReportError(onError, read) ?? {},
+      getSource: () => ({ kind: "file", name: file }),
+    };
+    return { path: file, isFromDirectory: listed !== undefined, layer, errors, warnings };
+  });
 }
 
 function readConfigFile(
   path: string,
   onError: ConfigErrorHandler,
-  warn?: WarningCallback,
-): ConfigLayer {
+  warn: WarningCallback,
+): PartialSettings {
   const text = wrapReadError(path, () => readTextFile(path));
-  warnAboutTrailingData({ path, text, knownKeys: getKnownKeys("") }, warn);
+  warnAboutIgnoredJson({ path, text, knownKeys: getKnownKeys("") }, warn);
   const onDecodeError: ConfigErrorHandler = (error) => {
     onError(new OperatorError(`Error decoding '${path}': ${error.message}`, { cause: error }));
   };
   const object = tryOrReportError(onDecodeError, () => parseFirstJsonValue(text)) ?? null;
   const { values, errors } = decodeConfigObject(object);
   if (errors.length > 0) onDecodeError(new OperatorError(errors.join("; ")));
-  return { values, getSource: () => ({ kind: "file", name: path }) };
-}
-
-function wrapReadError<T>(path: string, read: () => T): T {
-  return wrapSystemError(`Error reading '${path}': open ${path}`, read);
+  return values;
 }
 
 /**
@@ -128,6 +140,7 @@ function formatInvalidKeys(path: string, keys: readonly string[]): string {
  * flag's config key. Otherwise it is the most similar known key.
  */
 function suggestKey(path: string, key: string, known: ReadonlySet<string>): string | undefined {
+  if (path === "" && key === "balancers") return "to pass this file to -lb";
   const option = findSettingByFlag(`${path}${key}`);
   if (option === undefined) {
     const similar = findClosestMatch(key, known);

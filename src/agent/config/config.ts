@@ -10,6 +10,7 @@ import { getMdnsServiceName } from "../net/mdns-records.js";
 import { type ConfigErrorHandler, throwConfigError, tryOrReportError } from "./config-errors.js";
 import { readConfigPaths } from "./config-file.js";
 import { getUnknownVariableWarnings, readEnvironmentLayer } from "./environment-layer.js";
+import { findIgnoredArguments, findIgnoredValues } from "./ignored-settings.js";
 import {
   type ConfigLayer,
   type ConfigSource,
@@ -20,7 +21,10 @@ import {
   type MergedSettings,
   mergeConfigLayers,
 } from "./merge.js";
+import { normalizeSettings } from "./normalize-settings.js";
+import { findSettingMistakes } from "./setting-mistakes.js";
 import {
+  formatOptionName,
   isShellCommandSetting,
   type PartialSettings,
   type SettingDefinition,
@@ -31,6 +35,8 @@ import {
 /** The flags and environment variables that the agent was started with. */
 export interface ConfigInputs {
   readonly flags: readonly ParsedFlag[];
+  /** Command-line arguments that belong to no flag. As in Serf, they are ignored. */
+  readonly positionals?: readonly string[];
   readonly environment: Environment;
 }
 
@@ -38,7 +44,11 @@ export interface AgentConfig extends MergedSettings {
   readonly handlers: readonly AnyHandlerSpec[];
   /** Warnings to print for the operator, in order. */
   readonly warnings: readonly string[];
+  /** Warnings about input that is ignored or probably misread, at most {@link maxMistakes}. */
+  readonly mistakes: readonly string[];
 }
+
+const maxMistakes = 100;
 
 /**
  * Serf's lower bound for the retry interval and the broadcast timeout. Shorter values would flood
@@ -56,21 +66,32 @@ export interface ParsedFlag {
  * Loads and validates the configuration. Precedence from lowest to highest is defaults, files,
  * environment and flags. A reload calls this again with the same `inputs`.
  *
- * Errors go to `onError`, which by default throws {@link OperatorError}. `warn` receives a warning
- * for each file with trailing data, even if loading then fails.
+ * Errors go to `onError`, which by default throws {@link OperatorError}. `warn` receives each of the
+ * configuration's `mistakes`, even if loading then fails.
  */
 export function loadConfig(
   inputs: ConfigInputs,
   onError: ConfigErrorHandler = throwConfigError,
   warn?: WarningCallback,
 ): AgentConfig {
+  const mistakes: string[] = [];
+  const report: WarningCallback = (mistake) => {
+    if (mistakes.length === maxMistakes) return;
+    mistakes.push(mistake);
+    warn?.(mistake);
+  };
+  for (const mistake of findIgnoredArguments(inputs)) report(mistake);
   const flags = readFlagLayer(inputs.flags, onError);
-  const environment = readEnvironmentLayer(inputs.environment, onError);
+  const environment = readEnvironmentLayer(inputs.environment, onError, report);
   const paths = [environment, flags].flatMap(({ values }) => values.configPaths ?? []);
-  const files = readConfigPaths(paths, onError, warn);
-  const config = validateConfig(mergeConfigLayers([...files, environment, flags]), onError);
+  const overrides = [environment, flags];
+  const layers = [...readConfigPaths(paths, onError, report, overrides), ...overrides];
+  const merged = mergeAndNormalize(layers);
+  for (const mistake of findIgnoredValues(layers, merged.settings)) report(mistake);
+  for (const mistake of findSettingMistakes(merged)) report(mistake);
+  const config = validateConfig(merged, onError);
   const warnings = [...getUnknownVariableWarnings(inputs.environment), ...config.warnings];
-  return { ...config, warnings };
+  return { ...config, warnings, mistakes };
 }
 
 /**
@@ -78,14 +99,21 @@ export function loadConfig(
  * OperatorError}.
  */
 export function createConfigFromSettings(values: PartialSettings): AgentConfig {
-  return validateConfig(
-    mergeConfigLayers([{ values, getSource: () => defaultConfigSource }]),
-    throwConfigError,
-  );
+  const merged = mergeAndNormalize([{ values, getSource: () => defaultConfigSource }]);
+  const mistakes = findSettingMistakes(merged).slice(0, maxMistakes);
+  return { ...validateConfig(merged, throwConfigError), mistakes };
+}
+
+function mergeAndNormalize(layers: readonly ConfigLayer[]): MergedSettings {
+  const { origins, settings } = mergeConfigLayers(layers);
+  return { origins, settings: normalizeSettings(settings) };
 }
 
 /** Validates and normalizes the merged settings, in the same order as Serf. */
-function validateConfig(merged: MergedSettings, onError: ConfigErrorHandler): AgentConfig {
+function validateConfig(
+  merged: MergedSettings,
+  onError: ConfigErrorHandler,
+): Omit<AgentConfig, "mistakes"> {
   const warnings = findQuotedValues(merged);
   const [settings, origins] = [{ ...merged.settings }, { ...merged.origins }];
   settings.nodeName ||= hostname();
@@ -166,12 +194,6 @@ function validateNetwork({ settings, origins }: MergedSettings, onError: ConfigE
   }
   if (discover !== "")
     tryOrReportError(onError, () => getMdnsServiceName(discover), [origins.discover]);
-}
-
-/** Formats an option with its flag and its config key, for example `-snapshot (snapshot_path)`. */
-function formatOptionName({ flag, key }: SettingDefinition): string {
-  if (flag === undefined) return `${key}`;
-  return key === undefined ? `-${flag}` : `-${flag} (${key})`;
 }
 
 /**

@@ -1,9 +1,12 @@
 import { parseDuration } from "../../base/duration.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { parseGoBoolean, parseGoInteger } from "../../base/go-flag-values.js";
+import { warnAboutDuplicateKeys } from "../../base/ignored-json.js";
 import { isStringArray, tryParseJson, tryParseJsonObject } from "../../base/json-object.js";
 import { stripQuotes } from "../../base/shell-words.js";
 import { findClosestMatch } from "../../base/suggest.js";
+import { describeIgnoredTagPairs } from "../../base/tag-mistakes.js";
+import type { WarningCallback } from "../../base/trailing-data.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
@@ -38,6 +41,7 @@ const knownVariables = settingDefinitions.map(({ variable }) => variable);
 export function readEnvironmentLayer(
   environment: Environment,
   onError: ConfigErrorHandler,
+  warn?: WarningCallback,
 ): ConfigLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const option of settingDefinitions) {
@@ -45,7 +49,9 @@ export function readEnvironmentLayer(
     const text = shouldKeepQuotes(option, raw) ? raw : stripQuotes(raw);
     if (text === "") continue;
     const value = tryOrReportError(onError, () => readVariable(option, text));
-    if (value !== undefined) values[option.field] = value;
+    if (value === undefined) continue;
+    values[option.field] = value;
+    warnAboutIgnoredParts(option, text, warn);
   }
   return {
     values: values as PartialSettings,
@@ -53,12 +59,15 @@ export function readEnvironmentLayer(
   };
 }
 
-/** Returns a warning for each unknown variable with the `GOSSIPD_` prefix. */
+/**
+ * Returns a warning for each unknown variable with the `GOSSIPD_` prefix, and for each variable
+ * that differs from a known one only in letter case.
+ */
 export function getUnknownVariableWarnings(environment: Environment): string[] {
   // Strip the common prefix, which would distort the spelling suggestions.
   const known = knownVariables.map((name) => name.slice(prefix.length));
   const unknown = Object.entries(environment).flatMap(([name, value = ""]) =>
-    value !== "" && isUnknownEnvVariable(name, value) ? name : [],
+    value !== "" && (isUnknownEnvVariable(name, value) || hasWrongCase(name)) ? name : [],
   );
   return unknown.sort().map((name) => {
     const suffix = name.slice(prefix.length);
@@ -67,6 +76,10 @@ export function getUnknownVariableWarnings(environment: Environment): string[] {
     const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
     return `Warning: unknown environment variable ${name}${hint}`;
   });
+}
+
+function hasWrongCase(name: string): boolean {
+  return name !== name.toUpperCase() && knownVariables.includes(name.toUpperCase());
 }
 
 /**
@@ -95,16 +108,16 @@ function readVariable(option: SettingDefinition, text: string): unknown {
     case "text":
       return text;
     case "integer": {
-      const value = parseGoInteger(text);
+      const value = parseGoInteger(text.trim());
       return typeof value === "number" ? value : fail("expected an integer");
     }
     case "switch":
     case "toggle":
-      return parseGoBoolean(text) ?? fail("expected true or false");
+      return parseGoBoolean(text.trim()) ?? fail("expected true or false");
     case "duration":
     case "limit":
       try {
-        return parseDuration(text);
+        return parseDuration(text.trim());
       } catch (error) {
         return fail(`${getErrorMessage(error)} (expected a duration such as 30s or 1m30s)`);
       }
@@ -142,19 +155,42 @@ function splitAddresses(line: string): string[] {
 }
 
 function readTags(text: string, fail: ThrowInvalidValue): Map<string, unknown> {
-  if (/^\s*\{/.test(text)) {
+  if (isJsonObjectText(text)) {
     const object = tryParseJsonObject(text);
     if (object && isStringArray(Object.values(object))) return new Map(Object.entries(object));
     return fail("a value that starts with { must be a JSON object with string values");
   }
   const tags = new Map<string, string>();
-  for (const item of nonBlank(text.split(/[,\n]/))) {
+  for (const item of splitTagPairs(text)) {
     const separator = item.indexOf("=");
     if (separator < 1)
       fail("expected KEY=VALUE (use a JSON object if a value contains a comma)", item);
     tags.set(item.slice(0, separator), item.slice(separator + 1));
   }
   return tags;
+}
+
+function warnAboutIgnoredParts(
+  { kind, variable }: SettingDefinition,
+  text: string,
+  warn?: WarningCallback,
+): void {
+  if (kind !== "tags" && kind !== "object") return;
+  if (isJsonObjectText(text)) {
+    warnAboutDuplicateKeys({ path: variable, text }, warn);
+    return;
+  }
+  const fix = "separate tags with commas, or use a JSON object if this value is intended";
+  for (const mistake of describeIgnoredTagPairs(splitTagPairs(text), fix))
+    warn?.(`Warning: ${variable}: ${mistake}`);
+}
+
+function isJsonObjectText(text: string): boolean {
+  return /^\s*\{/.test(text);
+}
+
+function splitTagPairs(text: string): string[] {
+  return nonBlank(text.split(/[,\n]/));
 }
 
 function nonBlank(items: readonly string[]): string[] {

@@ -32,8 +32,27 @@ export async function loadLbConfig(
   const { loadBalancer: source } = origins;
   // A program that embeds the agent passes the configuration as an object, so errors name the
   // `loadBalancer` option instead of a file or flag.
-  if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");
-  if (source.kind !== "file") return decodeLbConfig(loadBalancer, formatConfigSource(source));
+  if (source.kind === "default")
+    return decodeLbConfig(loadBalancer, "loadBalancer", undefined, warn);
+  if (source.kind !== "file")
+    return decodeLbConfig(loadBalancer, formatConfigSource(source), undefined, warn);
   const directory = dirname(resolve(source.name));
-  return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory);
+  return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory, warn);
+}
+
+/** Like {@link loadLbConfig}, but also warns about proxy files that cannot be managed at present. */
+export async function loadAndCheckLbConfig(
+  config: AgentConfig,
+  warn?: WarningCallback,
+): Promise<LbConfig | undefined> {
+  const lb = await loadLbConfig(config, warn);
+  if (lb === undefined || warn === undefined) return lb;
+  const { findProxyFileProblem } = await lazyImport(
+    () => import("../../lb/config/proxy-file-warnings.js"),
+  );
+  for (const balancer of lb.balancers) {
+    const problem = findProxyFileProblem(balancer);
+    if (problem !== undefined) warn(`Warning: ${problem}`);
+  }
+  return lb;
 }

@@ -21,6 +21,8 @@ export interface ReloadableSettingsDeps {
 export class ReloadableSettings {
   readonly #deps: ReloadableSettingsDeps;
   #settings: Settings;
+  /** The warnings from the most recent reload, or undefined if there has been none. */
+  reloadWarnings: readonly string[] | undefined;
 
   constructor(settings: Settings, deps: ReloadableSettingsDeps) {
     this.#settings = settings;
@@ -46,7 +48,8 @@ export class ReloadableSettings {
    * If the new log level is invalid, keeps the old level, applies the rest and returns the error
    * message. Throws {@link OperatorError} only before changing anything.
    */
-  reload({ settings: requested, handlers }: AgentConfig): string | undefined {
+  reload(config: AgentConfig): string | undefined {
+    const { settings: requested, handlers } = config;
     const before = this.#settings;
     const { hub, log, logs } = this.#deps;
     checkTagsFileConflict({ ...requested, tagsFile: before.tagsFile });
@@ -55,6 +58,7 @@ export class ReloadableSettings {
     const settings =
       levelError === undefined ? requested : { ...requested, logLevel: before.logLevel };
     hub.setHandlers(handlers);
+    this.reloadWarnings = config.mistakes;
     this.#settings = mergeReloadableSettings(before, settings);
     // Log the changes at the more verbose of the old and new levels, so that they appear even if
     // the reload raises the level.

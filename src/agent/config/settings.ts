@@ -205,7 +205,7 @@ export type Settings = {
 export type PartialSettings = Partial<Settings>;
 
 const help: Readonly<Record<keyof Settings, string>> = {
-  bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, [IPV6] or [IPV6]:PORT (default 0.0.0.0:7946).",
+  bind: "Address to bind the gossip listeners (TCP and UDP) to, as HOST, HOST:PORT, IPV6 or [IPV6]:PORT (default 0.0.0.0:7946).",
   interface:
     "Network interface to bind to. If -bind specifies an address, that address must belong to this interface. Otherwise, the agent binds to the interface's first address, skipping link-local addresses.",
   advertise:
@@ -214,14 +214,14 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
   nodeName:
     "Name of this member (default: the hostname). The name must be unique within the cluster.",
-  tags: "Tag to set on this member.",
+  tags: "Tag to set on this member. Repeat the flag to set several tags.",
   role: "Deprecated. Use -tag role=ROLE instead.",
   tagsFile:
     "File in which to persist tags across restarts. The file is rewritten whenever the tags change. This option cannot be used if tags are also set through flags, environment variables or configuration files.",
   encryptKey:
     "Secret key used to encrypt gossip traffic. The key must be 16, 24 or 32 bytes long and base64-encoded. All members must use the same key.",
   keyringFile:
-    "File containing a JSON array of base64-encoded encryption keys. The first key is used to encrypt outgoing messages, and all keys are used to decrypt incoming messages. Cannot be combined with -encrypt.",
+    "File containing a JSON array of base64-encoded encryption keys. The first key is used to encrypt outgoing messages, and all keys are used to decrypt incoming messages. Only the agent's user should be able to read the file (mode 0600). Cannot be combined with -encrypt.",
   eventHandlers:
     'Shell command to run for each event. An optional filter restricts the handler to specific event types. If the filter is "state", the handler runs whenever the list of alive members changes.',
   handlerTimeout:
@@ -364,7 +364,7 @@ export type SettingDefinition = {
 
 const configDirAlias = {
   flag: "config-dir",
-  help: "Directory of configuration files. All files ending in .json are loaded in alphabetical order.",
+  help: "Directory of configuration files. All files ending in .json are loaded in alphabetical order, except for the -lb file, the keyring file and other files that the agent uses for another purpose.",
 };
 
 /** All settings, in the order in which the help lists them. */
@@ -390,6 +390,12 @@ export function findSettingByFlag(name: string): SettingDefinition | undefined {
       (known) => known !== undefined && normalise(known) === normalise(name),
     ),
   );
+}
+
+/** Formats an option with its flag and its config key, for example `-snapshot (snapshot_path)`. */
+export function formatOptionName({ flag, key }: SettingDefinition): string {
+  if (flag === undefined) return `${key}`;
+  return key === undefined ? `-${flag}` : `-${flag} (${key})`;
 }
 
 /** Whether the option's values are shell commands, in which quotes are significant. */

@@ -3,10 +3,12 @@ import { dirname } from "node:path";
 import {
   asOperatorErrorOrRethrow,
   type OperatorError,
+  runIgnoringOperatorError,
   withErrorPrefix,
 } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
-import { validateMaxPacketSize } from "../../serf/packet-size.js";
+import { serfDefaults } from "../../serf/config.js";
+import { checkAliveMessageSize, validateMaxPacketSize } from "../../serf/packet-size.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
@@ -15,7 +17,7 @@ import { wrapSystemError } from "../../system/system-errors.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "../config/config.js";
 import { tryOrReportError } from "../config/config-errors.js";
 import { parseDnsServerConfig } from "../config/dns-server-config.js";
-import { loadLbConfig } from "../config/lb-config.js";
+import { loadAndCheckLbConfig } from "../config/lb-config.js";
 import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
@@ -82,7 +84,7 @@ const checks: readonly SettingCheck[] = [
   createFieldCheck("stopSignal", parseStopSignal),
   createFieldCheck("snapshotPath", checkSnapshotPath),
   createFieldCheck("userEventSizeLimit", validateUserEventSizeLimit),
-  createFieldCheck("maxPacketSize", (bytes) => bytes === 0 || validateMaxPacketSize(bytes)),
+  { fields: ["maxPacketSize"], run: checkPacketSize },
 ];
 
 /**
@@ -91,9 +93,10 @@ const checks: readonly SettingCheck[] = [
  * agent needs them.
  *
  * Returns deduplicated one-line errors, each with the source of the offending value. No errors
- * means that the agent would start with all configured features.
+ * means that the agent would start with all configured features. A caller that checks the
+ * proxies' files itself can replace `loadLb` to omit the warnings about them.
  */
-export async function checkConfig(inputs: ConfigInputs) {
+export async function checkConfig(inputs: ConfigInputs, loadLb = loadAndCheckLbConfig) {
   const errors = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
   const onError = (
     { message }: OperatorError,
@@ -109,8 +112,8 @@ export async function checkConfig(inputs: ConfigInputs) {
       isKeyError,
     });
   };
-  const trailingData = new Set<string>();
-  const warn: WarningCallback = (warning) => trailingData.add(warning);
+  const mistakes = new Set<string>();
+  const warn: WarningCallback = (warning) => mistakes.add(warning);
   const config = loadConfig(inputs, onError, warn);
   for (const { fields, run } of checks) {
     try {
@@ -121,7 +124,7 @@ export async function checkConfig(inputs: ConfigInputs) {
     }
   }
   try {
-    await loadLbConfig(config, warn);
+    await loadLb(config, warn);
   } catch (error) {
     // These messages already name their source.
     for (const line of asOperatorErrorOrRethrow(error).message.split("\n")) {
@@ -140,7 +143,7 @@ export async function checkConfig(inputs: ConfigInputs) {
   const { rpcAddr } = config.settings;
   const rpcWarning = `Warning: rpc_addr ${rpcAddr} is reachable from other hosts without authentication; set rpc_auth`;
   const warnings = [
-    ...trailingData,
+    ...mistakes,
     ...config.warnings,
     ...(isRpcExposedWithoutAuth(config.settings) ? [rpcWarning] : []),
   ];
@@ -148,7 +151,7 @@ export async function checkConfig(inputs: ConfigInputs) {
     config: { ...config, warnings },
     errorLines: [...errors.values()].map(({ line }) => line),
     problems: [...errors.values()],
-    hasTrailingData: trailingData.size > 0,
+    hasMistakes: mistakes.size > 0,
   };
 }
 
@@ -169,6 +172,20 @@ async function checkAdvertiseAddress(settings: Settings): Promise<void> {
 
 function checkTagsSize({ protocol, tags, tagsFile }: Settings): void {
   encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol);
+}
+
+function checkPacketSize(settings: Settings): void {
+  const { maxPacketSize, nodeName, protocol, tags, tagsFile } = settings;
+  if (maxPacketSize === 0) return;
+  validateMaxPacketSize(maxPacketSize);
+  // Other checks report invalid tags and keys.
+  const meta = runIgnoringOperatorError(() =>
+    encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol),
+  );
+  if (meta === undefined) return;
+  const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
+  const local = { name: nodeName, delegateVersion: protocol, maxPacketBytes: maxPacketSize };
+  checkAliveMessageSize({ ...serfDefaults, ...local, keyring }, meta);
 }
 
 function checkFacility({ enableSyslog, syslogFacility }: Settings): void {

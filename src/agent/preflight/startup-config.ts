@@ -9,7 +9,7 @@ import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { AgentConfig } from "../config/config.js";
 import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-server-config.js";
-import { loadLbConfig } from "../config/lb-config.js";
+import { loadAndCheckLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
 import { createKeyringFromKey } from "../disk/keyring-file.js";
 import { type MetricSinkAddresses, parseMetricSinkAddresses } from "../metrics/metric-servers.js";
@@ -81,7 +81,7 @@ export async function resolveStartupConfig(
   );
   const http = settings.httpAddr.map(parseHttpAddress);
   const dns = await parseDnsServerConfig(settings);
-  const lb = await loadLbConfig(config, warn);
+  const lb = await loadAndCheckLbConfig(config, warn);
   const notices = [notice, routeNotice, ...getSelfJoinWarnings(seeds, bind), ...warnings];
   const maxOpenFiles = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {

@@ -26,7 +26,7 @@ export interface AgentStatusReporterDeps {
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly plan: Pick<AgentStartupConfig, "config">;
-  readonly liveSettings: Pick<ReloadableSettings, "settings">;
+  readonly liveSettings: Pick<ReloadableSettings, "reloadWarnings" | "settings">;
   readonly files: Pick<InitialTagsAndKeyring, "keyring">;
   readonly addressMonitor: Pick<AddressMonitor, "advertised" | "bound" | "successor">;
   readonly listeners: Readonly<Pick<ListenAddresses, "rpc">>;
@@ -117,6 +117,7 @@ export class AgentStatusReporter implements AgentComponent {
       handlerTimeoutMillis: settings.handlerTimeout,
       seeds: [...settings.startJoin, ...settings.retryJoin],
       lbFile: lbFile === undefined ? null : resolve(lbFile),
+      configWarnings: liveSettings.reloadWarnings ?? plan.config.mistakes,
       folder: process.cwd(),
       environment: Object.fromEntries(environment),
     };

@@ -86,7 +86,10 @@ Environment variables:
   run: async (args, terminal) => {
     warnIfPidOne((text) => terminal.err(text));
     terminal.enableLogMode();
-    return await runAgent(toConfigInputs(args, terminal), terminal);
+    return await runAgent(
+      { ...toConfigInputs(args, terminal), positionals: args.positionals },
+      terminal,
+    );
   },
 };
 

@@ -13,7 +13,7 @@ import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
-import { type CliCommand, markFlagsInherited, type Terminal } from "../command.js";
+import { type CliCommand, markFlagsInherited, type ParsedArgs, type Terminal } from "../command.js";
 import {
   createResultPrinter,
   escapeControlCharacters,
@@ -37,11 +37,7 @@ const checkCommand: CliCommand = {
     "Warnings, such as a missing handler script, do not affect the exit code.",
   options: allFlags,
   run: async (args, terminal) => {
-    const {
-      config,
-      errorLines: errors,
-      hasTrailingData,
-    } = await checkConfig(toConfigInputs(args, terminal));
+    const { config, errorLines: errors, hasMistakes } = await checkArguments(args, terminal);
     const lines = [
       ...config.warnings,
       ...(await collectHandlerWarnings(config, terminal)),
@@ -50,13 +46,17 @@ const checkCommand: CliCommand = {
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
     terminal.out(
-      hasTrailingData
-        ? "The agent would start, but part of the configuration is ignored. See the warnings above.\n"
+      hasMistakes
+        ? "The agent would start, but part of the configuration is ignored or may not work as intended. See the warnings above.\n"
         : "The configuration is valid.\n",
     );
     return 0;
   },
 };
+
+function checkArguments(args: ParsedArgs, terminal: Terminal): ReturnType<typeof checkConfig> {
+  return checkConfig({ ...toConfigInputs(args, terminal), positionals: args.positionals });
+}
 
 /**
  * Returns warnings for handler scripts that cannot be executed. Only scripts given by path are
@@ -87,7 +87,7 @@ const showCommand: CliCommand = {
   options: [...allFlags, outputFormatFlag],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
-    const { config, errorLines: errors } = await checkConfig(toConfigInputs(args, terminal));
+    const { config, errorLines: errors } = await checkArguments(args, terminal);
     for (const line of [...config.warnings, ...errors])
       terminal.err(`${escapeControlCharacters(line)}\n`);
     const settings = settingDefinitions.map((option) => describeSetting(option, config));

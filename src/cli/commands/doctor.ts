@@ -120,8 +120,8 @@ async function summarizeAgentConfig(
   args: ParsedArgs,
   terminal: Terminal,
 ): Promise<AgentConfigSummary> {
-  const inputs = toConfigInputs(args, terminal);
-  const { config, problems } = await checkConfig(inputs);
+  const inputs = { ...toConfigInputs(args, terminal), positionals: args.positionals };
+  const { config, problems } = await checkConfig(inputs, loadLbConfig);
   const { origins, settings } = config;
   // Errors are ignored here because `checkConfig` has already reported them.
   const bind = await resolveBindAddress(settings).catch(ignoreOperatorError);

@@ -1,5 +1,7 @@
+import { describeIgnoredTagPairs, describeTagMistake } from "../../base/tag-mistakes.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
+import { escapeControlCharacters } from "../output.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 
 export const joinCommand: CliCommand = {
@@ -72,6 +74,11 @@ export const tagsCommand: CliCommand = {
     if (args.strings("set").length === 0 && remove.length === 0)
       throw new UsageError("", "-set -delete");
     const set = parseTagPairs(args.strings("set"));
+    const mistakes = [
+      ...describeIgnoredTagPairs(args.strings("set"), "repeat -set to set several tags"),
+      ...[...set].flatMap(([name, value]) => describeTagMistake(name, value) ?? []),
+    ];
+    for (const mistake of mistakes) terminal.err(`Warning: ${escapeControlCharacters(mistake)}\n`);
     await callAgent(args, terminal, "Error setting tags", (agent) => agent.setTags(set, remove));
     terminal.out("Successfully updated agent tags\n");
     return 0;

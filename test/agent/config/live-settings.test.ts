@@ -89,6 +89,7 @@ test("marks the expected set of settings as reloadable", () => {
   const reloadable = settingDefinitions.filter((option) => option.reloadable === true);
   expect(reloadable.map(({ field }) => field).sort()).toEqual([
     "dnsAllow",
+    "dnsDatacenter",
     "dnsDomain",
     "dnsServices",
     "dnsTtl",

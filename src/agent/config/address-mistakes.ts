@@ -1,0 +1,74 @@
+import { parseIp } from "../../base/address.js";
+import { findMistake, type MistakeRule } from "../../base/input-mistakes.js";
+
+const listRule: MistakeRule = [
+  /[\s,;]/,
+  "is read as a single address; write one address per flag or array item",
+];
+
+const addressRules: readonly MistakeRule[] = [
+  listRule,
+  [/^[a-z]+:\/\//i, "is a URL; write HOST:PORT without a scheme"],
+  [/^[\da-f.:]+\/\d{1,3}$/i, "has a prefix length; write the address without it"],
+  [/[^:]:$/, "has an empty port, which is read as port 0; add the port or remove the colon"],
+  [/^[1-9]\d*:\d+$/, "has a number in place of the host; write HOST:PORT"],
+];
+
+/** Describes a likely mistake in an address whose port is mandatory or may stand alone. */
+export function findListenAddressMistake(text: string): string | undefined {
+  if (text.startsWith("unix:")) return undefined;
+  return findMistake(addressRules, text) ?? findIpMistake(text);
+}
+
+/** Describes a likely mistake in a gossip address, in which the port is optional. */
+export function findGossipAddressMistake(text: string): string | undefined {
+  if (/^[1-9]\d{0,4}$/.test(text))
+    return `is read as a host, not as a port; write HOST:${text}, such as 127.0.0.1:${text}`;
+  // A final group that resembles the default port is far more likely to be a port.
+  const [, ip = "", port] = /^(.*):(79\d\d|\d{5})$/.exec(text) ?? [];
+  if (ip.includes(":") && parseIp(ip) !== undefined)
+    return `is read as an IPv6 address without a port; to specify a port, write [${ip}]:${port}`;
+  return findListenAddressMistake(text);
+}
+
+/** Describes a likely mistake in a seed address of the form `[name/]host[:port]`. */
+export function findSeedMistake(text: string): string | undefined {
+  if (text.includes("="))
+    return "is read as a host name; to discover seeds with a command, write exec=COMMAND";
+  if (text.endsWith(":7373"))
+    return "has the default RPC port; use the member's gossip port (7946 by default)";
+  return findMistake(addressRules, text) ?? findGossipAddressMistake(text.replace(/^[^/]*\//, ""));
+}
+
+const httpHostRules: readonly MistakeRule[] = [
+  listRule,
+  [/\/|^[^:]*:\d*$|^\[/, "never matches; write only the host name, without a scheme or port"],
+  [/\*|^\./, "never matches, because wildcards are not supported; list each host name"],
+];
+
+/** Describes a likely mistake in an `http_hosts` entry, which is compared with a bare host name. */
+export function findHttpHostMistake(text: string): string | undefined {
+  return findMistake(httpHostRules, text);
+}
+
+const httpCheckRules: readonly MistakeRule[] = [
+  [/\s|[,;](https?:|\d+\/)/, "is read as a single URL; write one check per flag or array item"],
+  [/^(?!https?:)[a-z]+:\/\//i, "has an unsupported scheme; use http://, https:// or -check-tcp"],
+  [/^\d+[:?]/, "has a number in place of the host; write PORT/PATH, such as 8080/health"],
+  [/^(?!localhost$)[a-z][\w-]*$/i, "is read as a host name; write PORT/PATH, such as 8080/health"],
+];
+
+/** Describes a likely mistake in the target of an HTTP readiness check. */
+export function findHttpCheckMistake(text: string): string | undefined {
+  return findMistake(httpCheckRules, text);
+}
+
+/**
+ * Detects a malformed IPv4 address. The system resolver accepts many of them with a surprising
+ * result: it reads `10.0.1` as 10.0.0.1 and `010.0.0.1` as 8.0.0.1.
+ */
+function findIpMistake(text: string): string | undefined {
+  const [, host] = /^(\d+\.[\d.]*)(?::\w+)?$/.exec(text) ?? [];
+  if (host === undefined || parseIp(host) !== undefined) return undefined;
+  return "is not a valid IPv4 address; write four numbers from 0 to 255 without leading zeros, and a colon before the port";
+}

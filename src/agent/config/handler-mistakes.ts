@@ -1,0 +1,96 @@
+import { runIgnoringOperatorError } from "../../base/errors.js";
+import { findMistake, type MistakeRule, quoteValue, textRules } from "../../base/input-mistakes.js";
+import { memberEventKinds } from "../../base/member.js";
+import { findClosestMatch } from "../../base/suggest.js";
+import { findTagNameMistake } from "../../base/tag-mistakes.js";
+import {
+  type AnyHandlerSpec,
+  formatEventFilter,
+  isStateHandlerSpec,
+  parseAnyHandlerSpec,
+  type StateHandlerSpec,
+} from "../../handlers/dispatch/handler-spec.js";
+
+const filterNames: readonly string[] = [...memberEventKinds, "user", "query", "state"];
+const memberEventPattern = memberEventKinds.join("|");
+const filterPattern = filterNames.join("|");
+
+const eventNameRules: readonly MistakeRule[] = [
+  ...textRules,
+  [/\*/, 'contains "*", which is not a wildcard; omit the name to match all names'],
+  [
+    new RegExp(`[;|]|\\s(${memberEventPattern}|user:|query:)`),
+    "is read as a single name; separate filters with commas, as in user:a,user:b",
+  ],
+  [/[\s:]\.?\//, 'seems to include the script; separate the filter from the script with "="'],
+];
+
+const stateValueRules: readonly MistakeRule[] = [
+  ...textRules,
+  [/[*|]|^~/, "is matched literally; a state filter supports only one exact value per tag"],
+  [/[;&]/, "is read as a single value; separate tags with commas"],
+  [/^["']/, "includes literal quotes; remove them"],
+];
+
+const scriptRules: readonly MistakeRule[] = [
+  [/^\s*$/, "is empty; write FILTER=SCRIPT"],
+  [/\r/, "contains a carriage return, which the shell reads as part of a word; remove it"],
+  [
+    new RegExp(`^\\s*(retry:)?(${filterPattern})([\\s:,]|$)`),
+    'starts with an event filter but is run as a command; separate the filter from the script with "="',
+  ],
+  [
+    // A bare "user=" is common in arguments, so it counts only if a path follows it.
+    new RegExp(
+      `[\\s,;](retry:)?((${memberEventPattern})=|(user|query|state):[\\w.-]+=|(user|query|state)=\\.?/)`,
+    ),
+    "seems to contain a second handler; write one handler per flag, array item or line",
+  ],
+];
+
+/**
+ * Describes a likely mistake in an `-event-handler` value. The description never quotes the script,
+ * whose arguments may be secrets.
+ */
+export function describeHandlerMistake(text: string): string | undefined {
+  const specs = runIgnoringOperatorError(() => parseAnyHandlerSpec(text));
+  if (specs === undefined) return describeMistypedFilter(text);
+  return specs.map(describeSpecMistake).find(Boolean);
+}
+
+function describeSpecMistake(spec: AnyHandlerSpec): string | undefined {
+  const filter = isStateHandlerSpec(spec) ? spec.filter : formatEventFilter(spec.filter);
+  const describe = (part: string, mistake: string | undefined): string | undefined =>
+    mistake && `in the handler for ${quoteValue(filter)}, ${part} ${mistake}`;
+  const filterMistake = isStateHandlerSpec(spec)
+    ? describe("the tag", findStateFilterMistake(spec))
+    : describe("the name", findMistake(eventNameRules, spec.filter.name));
+  return filterMistake ?? describe("the script", findMistake(scriptRules, spec.script));
+}
+
+function findStateFilterMistake({ script, tags }: StateHandlerSpec): string | undefined {
+  for (const [name, value] of tags) {
+    const nameMistake = /^!|!$/.test(name)
+      ? 'contains "!", but a state filter cannot be negated; list the tags that members must have'
+      : findTagNameMistake(name);
+    if (nameMistake !== undefined) return `name ${quoteValue(name)} ${nameMistake}`;
+    const valueMistake = findMistake(stateValueRules, value);
+    if (valueMistake !== undefined) return `value ${quoteValue(value)} ${valueMistake}`;
+  }
+  // With "role=web zone=a=SCRIPT" or "role==web=SCRIPT", the rest of the filter ends up in the
+  // script, where the shell accepts it as a variable assignment.
+  const last = [...tags.values()].at(-1);
+  if (last === undefined || !/^$|\s/.test(last) || !/^[^\s=]*=/.test(script)) return undefined;
+  return `value ${quoteValue(last)} ends the filter, and the rest is run as the script; write state:TAG=VALUE,TAG=VALUE=SCRIPT`;
+}
+
+/** Suggests a spelling for a rejected filter, because Serf's error message does not. */
+function describeMistypedFilter(text: string): string | undefined {
+  const filters = text.replace(/^retry:|=.*/gs, "").split(",");
+  const names = filters.map((filter) => filter.replace(/[:+].*/s, ""));
+  const unknown = names.find((name) => name !== "*" && !filterNames.includes(name));
+  const suggestion = unknown && findClosestMatch(unknown.trim().slice(0, 100), filterNames);
+  return suggestion
+    ? `${quoteValue(unknown)} is not an event filter, did you mean "${suggestion}"?`
+    : undefined;
+}

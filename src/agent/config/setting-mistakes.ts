@@ -1,0 +1,119 @@
+import { redactUrl } from "../../base/address.js";
+import {
+  findMistake,
+  invisibleCharacterRules,
+  type MistakeRule,
+  pathRules,
+  quoteValue,
+  textRules,
+} from "../../base/input-mistakes.js";
+import { describeTagMistake, findSelectorMistake } from "../../base/tag-mistakes.js";
+import { findKeyringModeWarning } from "../disk/keyring-file.js";
+import {
+  findGossipAddressMistake,
+  findHttpCheckMistake,
+  findHttpHostMistake,
+  findListenAddressMistake,
+  findSeedMistake,
+} from "./address-mistakes.js";
+import { describeHandlerMistake } from "./handler-mistakes.js";
+import { type ConfigSource, formatConfigSource, type MergedSettings } from "./merge.js";
+import {
+  findSettingByFlag,
+  formatOptionName,
+  type SettingDefinition,
+  type Settings,
+  settingDefinitions,
+} from "./settings.js";
+
+type MistakeFinder = (text: string) => string | undefined;
+
+/** The description of a mistake in one value, if there is one, and the value's source. */
+type CheckedValue = readonly [mistake: string | undefined, source: ConfigSource | undefined];
+
+const httpTokenRules: readonly MistakeRule[] = [
+  [/[^!-~]/, "cannot be sent in an HTTP header; use printable ASCII characters without spaces"],
+];
+
+/** The checks that are specific to one setting. They apply after those for all text. */
+const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
+  bind: findGossipAddressMistake,
+  advertise: findGossipAddressMistake,
+  startJoin: findSeedMistake,
+  retryJoin: findSeedMistake,
+  rpcAddr: findListenAddressMistake,
+  httpAddr: findListenAddressMistake,
+  dnsAddr: findListenAddressMistake,
+  statsdAddr: findListenAddressMistake,
+  statsiteAddr: findListenAddressMistake,
+  checkTcp: findListenAddressMistake,
+  checkHttp: findHttpCheckMistake,
+  httpHosts: findHttpHostMistake,
+  httpToken: (text) => findMistake(httpTokenRules, text),
+};
+
+/**
+ * Returns a warning for each value that is accepted but probably misread, with its source, and for
+ * a keyring file that other users can access.
+ */
+export function findSettingMistakes(merged: MergedSettings): string[] {
+  const keyringWarning = findKeyringModeWarning(merged.settings.keyringFile);
+  const warnings = settingDefinitions.flatMap((option) =>
+    checkValues(option, merged).flatMap(([mistake, source]) => {
+      if (mistake === undefined) return [];
+      const from = source && source.kind !== "default" ? ` (${formatConfigSource(source)})` : "";
+      return `Warning: ${formatOptionName(option)}: ${mistake}${from}`;
+    }),
+  );
+  return keyringWarning === undefined ? warnings : [...warnings, keyringWarning];
+}
+
+function checkValues(option: SettingDefinition, merged: MergedSettings): CheckedValue[] {
+  const { settings, origins } = merged;
+  if (option.kind === "text")
+    return [[describeTextMistake(option, settings[option.field]), origins[option.field]]];
+  if (option.kind === "list") {
+    return settings[option.field].map((text, index) => [
+      describeTextMistake(option, text),
+      origins[option.field][index],
+    ]);
+  }
+  if (option.kind === "tags") {
+    return [...settings.tags].map(([name, value]) => [
+      describeTagMistake(name, value) ?? describeUnsentTag(name, settings.protocol),
+      origins.tags.get(name),
+    ]);
+  }
+  if (option.field !== "dnsServices") return [];
+  return Object.values(settings.dnsServices ?? {}).map((selector) => [
+    typeof selector === "string" ? describe(selector, findSelectorMistake(selector)) : undefined,
+    origins.dnsServices,
+  ]);
+}
+
+function describeTextMistake(option: SettingDefinition, text: string): string | undefined {
+  const { field, secret, value } = option;
+  // An unset shell variable makes a flag consume the next flag, as in `-node $NAME -rejoin`.
+  const [flag] = /^--?[a-z][\w-]*(?==|$)/.exec(text) ?? [];
+  if (flag !== undefined && secret !== true && findSettingByFlag(flag) !== undefined)
+    return `the value is missing, so the flag ${flag} is read as the value; add the value`;
+  if (field === "eventHandlers") return describeHandlerMistake(text);
+  if (field === "checkExec" || (field === "retryJoin" && text.startsWith("exec=")))
+    return text.includes("\r") ? "the command contains a carriage return; remove it" : undefined;
+  const findSpecific = findersByField[field];
+  if (secret === true) {
+    const mistake = findMistake(invisibleCharacterRules, text) ?? findSpecific?.(text);
+    return mistake && `the value ${mistake}`;
+  }
+  const mistake = findMistake(value === "path" ? pathRules : textRules, text);
+  return describe(text.includes("/") ? redactUrl(text) : text, mistake ?? findSpecific?.(text));
+}
+
+function describe(text: string, mistake: string | undefined): string | undefined {
+  return mistake && `${quoteValue(text)} ${mistake}`;
+}
+
+function describeUnsentTag(name: string, protocol: number): string | undefined {
+  if (protocol !== 2 || name === "role") return undefined;
+  return `the tag ${quoteValue(name)} is not sent, because protocol version 2 supports only the role tag; use version 3 or later`;
+}
