@@ -19,6 +19,8 @@ export interface AgentDiagnosticInfo {
   /** Whether remote hosts can use RPC without a token. Undefined for older agents. */
   readonly isRpcOpen?: boolean;
   readonly encrypted: boolean;
+  /** Number of messages rejected because of their encryption. Undefined for older agents. */
+  readonly decryptionFailures?: number;
   /** The `-event-handler` values, verbatim. */
   readonly handlers: readonly string[];
   readonly handlerTimeoutMillis: number;

@@ -113,6 +113,7 @@ export class AgentStatusReporter implements AgentComponent {
       rpc: listeners.rpc,
       isRpcOpen: isRpcExposedWithoutAuth(settings),
       encrypted: files.keyring !== undefined,
+      decryptionFailures: this.#context.serf.swimCounters.decodeErrors.encryption,
       handlers: settings.eventHandlers,
       handlerTimeoutMillis: settings.handlerTimeout,
       seeds: [...settings.startJoin, ...settings.retryJoin],
