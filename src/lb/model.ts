@@ -111,10 +111,11 @@ export interface DesiredPool {
   /** Sorted by node, IP and port. Any live server that is not listed is drained. */
   readonly servers: readonly DesiredServer[];
   /**
-   * True until the first member becomes ready in this pool. Pre-existing static servers are kept
-   * until then.
+   * True if no ready server has passed its first health check. They are ready only so that the pool
+   * is not empty.
    */
-  readonly awaited?: boolean;
+  readonly isUnverified?: boolean;
+  readonly awaited?: undefined;
   /** The static servers that stay in the managed block unchanged, beside the members' lines. */
   readonly staticServers?: readonly StaticServer[];
 }

@@ -3,7 +3,6 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
 import type { GenericProxyConfig } from "../../src/lb/config/config.js";
-import { preserveHandWrittenServers } from "../../src/lb/machine/managed-file.js";
 import type { DesiredServer, DesiredState } from "../../src/lb/model.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -135,12 +134,9 @@ test("passes the staged file name to the check command without shell expansion",
   await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test exited with status 1");
 });
 
-test("reports a file without markers as a render error instead of preserving its hand-written servers", async () => {
+test("reports a file without markers as a render error", async () => {
   const proxy = createDriver(tempDir(), {});
-  const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [], awaited: true }] };
-  expect(preserveHandWrittenServers(desired, "# by hand\n", proxy, createMemoryStore())).toBe(
-    desired,
-  );
+  const desired = { ...createDesiredState(), pools: [{ name: "web", servers: [] }] };
   await expect(proxy.render("# by hand\n", desired, await proxy.observe())).rejects.toThrow(
     /has no managed block for web/,
   );

@@ -764,27 +764,15 @@ describe("Policy: warm-up", () => {
   });
 });
 
-describe("Policy: pools waiting for their first ready member", () => {
-  const isAwaited = ({ desired }: ReturnType<PolicyHarness["decide"]>): boolean =>
-    desired.pools[0]?.awaited === true;
-  const config = withPool({ probe: tcpCheck });
-
-  test("reports a pool as waiting for its first member only until a member first passes a health check", () => {
-    const harness = new PolicyHarness(config);
-    expect(isAwaited(harness.decide())).toBe(true);
-    expect(isAwaited(harness.setMembers(webMembers(1, { tags: { state: "starting" } })))).toBe(
-      true,
-    );
-    harness.checkResults.set("10.0.0.1:80", "no");
-    expect(isAwaited(harness.setMembers(webMembers(1)))).toBe(true);
-    harness.checkResults.set("10.0.0.1:80", "yes");
-    const { version } = harness.decide().desired;
-    expect(isAwaited(harness.decide())).toBe(false);
-    expect(version).toBe(harness.decide().desired.version);
-    harness.setMembers(webMembers(1, { status: "left" }));
-    harness.restart();
-    expect(isAwaited(harness.setMembers([]))).toBe(false);
-  });
+test("marks a pool as unverified while its only ready servers have not passed a health check", () => {
+  const harness = new PolicyHarness(withPool({ probe: tcpCheck }));
+  const isUnverified = () => harness.decide().desired.pools[0]?.isUnverified === true;
+  expect(isUnverified()).toBe(false);
+  harness.checkResults.set("10.0.0.1:80", "no");
+  expect(readyNodes(harness.setMembers(webMembers(1)))).toEqual(["web1"]);
+  expect(isUnverified()).toBe(true);
+  harness.checkResults.set("10.0.0.1:80", "yes");
+  expect(isUnverified()).toBe(false);
 });
 
 describe("Policy: flap damping", () => {

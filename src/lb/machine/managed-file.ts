@@ -1,12 +1,13 @@
 import { setLruEntry } from "../../base/collections.js";
-import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ActiveSafeguard, DesiredState, ProxyObservation } from "../model.js";
-import type { ProxyDriver, StateStore } from "../proxy.js";
+import type { DesiredState, ProxyObservation } from "../model.js";
+import type { ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 import { computeRetryBackoff } from "./reload-throttle.js";
+import { StaticServerAdopter } from "./static-server-adopter.js";
 
 /** Maximum time to wait before retrying a config that the proxy rejected. */
 const rejectionTtl: Millis = seconds(60);
@@ -22,12 +23,12 @@ const maxShapes = 20;
  * and tracks its on-disk state.
  */
 export class ManagedConfigFile {
-  /** The file's contents as last read or written. */
-  text: string | undefined;
+  readonly adopter: StaticServerAdopter;
   /** The desired state version that the file was written for. */
   version: string | undefined;
   isValidating = false;
   readonly #ctx: ReconcilerContext;
+  #text: string | undefined;
   readonly #validatedShapes = new Map<string, true>();
   /** Hash of the contents that we last wrote or accepted unchanged. */
   #managedHash: string | undefined;
@@ -38,8 +39,14 @@ export class ManagedConfigFile {
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
+    this.adopter = new StaticServerAdopter(ctx);
     this.#managedHash = asString(ctx.stateStore.read("own"));
     this.version = asString(ctx.stateStore.read("written"));
+  }
+
+  /** The file's contents as last read or written. */
+  get text(): string | undefined {
+    return this.#text;
   }
 
   /** Whether the proxy is confirmed to serve the current contents. */
@@ -47,12 +54,9 @@ export class ManagedConfigFile {
     return this.#managedHash === this.#confirmedHash;
   }
 
-  /**
-   * Returns `desired` (by default the latest) without the pools that still serve their static
-   * servers (see {@link preserveHandWrittenServers}).
-   */
+  /** Returns `desired` (by default the latest) combined with the file's static servers. */
   effectiveDesired(desired = this.#ctx.desired): DesiredState {
-    return preserveHandWrittenServers(desired, this.text, this.#ctx.proxy, this.#ctx.stateStore);
+    return this.adopter.apply(desired);
   }
 
   clearFailures(): void {
@@ -61,7 +65,8 @@ export class ManagedConfigFile {
   }
 
   *read(): Coroutine<void> {
-    this.text = yield* runBalancerTask("read");
+    this.#setText(yield* runBalancerTask("read"));
+    yield* this.adopter.resolveHostNames();
   }
 
   /**
@@ -69,15 +74,15 @@ export class ManagedConfigFile {
    * written.
    */
   *write(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<void> {
+    this.adopter.prepareWrite(desired);
     if (text !== this.text) {
       yield* this.#stageAndValidate(text);
       yield* this.#backUpManualEdits();
       yield* runBalancerTask("write");
       run.recordWrite(this.#ctx.config.file);
-      this.text = text;
+      this.#setText(text);
     }
     this.#recordWritten(text, desired.version);
-    markPoolsAdopted(desired, this.#ctx.stateStore);
   }
 
   /**
@@ -154,6 +159,7 @@ export class ManagedConfigFile {
   /** Records that `process` serves the current contents. */
   *confirm(process: string): Coroutine<void> {
     this.#ctx.stateStore.write("process", process);
+    this.adopter.confirm();
     if (!this.isConfirmed) yield* this.#saveLastGood(this.#managedHash);
   }
 
@@ -196,7 +202,7 @@ export class ManagedConfigFile {
    */
   *restore(): Coroutine<boolean> {
     const { isWhole, text } = yield* runBalancerTask("restore");
-    this.text = text;
+    this.#setText(text);
     this.#recordWritten(text, undefined);
     return isWhole;
   }
@@ -239,6 +245,11 @@ export class ManagedConfigFile {
     }
   }
 
+  #setText(text: string | undefined): void {
+    this.#text = text;
+    this.adopter.setText(text);
+  }
+
   #recordWritten(text: string, version: string | undefined): void {
     this.#managedHash = hashText(text);
     this.version = version;
@@ -249,53 +260,4 @@ export class ManagedConfigFile {
 
 function asString(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
-}
-
-/**
- * Removes from `desired` the pools that have had no ready member yet and whose managed block still
- * contains hand-written servers, and records an active safeguard for each. This lets an operator
- * put markers around existing servers, which keep serving until the first member is ready.
- */
-export function preserveHandWrittenServers(
-  desired: DesiredState,
-  text: string | undefined,
-  proxy: Pick<ProxyDriver, "populatedPools">,
-  stateStore: Pick<StateStore, "read">,
-): DesiredState {
-  const awaited = desired.pools.filter((pool) => pool.awaited === true);
-  if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
-  const adopted = readAdoptedPools(stateStore);
-  // If a pool has no block, the write reports that error later.
-  const populated = runIgnoringOperatorError(() => proxy.populatedPools(text)) ?? new Set();
-  const held = awaited.filter(({ name }) => populated.has(name) && !adopted.includes(name));
-  if (held.length === 0) return desired;
-  const holds = held.map(({ name, servers }): ActiveSafeguard => {
-    const nodes = [...new Set(servers.map(({ node }) => node))];
-    const situation =
-      nodes.length === 0
-        ? "no members match the pool's selector yet"
-        : "no members in the pool are ready yet";
-    const reason = `${situation}; keeping the servers already in the config file`;
-    return { pool: name, kind: "takeover", nodes, reason, until: undefined };
-  });
-  return {
-    ...desired,
-    pools: desired.pools.filter((pool) => !held.includes(pool)),
-    holds: [...desired.holds, ...holds],
-  };
-}
-
-/**
- * Persists that gossipd has taken over the managed blocks of these pools, so that their contents
- * are no longer treated as hand-written servers.
- */
-function markPoolsAdopted({ pools }: DesiredState, stateStore: StateStore): void {
-  const adopted = readAdoptedPools(stateStore);
-  const added = pools.map(({ name }) => name).filter((name) => !adopted.includes(name));
-  if (added.length > 0) stateStore.write("taken", [...adopted, ...added]);
-}
-
-function readAdoptedPools(stateStore: Pick<StateStore, "read">): readonly unknown[] {
-  const stored = stateStore.read("taken");
-  return Array.isArray(stored) ? stored : [];
 }

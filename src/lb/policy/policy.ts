@@ -50,8 +50,6 @@ export class BalancerPolicy {
   readonly #elapsed: Millis;
   /** The pool policies in configuration order. Empty before the first decision. */
   readonly #pools = new Map<PoolConfig, PoolPolicy>();
-  /** Names of the pools that have had a ready member. */
-  readonly #activatedPools = new Set<string>();
   /** Time of the latest decision or command. */
   #now: Instant = 0;
   #start: Instant = 0;
@@ -115,9 +113,10 @@ export class BalancerPolicy {
         flapped,
       };
       if (frozen) this.#previewDecision(pool, ctx);
-      else if (pool.decide(ctx)) this.#activatedPools.add(name);
+      const isVerified = frozen || pool.decide(ctx);
       const servers = dedupeByAddress(ctx.servers.values());
-      pools.push({ name, servers, ...(!this.#activatedPools.has(name) && { awaited: true }) });
+      const isUnverified = !isVerified && servers.some(isAliveAndReady);
+      pools.push({ name, servers, ...(isUnverified && { isUnverified }) });
       refused.push(...ctx.candidates.refused);
       holds.push(...ctx.holds);
     }
@@ -132,12 +131,15 @@ export class BalancerPolicy {
     };
   }
 
-  /** Executes an operator command and returns a one-line result. Throws OperatorError. */
-  execute(now: Instant, execute: PolicyCommand): string {
+  /**
+   * Executes an operator command and returns a one-line result. `removals` describes what an
+   * `accept` command has removed outside the policy. Throws OperatorError.
+   */
+  execute(now: Instant, execute: PolicyCommand, removals: readonly string[] = []): string {
     this.#initialize(now);
     switch (execute.kind) {
       case "accept":
-        return this.#releaseHeld(now, execute.pool);
+        return this.#releaseHeld(now, execute.pool, removals);
       case "forgive":
         return this.#damping.clearPenalty(execute.node)
           ? `${sanitizeLine(execute.node)}: flap penalty cleared`
@@ -156,7 +158,6 @@ export class BalancerPolicy {
     const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.serialize(this.#now)]);
     return {
       version: stateVersion,
-      served: [...this.#activatedPools],
       pools: Object.fromEntries(pools),
       damping: this.#damping.serialize(this.#now),
       overrides: this.#overrides.serialize(this.#now),
@@ -173,13 +174,9 @@ export class BalancerPolicy {
     this.#start = now;
     this.#damping.restore(now, this.#elapsed, this.#savedState?.damping);
     this.#overrides.restore(now, this.#elapsed, this.#savedState?.overrides);
-    const { pools, served } = this.#savedState ?? {};
+    const pools = this.#savedState?.pools;
     for (const pool of this.#config.pools) {
       const savedState = isObject(pools) ? pools[pool.name] : undefined;
-      const hadServers = Array.isArray(savedState) ? savedState.length > 0 : isObject(savedState);
-      if (hadServers || (Array.isArray(served) && served.includes(pool.name))) {
-        this.#activatedPools.add(pool.name);
-      }
       this.#pools.set(pool, this.#createPool(pool, now - this.#elapsed, savedState));
     }
   }
@@ -203,7 +200,7 @@ export class BalancerPolicy {
     return new SharedPoolPolicy(new PoolEntryTable(pool, this.#config.guard, savedAt, savedState));
   }
 
-  #releaseHeld(now: Instant, poolName: string | undefined): string {
+  #releaseHeld(now: Instant, poolName: string | undefined, removals: readonly string[]): string {
     const names = this.#config.pools.map(({ name }) => name);
     if (poolName !== undefined && !names.includes(poolName)) {
       const known = names.join(", ");
@@ -215,6 +212,7 @@ export class BalancerPolicy {
         ? []
         : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
+    messages.push(...removals);
     return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
   }
 }
@@ -233,6 +231,10 @@ function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServ
   }
   if (best.size === sorted.length) return sorted;
   return sorted.filter((server) => best.get(getAddressKey(server)) === server);
+}
+
+function isAliveAndReady({ admission, cause }: DesiredServer): boolean {
+  return admission === "ready" && (cause === "alive" || cause === "suspected");
 }
 
 function compareServers(a: DesiredServer, b: DesiredServer): number {

@@ -1,0 +1,16 @@
+import { runIgnoringOperatorError } from "../base/errors.js";
+import { findManagedBlocks } from "./file/marker.js";
+
+/**
+ * Returns the words in the managed block of `pool`, which include the addresses of its servers in
+ * any proxy's syntax. `pools` names all pools of the file. The result is empty if a block is missing.
+ */
+export function listBlockWords(
+  text: string,
+  pools: readonly string[],
+  pool: string,
+): ReadonlySet<string> {
+  const blocks = runIgnoringOperatorError(() => findManagedBlocks(text, pools));
+  const lines = blocks?.find(({ name }) => name === pool)?.lines ?? [];
+  return new Set(lines.flatMap((line) => line.split(/[\s;]+/)));
+}

@@ -1,0 +1,197 @@
+import { formatHostPort } from "../../base/address.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
+import { pluralize } from "../../base/format-text.js";
+import { isStringArray } from "../../base/json-object.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { listBlockWords } from "../block-words.js";
+import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model.js";
+import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";
+import {
+  type AdoptionRecord,
+  emptyAdoptionRecord,
+  parseAdoptionRecord,
+} from "../policy/adoption-record.js";
+import { listHostNames, type ResolvedHosts } from "../policy/static-claims.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { ReconcilerContext } from "./reconcile-run.js";
+
+/** Time after which the host names of static servers are resolved again. */
+const resolveInterval: Millis = seconds(30);
+
+/** The result of combining one desired state with the static servers. */
+interface AdoptedState {
+  readonly desired: DesiredState;
+  /** The pools that are to be written. */
+  readonly adoptions: readonly Adoption[];
+}
+
+/**
+ * Applies {@link adoptStaticServers} to a balancer's pools. It supplies the static servers of the
+ * current file and their addresses, and stores what must outlive the lines.
+ */
+export class StaticServerAdopter {
+  readonly #ctx: ReconcilerContext;
+  /** The records of the pools that have been written, by pool name. */
+  readonly #records = new Map<string, AdoptionRecord>();
+  #text: string | undefined;
+  #statics: ReadonlyMap<string, readonly StaticServer[]> = new Map();
+  /** The addresses of the host names in {@link #statics}. */
+  #resolved: ResolvedHosts = new Map();
+  /** The host names and member addresses that were known at the last lookup. */
+  #lookup: { readonly known: ReadonlySet<string>; readonly expiresAt: Instant } | undefined;
+  /** Replaced whenever an input changes. Callers rely on identity to detect an unchanged state. */
+  #cache = new WeakMap<DesiredState, AdoptedState>();
+  /** The adoptions behind each result of {@link apply}, which may be written after inputs change. */
+  readonly #adoptionsByResult = new WeakMap<DesiredState, readonly Adoption[]>();
+
+  constructor(ctx: ReconcilerContext) {
+    this.#ctx = ctx;
+    for (const { name } of ctx.config.pools) {
+      const record = parseAdoptionRecord(ctx.stateStore.read(getRecordKey(name)));
+      if (record !== undefined) this.#records.set(name, record);
+    }
+  }
+
+  /** Whether the file has static servers that the latest desired state removes. */
+  get hasPendingRemovals(): boolean {
+    return this.#adopt(this.#ctx.desired).adoptions.some(
+      ({ pool }) => pool.staticServers?.length !== this.#listStatics(pool.name).length,
+    );
+  }
+
+  /** Sets the current contents of the file. */
+  setText(text: string | undefined): void {
+    if (text === this.#text) return;
+    this.#text = text;
+    const { proxy } = this.#ctx;
+    // If a pool has no block, rendering reports that error later.
+    const statics =
+      text === undefined
+        ? undefined
+        : runIgnoringOperatorError(() => proxy.listStaticServers?.(text));
+    this.#statics = statics ?? new Map();
+    this.#cache = new WeakMap();
+  }
+
+  /**
+   * Resolves the host names of the static servers if the last answers are old. A new member also
+   * triggers a lookup, because the name of a container resolves only once it has started.
+   */
+  *resolveHostNames(): Coroutine<void> {
+    const names = listHostNames([...this.#statics.values()].flat());
+    if (names.length === 0) return;
+    const { desired, host } = this.#ctx;
+    const known = [
+      ...names,
+      ...desired.pools.flatMap(({ servers }) => servers.map(({ ip }) => ip)),
+    ];
+    const last = this.#lookup;
+    const isFresh = last !== undefined && host.now() < last.expiresAt;
+    if (isFresh && known.every((item) => last.known.has(item))) return;
+    const answers = yield* runBalancerTask("resolve", names);
+    this.#lookup = { known: new Set(known), expiresAt: host.now() + resolveInterval };
+    // Keep the previous answer for a name that does not resolve now.
+    const addressesOf = (name: string) => answers.get(name) ?? this.#resolved.get(name) ?? [];
+    this.#resolved = new Map(names.map((name) => [name, addressesOf(name)]));
+    this.#cache = new WeakMap();
+  }
+
+  /** Returns `desired` with its static servers, inherited options and their safeguards. */
+  apply(desired: DesiredState): DesiredState {
+    return this.#adopt(desired).desired;
+  }
+
+  /**
+   * Stores the inherited options of `desired`, a result of {@link apply}. Call this before writing
+   * the file, which removes the lines that they come from.
+   */
+  prepareWrite(desired: DesiredState): void {
+    for (const { pool, record } of this.#adoptionsByResult.get(desired) ?? []) {
+      // The operator may have run `lb accept` since the adoption was computed.
+      const { accepted } = this.#records.get(pool.name) ?? record;
+      this.#store(pool.name, { ...record, accepted });
+    }
+  }
+
+  /** Forgets the lines that are gone. Call this once the proxy has loaded the current file. */
+  confirm(): void {
+    for (const [name, record] of this.#records) {
+      if (record.replaced === undefined && record.accepted.length === 0) continue;
+      const lines = this.#listStatics(name).map(({ line }) => line);
+      const accepted = record.accepted.filter((line) => lines.includes(line));
+      const replaced = lines.length === 0 ? undefined : record.replaced;
+      this.#store(name, { ...record, accepted, replaced });
+    }
+  }
+
+  /** Removes the static servers of one pool or of all pools. Returns a message for each pool. */
+  accept(poolName: string | undefined): readonly string[] {
+    return this.#ctx.config.pools.flatMap(({ name }) => {
+      const statics = poolName === undefined || poolName === name ? this.#listStatics(name) : [];
+      if (statics.length === 0) return [];
+      const record = this.#records.get(name) ?? emptyAdoptionRecord;
+      this.#store(name, { ...record, accepted: statics.map(({ line }) => line) });
+      const count = pluralize(statics.length, "static server");
+      return `${name}: removing ${count} (${formatStaticServers(statics)})`;
+    });
+  }
+
+  #adopt(desired: DesiredState): AdoptedState {
+    if (desired.frozen) return { desired, adoptions: [] };
+    const cached = this.#cache.get(desired);
+    if (cached !== undefined) return cached;
+    const all = desired.pools.map((pool) => this.#adoptPool(desired, pool));
+    const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
+    const pools = adoptions.map(({ pool }) => pool);
+    const result = { ...desired, pools, holds: all.flatMap(({ holds }) => holds) };
+    const state = { desired: result, adoptions };
+    this.#cache.set(desired, state);
+    this.#adoptionsByResult.set(result, adoptions);
+    return state;
+  }
+
+  #adoptPool({ holds }: DesiredState, pool: DesiredPool): Adoption {
+    const { name } = pool;
+    const poolNames = this.#ctx.config.pools.map((config) => config.name);
+    let words: ReadonlySet<string> | undefined;
+    return adoptStaticServers({
+      pool,
+      holds: holds.filter((hold) => hold.pool === name),
+      isExclusive: this.#ctx.config.pools.some(
+        (config) => config.name === name && config.exclusive,
+      ),
+      statics: this.#listStatics(name),
+      resolved: this.#resolved,
+      record: this.#records.get(name) ?? emptyAdoptionRecord,
+      isInBlock: ({ ip, port }: DesiredServer) => {
+        words ??= listBlockWords(this.#text ?? "", poolNames, name);
+        return words.has(formatHostPort(ip, port));
+      },
+    });
+  }
+
+  /** Returns true for a pool that has never been written and in which nothing would change. */
+  #isUntouched({ name, servers, staticServers = [] }: DesiredPool): boolean {
+    if (this.#records.has(name) || servers.length > 0) return false;
+    return staticServers.length > 0 && staticServers.length === this.#listStatics(name).length;
+  }
+
+  #listStatics(pool: string): readonly StaticServer[] {
+    // Releases without adoption records listed the pools that they had written under "taken". They
+    // replaced the whole block, so none of its lines is static, whatever its format.
+    const taken = this.#ctx.stateStore.read("taken");
+    if (!this.#records.has(pool) && isStringArray(taken) && taken.includes(pool)) return [];
+    return this.#statics.get(pool) ?? [];
+  }
+
+  #store(pool: string, record: AdoptionRecord): void {
+    if (JSON.stringify(record) === JSON.stringify(this.#records.get(pool))) return;
+    this.#records.set(pool, record);
+    this.#ctx.stateStore.write(getRecordKey(pool), record);
+    this.#cache = new WeakMap();
+  }
+}
+
+function getRecordKey(pool: string): string {
+  return `adoption of ${pool}`;
+}

@@ -1,0 +1,185 @@
+import { formatHostPort } from "../../base/address.js";
+import { pluralize } from "../../base/format-text.js";
+import {
+  type ActiveSafeguard,
+  type DesiredPool,
+  type DesiredServer,
+  receivesTraffic,
+  type StaticServer,
+} from "../model.js";
+import { sanitizeLine } from "../validation.js";
+import type { AdoptionRecord } from "./adoption-record.js";
+import { getAddressKey } from "./candidates.js";
+import { applyInheritances, type Inheritance, mergeInheritances } from "./inherited-options.js";
+import { findStaticClaims, type ResolvedHosts, type StaticClaim } from "./static-claims.js";
+
+// Decides what happens to the static servers in a managed block, so that putting markers around a
+// live server list changes nothing that clients can see.
+//
+// A line keeps serving until a member with its address takes over and inherits its options. Lines
+// that no member claims stay until the pool has as many ready members as the block had servers.
+
+export interface AdoptionInput {
+  /** The pool as the policy computed it from cluster membership. */
+  readonly pool: DesiredPool;
+  /** The policy's safeguards for this pool. */
+  readonly holds: readonly ActiveSafeguard[];
+  readonly isExclusive: boolean;
+  /** The static servers that are in the block now. */
+  readonly statics: readonly StaticServer[];
+  readonly resolved: ResolvedHosts;
+  readonly record: AdoptionRecord;
+  /** Returns true if the block contains the member's address. */
+  readonly isInBlock: (server: DesiredServer) => boolean;
+}
+
+export interface Adoption {
+  /** The pool to render, with the static servers that stay and the inherited options. */
+  readonly pool: DesiredPool;
+  readonly holds: readonly ActiveSafeguard[];
+  /** The record to store before {@link pool} is written. */
+  readonly record: AdoptionRecord;
+}
+
+/** The number of ready members, and the number at which unclaimed static servers are removed. */
+interface Progress {
+  readonly ready: number;
+  readonly required: number;
+}
+
+/** Maximum number of addresses that a message lists. */
+const maxListedServers = 20;
+
+/** Combines a pool's members with its static servers. */
+export function adoptStaticServers(input: AdoptionInput): Adoption {
+  const { pool, record, isExclusive } = input;
+  const claims = findStaticClaims(input.statics, pool.servers, input.resolved);
+  const claimed = new Set(claims.flatMap(({ claimants }) => claimants.map(getAddressKey)));
+  // Member lines that the block had when its static servers appeared count towards its size.
+  const replaced = (
+    record.replaced ??
+    (claims.length === 0 ? [] : pool.servers.filter(input.isInBlock).map(getAddressKey))
+  ).filter((address) => !claimed.has(address));
+  const blockSize = claims.reduce((sum, { hostCount }) => sum + hostCount, replaced.length);
+  const progress = {
+    ready: pool.servers.filter((server) => countsAsReady(input, server)).length,
+    required: isExclusive ? 1 : blockSize,
+  };
+  const staying = selectStayingClaims(input, claims, progress);
+  const removed = claims.filter((claim) => !staying.includes(claim));
+  const heirs = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
+  const inheritances = mergeInheritances(record.inheritances, listInheritances(removed, record));
+  const { servers, holds } =
+    staying.length === 0
+      ? { servers: pool.servers, holds: input.holds }
+      : deferToStaticServers(input, staying, progress);
+  return {
+    pool: {
+      ...pool,
+      servers: applyInheritances(servers, inheritances),
+      staticServers: staying.map(({ server }) => server),
+    },
+    holds,
+    record: {
+      ...record,
+      replaced: claims.length === 0 ? record.replaced : [...new Set([...replaced, ...heirs])],
+      inheritances,
+    },
+  };
+}
+
+/** Returns the addresses of static servers as a comma-separated list for messages. */
+export function formatStaticServers(servers: readonly StaticServer[]): string {
+  const addresses = servers.slice(0, maxListedServers).map(({ host, port, line }) => {
+    if (host === undefined) return sanitizeLine(line, 80);
+    return sanitizeLine(port === undefined ? host : formatHostPort(host, port), 80);
+  });
+  const omitted = servers.length - addresses.length;
+  return addresses.join(", ") + (omitted > 0 ? ` and ${omitted} more` : "");
+}
+
+function selectStayingClaims(
+  { pool, record, isExclusive }: AdoptionInput,
+  claims: readonly StaticClaim[],
+  { ready, required }: Progress,
+): readonly StaticClaim[] {
+  // Nothing may serve beside the primary of an exclusive pool.
+  if (isExclusive && ready > 0) return [];
+  const remaining = claims.filter(({ server }) => !record.accepted.includes(server.line));
+  const staying = remaining.filter(({ claimants, hostCount }) => {
+    const active = claimants.filter((server) => !isWaiting(pool, server));
+    if (new Set(active.map(({ ip }) => ip)).size >= hostCount) return false;
+    return active.length < claimants.length || ready < required;
+  });
+  if (staying.length > 0 || pool.servers.some(receivesTraffic)) return staying;
+  // Failures never empty a pool, because they may have affected only the agents.
+  return remaining.filter(({ claimants }) => claimants.every(({ cause }) => cause === "failed"));
+}
+
+/** Returns true if the member has not taken up its service yet, as opposed to having left it. */
+function isWaiting(pool: DesiredPool, server: DesiredServer): boolean {
+  return ["pending", "starting", "rival"].includes(server.cause) || isUnverified(pool, server);
+}
+
+function isUnverified({ isUnverified }: DesiredPool, { admission }: DesiredServer): boolean {
+  return isUnverified === true && admission === "ready";
+}
+
+function countsAsReady({ pool, isExclusive }: AdoptionInput, server: DesiredServer): boolean {
+  if (server.admission !== "ready" || isUnverified(pool, server)) return false;
+  return isExclusive || server.cause !== "held";
+}
+
+/** Returns who inherits the options of the lines that are removed. */
+function listInheritances(
+  removed: readonly StaticClaim[],
+  { accepted }: AdoptionRecord,
+): readonly Inheritance[] {
+  const byAddress = new Map<string, Inheritance>();
+  for (const { server, ips, claimants } of removed) {
+    const { line, options, port } = server;
+    // The host of an unclaimed line may get its agent later, unless the operator gave it up.
+    const unclaimed =
+      port === undefined || claimants.length > 0 || accepted.includes(line)
+        ? []
+        : ips.map((ip) => ({ node: undefined, ip, port }));
+    for (const heir of [...claimants, ...unclaimed]) {
+      const address = getAddressKey(heir);
+      if (byAddress.has(address)) continue;
+      byAddress.set(address, { node: heir.node, ip: heir.ip, port: heir.port, line, options });
+    }
+  }
+  return [...byAddress.values()];
+}
+
+/**
+ * Returns the members to list beside the static servers that stay, and the pool's safeguards. The
+ * static servers keep the pool from being empty, so members that the policy lists only for that
+ * purpose are omitted, as are the members whose lines still serve for them.
+ */
+function deferToStaticServers(
+  { pool, holds }: AdoptionInput,
+  staying: readonly StaticClaim[],
+  { ready, required }: Progress,
+): Pick<DesiredPool, "servers"> & Pick<Adoption, "holds"> {
+  const claimants = new Set(staying.flatMap((claim) => claim.claimants));
+  const lastServers = holds.flatMap(({ kind, nodes }) => (kind === "last server" ? nodes : []));
+  const servers = pool.servers.filter((server) => {
+    const isLastServer = server.cause === "held" && lastServers.includes(server.node);
+    return !claimants.has(server) && !isLastServer && !isUnverified(pool, server);
+  });
+  const waiting = pool.servers.filter((server) => isWaiting(pool, server));
+  const list = formatStaticServers(staying.map(({ server }) => server));
+  const situation =
+    pool.servers.length === 0
+      ? "no members match the pool's selector yet"
+      : `${ready} of ${pluralize(required, "member")} ready`;
+  const takeover: ActiveSafeguard = {
+    pool: pool.name,
+    kind: "takeover",
+    nodes: [...new Set(waiting.map(({ node }) => node))],
+    reason: `${situation}; keeping ${pluralize(staying.length, "static server")} (${list}) until members replace them or you run "gossipd lb accept"`,
+    until: undefined,
+  };
+  return { servers, holds: [...holds.filter(({ kind }) => kind !== "last server"), takeover] };
+}

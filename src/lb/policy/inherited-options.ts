@@ -1,0 +1,59 @@
+import { groupBy } from "../../base/collections.js";
+import { type DesiredServer, hasStricterAdminState } from "../model.js";
+import { getAddressKey } from "./candidates.js";
+
+/** The options of a static server, and the member that replaced it. */
+export interface Inheritance extends Pick<DesiredServer, "ip" | "port"> {
+  /** Undefined if the line was removed before any member had its address. */
+  readonly node: string | undefined;
+  readonly line: string;
+  readonly options: string;
+}
+
+/** Maximum number of inheritances per pool. The oldest are dropped first. */
+export const maxInheritances = 10_000;
+
+/** Returns `known` plus `added`, which replace earlier records for the same member or address. */
+export function mergeInheritances(
+  known: readonly Inheritance[],
+  added: readonly Inheritance[],
+): readonly Inheritance[] {
+  if (added.length === 0) return known;
+  const nodes = new Set(added.flatMap(({ node }) => node ?? []));
+  const addresses = new Set(added.map(getAddressKey));
+  const kept = known.filter(
+    (old) => !nodes.has(old.node ?? "") && !addresses.has(getAddressKey(old)),
+  );
+  return [...kept, ...added].slice(-maxInheritances);
+}
+
+/**
+ * Sets `inheritedOptions` on the servers that have inherited any.
+ *
+ * Options follow their member to a new address. While that member is not in the pool, they apply to
+ * a member with another name at the original address, such as a rebuilt host. They never apply to
+ * two servers at once, because options such as `id` and `cookie` must be unique.
+ */
+export function applyInheritances(
+  servers: readonly DesiredServer[],
+  inheritances: readonly Inheritance[],
+): readonly DesiredServer[] {
+  if (inheritances.length === 0) return servers;
+  const byNode = groupBy(servers, ({ node }) => node);
+  const byAddress = new Map(servers.map((server) => [getAddressKey(server), server]));
+  const byHeir = new Map<DesiredServer, Inheritance>();
+  for (const inheritance of inheritances) {
+    // A member that has just moved is also listed at its old address, where it is out of rotation.
+    const namesake = byNode
+      .get(inheritance.node ?? "")
+      ?.reduce((best, server) => (hasStricterAdminState(best, server) ? server : best));
+    const heir = namesake ?? byAddress.get(getAddressKey(inheritance));
+    if (heir === undefined) continue;
+    if (heir === namesake || !byHeir.has(heir)) byHeir.set(heir, inheritance);
+  }
+  return servers.map((server) => {
+    const inheritance = byHeir.get(server);
+    if (inheritance === undefined) return server;
+    return { ...server, inheritedOptions: inheritance.options, inheritedLine: inheritance.line };
+  });
+}

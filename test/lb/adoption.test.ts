@@ -1,0 +1,154 @@
+import { describe, expect, test } from "vitest";
+import type { DesiredServer, StaticServer } from "../../src/lb/model.js";
+import { type AdoptionInput, adoptStaticServers } from "../../src/lb/policy/adoption.js";
+import { emptyAdoptionRecord, parseAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
+import { applyInheritances } from "../../src/lb/policy/inherited-options.js";
+
+/** Parses `web1 ready alive`. The member is at 10.0.0.1 port 80 unless an IP address follows. */
+function server(text: string): DesiredServer {
+  const [node = "", admission, cause, ip = `10.0.0.${node.slice(3)}`] = text.split(" ");
+  return { node, ip, port: 80, weight: 100, tags: new Map(), admission, cause } as DesiredServer;
+}
+
+function line(host: string, changes: Partial<StaticServer> = {}): StaticServer {
+  return { line: `server ${host}`, host, port: 80, options: `cookie ${host}`, ...changes };
+}
+
+const [one, two, three] = [line("10.0.0.1"), line("10.0.0.2"), line("10.0.0.3")];
+
+function adopt(members: readonly string[], changes: Partial<AdoptionInput> = {}) {
+  const adoption = adoptStaticServers({
+    pool: { name: "web", servers: members.map(server) },
+    holds: [],
+    isExclusive: false,
+    statics: [one, two, three],
+    resolved: new Map(),
+    record: emptyAdoptionRecord,
+    isInBlock: () => false,
+    ...changes,
+  });
+  const { servers, staticServers } = adoption.pool;
+  const listed = servers.map(({ node, inheritedOptions }) => [node, inheritedOptions]);
+  return { ...adoption, staying: staticServers, listed };
+}
+
+describe("a member with the address of a static server", () => {
+  test.for(["ready alive", "drain draining", "drain maintenance", "drain left", "out failed"])(
+    "replaces the line and inherits its options when it is %s",
+    (state) => {
+      const { staying, listed } = adopt([`web1 ${state}`]);
+      expect(staying).toEqual([two, three]);
+      expect(listed).toEqual([["web1", one.options]]);
+    },
+  );
+
+  test.for(["drain pending", "drain starting"])(
+    "leaves the line alone while it is %s, even if enough other members are ready",
+    (state) => {
+      const { staying, listed } = adopt([`web1 ${state}`, "web7 ready alive"], { statics: [one] });
+      expect(staying).toEqual([one]);
+      expect(listed).toEqual([["web7", undefined]]);
+    },
+  );
+
+  test("does not empty the pool when it has failed", () => {
+    expect(adopt(["web1 out failed"], { statics: [one] }).staying).toEqual([one]);
+  });
+
+  test("does not claim a line with another port, but claims one without a port", () => {
+    const statics = [line("10.0.0.1", { port: 81 }), line("10.0.0.2", { port: undefined }), three];
+    const { staying } = adopt(["web1 ready alive", "web2 ready alive"], { statics });
+    expect(staying).toEqual([statics[0], three]);
+  });
+
+  test("claims a host name that also has an IPv6 address", () => {
+    const resolved = new Map([["app", ["2001:db8::1", "10.0.0.1"]]]);
+    const result = adopt(["web1 ready alive"], { statics: [line("app"), two], resolved });
+    expect(result).toMatchObject({ staying: [two], listed: [["web1", "cookie app"]] });
+  });
+
+  test("replaces a name with several addresses only once each has a member", () => {
+    const input = {
+      statics: [line("app")],
+      resolved: new Map([["app", ["10.0.0.1", "10.0.0.2"]]]),
+    };
+    expect(adopt(["web1 ready alive"], input)).toMatchObject({
+      staying: input.statics,
+      listed: [],
+    });
+    expect(adopt(["web1 ready alive", "web2 ready alive"], input).staying).toEqual([]);
+  });
+});
+
+describe("static servers that no member claims", () => {
+  test("stay until as many members are ready as the block had servers", () => {
+    const { record, holds } = adopt(["web1 ready alive"]);
+    expect(holds).toMatchObject([
+      {
+        kind: "takeover",
+        reason: expect.stringMatching(/1 of 3 .*10\.0\.0\.2:80, 10\.0\.0\.3:80/),
+      },
+    ]);
+    const later = { record, statics: [two, three] };
+    const members = ["web1 ready alive", "web7 ready alive"];
+    expect(adopt([...members, "web8 ready held"], later).staying).toEqual([two, three]);
+    expect(adopt([...members, "web8 ready alive"], later)).toMatchObject({
+      staying: [],
+      holds: [],
+    });
+  });
+
+  test("count the members that are already in the block if the stored state is lost", () => {
+    const isInBlock = ({ node }: DesiredServer) => node === "web1";
+    const members = ["web1 ready alive", "web2 ready alive"];
+    expect(adopt(members, { statics: [two, three], isInBlock }).staying).toEqual([three]);
+  });
+
+  test("pass their options to a member that gets their address after they are removed", () => {
+    const { record } = adopt(["web7 ready alive"], { statics: [one] });
+    expect(adopt(["web1 ready alive"], { statics: [], record }).listed).toEqual([
+      ["web1", one.options],
+    ]);
+  });
+
+  test("never serve beside the primary of an exclusive pool", () => {
+    expect(adopt(["web2 ready alive"], { isExclusive: true }).staying).toEqual([]);
+  });
+
+  test("take the place of members that have not passed a health check", () => {
+    const pool = { name: "web", servers: [server("web7 ready alive")], isUnverified: true };
+    expect(adopt([], { pool, statics: [one] })).toMatchObject({ staying: [one], listed: [] });
+  });
+
+  test("take the place of a last server whose member has left", () => {
+    const hold = {
+      pool: "web",
+      kind: "last server",
+      nodes: ["web7"],
+      reason: "",
+      until: undefined,
+    } as const;
+    const result = adopt(["web7 ready held"], { holds: [hold] });
+    expect(result).toMatchObject({ listed: [], holds: [{ kind: "takeover" }] });
+  });
+});
+
+test.for([
+  { members: ["web1 out failed", "web1 ready alive 10.0.1.1"], heirs: ["web1 10.0.1.1"] },
+  { members: ["web9 ready alive 10.0.0.1"], heirs: ["web9 10.0.0.1"] },
+  { members: ["web1 ready alive 10.0.1.1", "web9 ready alive 10.0.0.1"], heirs: ["web1 10.0.1.1"] },
+])("gives inherited options to $heirs among $members", ({ members, heirs }) => {
+  const { inheritances } = adopt(["web1 ready alive"]).record;
+  const servers = applyInheritances(members.map(server), inheritances);
+  const inheriting = servers.filter(({ inheritedOptions }) => inheritedOptions !== undefined);
+  expect(inheriting.map(({ node, ip }) => `${node} ${ip}`)).toEqual(heirs);
+});
+
+test("skips the invalid parts of a stored record", () => {
+  const valid = { node: "web1", ip: "10.0.0.1", port: 80, line: "server a", options: "check" };
+  const inheritances = [null, { ...valid, options: "check\nbind :1" }, valid];
+  expect(parseAdoptionRecord({ replaced: 3, accepted: [1], inheritances })).toEqual({
+    ...emptyAdoptionRecord,
+    inheritances: [valid],
+  });
+});

@@ -1,0 +1,114 @@
+import { expect, test } from "vitest";
+import type { BalancerConfig } from "../../src/lb/config/config.js";
+import type { DesiredState, StaticServer } from "../../src/lb/model.js";
+import { tcpCheck, webPool } from "./support/policy.js";
+import { VirtualBalancer } from "./support/virtual-balancer.js";
+
+/**
+ * A balancer whose proxy also understands `static HOST OPTIONS` lines, and records inherited options
+ * as `options NODE OPTIONS`.
+ */
+class AdoptingBalancer extends VirtualBalancer {
+  constructor(statics: readonly string[], changes: Partial<BalancerConfig> = {}) {
+    super(changes);
+    const { proxy } = this;
+    const render = proxy.renderNow.bind(proxy);
+    proxy.renderNow = (current, desired) =>
+      render(renderExtraLines(current ?? "", desired), desired);
+    Object.assign(proxy, {
+      listStaticServers: (text: string) => new Map([["web", parseStaticLines(text)]]),
+    });
+    this.file.text = ["global one", ...statics.map((line) => `static ${line}`), ""].join("\n");
+    proxy.restart(this.file.text);
+    this.pushView();
+  }
+
+  /** Lets the balancer converge, and returns the static and option lines of the file. */
+  async settle(): Promise<readonly string[]> {
+    await this.host.advance(15_000);
+    return (this.file.text ?? "").split("\n").filter(isExtraLine);
+  }
+}
+
+const isExtraLine = (line: string): boolean => /^(static|options) /.test(line);
+
+function parseStaticLines(text: string): readonly StaticServer[] {
+  return Array.from(text.matchAll(/^static (\S+) (.*)$/gm), ([line, host, options = ""]) => ({
+    line,
+    host,
+    port: 80,
+    options,
+  }));
+}
+
+function renderExtraLines(text: string, { pools: [pool] }: DesiredState): string {
+  if (pool === undefined) return text;
+  return [
+    ...text.split("\n").filter((line) => !isExtraLine(line)),
+    ...(pool.staticServers ?? []).map(({ line }) => line),
+    ...pool.servers.flatMap(({ node, inheritedOptions }) =>
+      inheritedOptions === undefined ? [] : `options ${node} ${inheritedOptions}`,
+    ),
+  ].join("\n");
+}
+
+test("leaves the file alone until the first member is ready, then removes a placeholder", async () => {
+  const harness = new AdoptingBalancer(["10.9.9.9 check"]);
+  await harness.settle();
+  expect(harness.file.history).toEqual([]);
+  harness.setMember("web1", { tag: ["state", "starting"] });
+  expect(await harness.settle()).toEqual(["static 10.9.9.9 check"]);
+  expect(harness.status).toMatchObject({ condition: "waiting", holds: [{ kind: "takeover" }] });
+  harness.setMember("web1", { tag: ["state", "ready"] });
+  expect(await harness.settle()).toEqual([]);
+  expect(harness.proxy.ready).toEqual(["web1"]);
+  expect(harness.status).toMatchObject({ condition: "in step", holds: [] });
+});
+
+test("remembers the block's size and inherited options through an absence and a restart", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 backup", "10.0.0.2 ssl", "10.0.0.3 check"]);
+  harness.setMember("web1");
+  await harness.settle();
+  harness.setMember("web1", { status: "left" });
+  expect(await harness.settle()).toEqual(["static 10.0.0.2 ssl", "static 10.0.0.3 check"]);
+  expect(harness.proxy.ready).toEqual([]);
+  await harness.crashAndRestart();
+  harness.setMember("web1", { status: "alive" });
+  harness.setMember("web2");
+  expect(await harness.settle()).toEqual([
+    "static 10.0.0.3 check",
+    "options web1 backup",
+    "options web2 ssl",
+  ]);
+});
+
+test("replaces a line once its member passes the health check that it had failed", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 ssl"], {
+    pools: [{ ...webPool, probe: tcpCheck }],
+  });
+  harness.unhealthyIps.add("10.0.0.1");
+  harness.setMember("web1");
+  expect(await harness.settle()).toEqual(["static 10.0.0.1 ssl"]);
+  harness.unhealthyIps.clear();
+  expect(await harness.settle()).toEqual(["options web1 ssl"]);
+});
+
+test("resolves the host name of a static server to find its member", async () => {
+  const harness = new AdoptingBalancer(["localhost ssl", "10.0.0.2 check"]);
+  harness.setMember("web1", { ip: "127.0.0.1" });
+  // The lookup takes real time, so wait for it between steps of the virtual clock.
+  await expect.poll(() => harness.settle()).toEqual(["static 10.0.0.2 check", "options web1 ssl"]);
+});
+
+test("removes the static servers on accept, and keeps a line that is added again later", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 ssl", "10.0.0.2 check"]);
+  harness.setMember("web1");
+  await harness.settle();
+  expect(harness.balancer.execute({ kind: "accept" })).toBe(
+    "edge: web: removing 1 static server (10.0.0.2:80)",
+  );
+  expect(await harness.settle()).toEqual(["options web1 ssl"]);
+  expect(harness.status.counters.drift).toBe(0);
+  harness.file.text += "static 10.0.0.2 check\nstatic 10.0.0.3 check\n";
+  expect(await harness.settle()).toContain("static 10.0.0.2 check");
+});
