@@ -2,7 +2,7 @@ import { balancerTagName } from "../base/member.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainResponse } from "./host.js";
 import type { LbMember } from "./model.js";
-import { parseDrainResponses } from "./queries.js";
+import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from "./queries.js";
 
 /**
  * The drain state that a node waits for every balancer to report: `out` (removed from rotation) or
@@ -13,16 +13,24 @@ export type DrainTargetState = "out" | "serving";
 type BalancerMember = Pick<LbMember, "name" | "tags">;
 
 /** The most recent drain state that one balancer reported for the node. */
-export interface BalancerDrainAck {
+export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state"> {
   readonly member: string;
   /** Name of the balancer, or an empty string if the member did not report a name. */
   readonly balancer: string;
   /** The reported state, or undefined if the balancer has not responded. */
   readonly state: DrainResponse["state"] | undefined;
-  /** Number of in-flight requests on the node. */
-  readonly inUse: number;
-  /** Whether the caller can stop waiting for this balancer. */
+  /** Whether the balancer has confirmed the target state. */
   readonly done: boolean;
+}
+
+/** What to wait for, and for how long. */
+export interface DrainWait {
+  readonly node: string;
+  readonly target: DrainTargetState;
+  /** Time until the deadline. In a drain, the balancers close the remaining connections then. */
+  readonly timeout: Millis;
+  /** Additional time for the balancers to close those connections and confirm it. */
+  readonly closeTimeout: Millis;
 }
 
 /** The cluster operations that `waitForBalancerDrainAcks` needs. */
@@ -41,12 +49,16 @@ type DrainQuery = ReturnType<typeof createDrainQuery>;
 type DrainQueryResponse = { readonly from: string; readonly payload?: Uint8Array };
 
 /**
- * Builds the drain query for `node`. It filters by tag, because a list of member names could exceed
+ * Builds a query to the balancers. It filters by tag, because a list of member names could exceed
  * the query size limit.
  */
-function createDrainQuery(node: string, awaited: readonly string[], timeout: Millis) {
-  const filterTags = new Map([[balancerTagName, "."]]);
-  return { name: "lb-drained", payload: node, filterTags, timeout, awaited };
+function createDrainQuery(
+  name: string,
+  payload: string,
+  awaited: readonly string[],
+  timeout: Millis,
+) {
+  return { name, payload, filterTags: new Map([[balancerTagName, "."]]), timeout, awaited };
 }
 
 /**
@@ -60,31 +72,28 @@ const maxQueryInterval: Millis = seconds(1);
 const queryTimeout: Millis = seconds(1);
 
 /**
- * Time after which we stop waiting for a balancer that cannot reach the target state. This applies
- * if its proxy is unreachable (and so balances no traffic), or if it reports "out" while other
- * balancers serve the node (the node is probably in none of its pools).
+ * Time after which a node that returns to rotation stops waiting for a balancer that reports "out"
+ * while others serve it. The node is then in none of that balancer's pools. This does not apply if
+ * the balancer reports the node as missing.
  */
 const gracePeriod: Millis = seconds(2);
 
 /**
- * Polls all balancers until each reports the `target` state for `node`, or until `timeout` expires.
+ * Polls all balancers until each reports the target state for the node, or until the time is up.
  * Calls `onChange` whenever the reported states change.
  *
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function waitForBalancerDrainAcks(
-  node: string,
-  target: DrainTargetState,
-  timeout: Millis,
+  { node, target, timeout, closeTimeout }: DrainWait,
   cluster: BalancerDrainAckDeps,
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
-  const startedAt = cluster.now();
+  const deadline = cluster.now() + timeout;
   let members: QueriedMembers = new Map();
-  const pendingAt = (now: Instant): readonly string[] => {
-    const missing = collectAcks(members, target, now).filter(({ done }) => !done);
-    return [...new Set(missing.map(({ member }) => member))];
-  };
+  const listPending = () => collectAcks(members, target, cluster.now()).filter(({ done }) => !done);
+  /** The members that have accepted the deadline of this drain. */
+  const informed = new Set<string>();
   let interval = minQueryInterval;
   let lastReported = "[]";
   const reportChanges = (): readonly BalancerDrainAck[] => {
@@ -97,10 +106,12 @@ export async function waitForBalancerDrainAcks(
   for (;;) {
     const queriedAt = cluster.now();
     members = refreshMembers(members, await cluster.balancers());
-    const pending = pendingAt(queriedAt);
-    const remaining = startedAt + timeout - queriedAt;
+    const pending = listPending();
+    const isClosing = target === "out" && pending.every(willCloseConnections);
+    const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
     if (pending.length === 0 || remaining <= 0) return reportChanges();
-    const query = createDrainQuery(node, pending, Math.min(queryTimeout, remaining));
+    const awaited = listMembers(pending);
+    const query = createDrainQuery("lb-drained", node, awaited, Math.min(queryTimeout, remaining));
     await cluster.query(query, ({ from, payload }) => {
       if (payload === undefined) return;
       const member = members.get(from);
@@ -109,11 +120,54 @@ export async function waitForBalancerDrainAcks(
         member.latest = timestampResponses(responses, member.latest, cluster.now());
       reportChanges();
     });
-    const now = cluster.now();
-    if (pendingAt(now).length === 0) return reportChanges();
-    await cluster.sleep(Math.max(0, Math.min(queriedAt + interval, startedAt + timeout) - now));
+    if (listPending().length === 0) return reportChanges();
+    // A balancer may have the deadline of an earlier drain, or may have lost this one in a restart.
+    const uninformed = listPending().filter(
+      ({ hasDeadline, member }) => hasDeadline === false || (hasDeadline && !informed.has(member)),
+    );
+    if (target === "out" && uninformed.length > 0) {
+      const accepted = await sendDrainDeadline(node, deadline, listMembers(uninformed), cluster);
+      for (const member of accepted) informed.add(member);
+    }
+    const nextAt =
+      queriedAt < deadline
+        ? Math.min(queriedAt + interval, deadline)
+        : queriedAt + minQueryInterval;
+    await cluster.sleep(Math.max(0, nextAt - cluster.now()));
     interval = Math.min(maxQueryInterval, interval * 1.5);
   }
+}
+
+/**
+ * Tells the balancers when to close the connections of a draining node. Returns the members that
+ * accepted the deadline.
+ *
+ * The deadline has its own query, because earlier releases and handler scripts treat the whole
+ * payload of `lb-drained` as the node name.
+ */
+export async function sendDrainDeadline(
+  node: string,
+  deadline: Instant,
+  awaited: readonly string[],
+  cluster: BalancerDrainAckDeps,
+): Promise<readonly string[]> {
+  const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
+  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
+  const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
+  const accepted: string[] = [];
+  await cluster.query(query, ({ from, payload }) => {
+    if (payload && !new TextDecoder().decode(payload).startsWith(lbCommandErrorPrefix))
+      accepted.push(from);
+  });
+  return accepted;
+}
+
+function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean {
+  return state === "draining" && hasDeadline !== undefined;
+}
+
+function listMembers(acks: readonly BalancerDrainAck[]): readonly string[] {
+  return [...new Set(acks.map(({ member }) => member))];
 }
 
 /**
@@ -173,10 +227,13 @@ function collectAcks(
     // wait for the names that responded instead.
     const usesTaggedNames = latest.size === 0 || names.some((name) => latest.has(name));
     return (usesTaggedNames ? names : [...latest.keys()]).map((balancer) => {
-      const { state, inUse = 0, since = now } = latest.get(balancer) ?? {};
-      const isExempt = state === "unknown" || (state === "out" && isServed);
-      const done = state === target || (isExempt && now - since >= gracePeriod);
-      return { member, balancer, state, inUse, done };
+      const response = latest.get(balancer);
+      if (response === undefined)
+        return { member, balancer, state: undefined, inUse: 0, done: false };
+      const { node: _node, since, ...ack } = response;
+      if (target === "out") return { ...ack, member, done: ack.state === "out" };
+      const isInNoPool = ack.state === "out" && isServed && now - since >= gracePeriod;
+      return { ...ack, member, done: !ack.missing && (ack.state === "serving" || isInNoPool) };
     });
   });
 }

@@ -35,7 +35,11 @@ export interface LoadBalancerDeps {
 }
 
 /** An operator command for one balancer. */
-export type BalancerCommand = PolicyCommand | { readonly kind: "pause" | "resume" | "apply" };
+export type BalancerCommand =
+  | PolicyCommand
+  | { readonly kind: "pause" | "resume" | "apply" }
+  /** Sets the time at which the connections of a draining node are closed. */
+  | { readonly kind: "drain"; readonly node: string; readonly deadline: Instant };
 
 /** Selects the node that should hold the virtual IP. An undefined `node` clears the preference. */
 type PreferCommand = { readonly kind: "prefer"; readonly node: string | undefined };
@@ -69,4 +73,15 @@ export interface DrainResponse {
   readonly state: "out" | "draining" | "serving" | "unknown";
   /** Number of in-flight requests or sessions on the node. */
   readonly inUse: number;
+  /**
+   * Whether the balancer has received a deadline for the drain in progress. Absent if there is no
+   * such drain or the responder does not support deadlines.
+   */
+  readonly hasDeadline?: boolean;
+  /** Number of connections that were closed because they outlasted the drain, if any. */
+  readonly closed?: number;
+  /** The pools that have no server in rotation without the node, if any. */
+  readonly emptied?: readonly string[];
+  /** True if the node belongs in a pool that is not sending it traffic. */
+  readonly missing?: boolean;
 }

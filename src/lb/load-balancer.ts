@@ -344,7 +344,7 @@ function computeStaggerRank(
 }
 
 function parseBalancerTag(member: LbMember): readonly string[] {
-  return (member.tags.get(balancerTagName) ?? "").split(",").slice(0, maxStaggerSlots);
+  return (member.tags.get(balancerTagName) ?? "").split(",").filter((name) => name !== "");
 }
 
 /** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */

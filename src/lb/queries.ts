@@ -1,11 +1,18 @@
 import { parseDuration } from "../base/duration.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import { getJsonField, tryParseJsonObject } from "../base/json-object.js";
+import { getJsonField, isNonNegativeInteger, tryParseJsonObject } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainResponse, LbCommand } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import { type AdminState, adminStates } from "./model.js";
-import type { LbStatus, VirtualIpStatus } from "./report/status.js";
+import {
+  type BalancerCondition,
+  type BalancerStatus,
+  balancerConditions,
+  type LbStatus,
+  type VirtualIpStatus,
+} from "./report/status.js";
+import { findMembersWithoutTraffic } from "./report/unserved-members.js";
 import { holdsVirtualIp } from "./vip-claim.js";
 
 /**
@@ -31,6 +38,10 @@ export interface LbStatusResponse {
   readonly ok: boolean;
   readonly holds: number;
   readonly reason: string | null;
+  /** The balancer's condition, if it is known and is not `in step`. */
+  readonly condition?: BalancerCondition;
+  /** Number of matching members that unexpectedly receive no traffic, if any. */
+  readonly unserved?: number;
 }
 
 /** The virtual IP entry in a response to `lb-status`. */
@@ -85,27 +96,50 @@ export function handleLbQuery(
 const drainStatePriority = ["serving", "unknown", "draining", "out"] as const;
 
 function formatDrainResponse(responses: readonly DrainResponse[]): string | undefined {
+  const sorted = drainStatePriority.flatMap((state) =>
+    responses.filter((response) => response.state === state),
+  );
+  if (Buffer.byteLength(JSON.stringify(sorted)) <= maxResponseBytes) return serializeLines(sorted);
+  // The caller needs a line from every balancer, so drop the details of finished drains first.
   return serializeLines(
-    drainStatePriority.flatMap((state) => responses.filter((response) => response.state === state)),
+    sorted.map((response) => {
+      const { balancer, node, state, inUse } = response;
+      return state === "out" ? { balancer, node, state, inUse } : response;
+    }),
   );
 }
 
 function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | undefined {
-  // List failing balancers first, and truncate the reasons so that every line fits.
-  const sorted = balancers.toSorted((a, b) => Number(a.ok) - Number(b.ok));
+  // Truncate the reasons so that every line fits. If that is not enough, the balancers that are in
+  // sync are omitted first.
+  const rank = ({ ok, condition }: BalancerStatus): number =>
+    ok ? 1 + Number(condition === "in step") : 0;
+  const sorted = balancers.toSorted((a, b) => rank(a) - rank(b));
   const lineCount = sorted.length + (virtualIp === null ? 0 : 1);
-  const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 200;
-  const lines = sorted.map(({ name, version, applied, ok, holds, reason }) => {
-    const line: Omit<StatusLine, "reason"> = {
-      balancer: name,
-      version,
-      applied,
-      ok,
-      holds: holds.length,
-    };
-    return { ...line, reason: reason && truncate(reason, maxReasonLength) };
-  });
+  const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 240;
+  const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
   return serializeLines(virtualIp === null ? lines : [toVirtualIpResponse(virtualIp), ...lines]);
+}
+
+function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
+  const { name, version, applied, ok, reason, condition, pools } = status;
+  const unserved = findMembersWithoutTraffic(pools).length;
+  // Static servers stay throughout a host-by-host rollout. They do not hold back a pool that is
+  // already serving members.
+  const holds = status.holds.filter(({ kind, pool }) => {
+    const servers = pools.find((candidate) => candidate.name === pool)?.servers ?? [];
+    return kind !== "takeover" || !servers.some(({ served }) => served?.state === "ready");
+  });
+  return {
+    balancer: name,
+    version,
+    applied,
+    ok,
+    holds: holds.length,
+    reason: reason && truncate(reason, maxReasonLength),
+    ...(condition !== "in step" && { condition }),
+    ...(unserved > 0 && { unserved }),
+  };
 }
 
 function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): VirtualIpResponse {
@@ -144,10 +178,13 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
 }
 
 /**
- * Wire format of a command. An override's lifetime is sent as a Go duration in `for`, because
- * clocks differ between nodes.
+ * Wire format of a command. An override's lifetime and the time left until a drain's deadline are
+ * sent as a Go duration in `for`, because clocks differ between nodes.
  */
-export type WireLbCommand = LbCommand & { readonly until?: never; readonly for?: string };
+export type WireLbCommand = (
+  | Exclude<LbCommand, { kind: "drain" }>
+  | { readonly kind: "drain"; readonly node: string; readonly balancer?: string | undefined }
+) & { readonly until?: never; readonly for?: string };
 
 /** Returns true if `value` is a valid override: an admin state, or "none" to clear the override. */
 export function isAdminOverrideValue(value: unknown): value is AdminState | "none" {
@@ -170,6 +207,13 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
       return { kind };
     case "accept":
       return { kind, pool: readStringField(value, "pool") };
+    case "drain": {
+      const duration = readStringField(value, "for");
+      if (duration === undefined)
+        throw new OperatorError('for is missing (expected a duration such as "30s")');
+      const deadline = now + Math.max(0, parseDuration(duration));
+      return { kind, node: requireNodeField(value), deadline };
+    }
     case "forgive":
       return { kind, node: requireNodeField(value) };
     case "prefer":
@@ -187,7 +231,7 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
     }
     default:
       throw new OperatorError(
-        "invalid kind (expected one of: accept, apply, forgive, override, pause, prefer, resume)",
+        "invalid kind (expected one of: accept, apply, drain, forgive, override, pause, prefer, resume)",
       );
   }
 }
@@ -209,22 +253,42 @@ function readStringField(
 
 /** Parses a response to `lb-drained`, skipping malformed lines. */
 export function parseDrainResponses(payload: Bytes): DrainResponse[] {
-  return parseJsonLines(payload).flatMap(({ balancer, node, state: rawState, inUse }) => {
-    const state = drainStatePriority.find((candidate) => candidate === rawState);
+  return parseJsonLines(payload).flatMap((line) => {
+    const { balancer, node, inUse, hasDeadline, closed, emptied, missing } = line;
+    const state = drainStatePriority.find((candidate) => candidate === line.state);
     if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
-    return [{ balancer, node, state, inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0 }];
+    return {
+      balancer,
+      node,
+      state,
+      inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0,
+      ...(typeof hasDeadline === "boolean" && { hasDeadline }),
+      ...(isNonNegativeInteger(closed) && { closed }),
+      ...(Array.isArray(emptied) && {
+        emptied: emptied.filter((pool) => typeof pool === "string"),
+      }),
+      ...(missing === true && { missing }),
+    };
   });
 }
 
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
-  return parseJsonLines(payload).flatMap(({ balancer, version, applied, ok, holds, reason, v }) => {
+  return parseJsonLines(payload).flatMap((line) => {
+    const { balancer, version, applied, ok, holds, reason, unserved, v } = line;
     if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
     const asString = (value: unknown): string | null => (typeof value === "string" ? value : null);
     const count = Number.isSafeInteger(holds) ? Number(holds) : 0;
     const form = Number.isSafeInteger(v) ? Number(v) : undefined;
     const versions = { version: asString(version), applied: asString(applied) };
-    return [{ balancer, form, ...versions, ok, holds: count, reason: asString(reason) }];
+    const condition = balancerConditions.find((candidate) => candidate === line.condition);
+    const details = {
+      ...(condition !== undefined && { condition }),
+      ...(isNonNegativeInteger(unserved) && { unserved }),
+    };
+    return [
+      { balancer, form, ...versions, ok, holds: count, reason: asString(reason), ...details },
+    ];
   });
 }
 

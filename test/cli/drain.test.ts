@@ -13,6 +13,23 @@ const done: RpcQueryRecord = { kind: "done" };
 const drainStatusLine = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
   `${JSON.stringify({ balancer, node, state, inUse })}\n`;
 
+/** Gives the query `name` its own replies, and keeps it out of the recorded calls. */
+function respondTo(
+  { api }: TestRpcServer,
+  name: string,
+  reply: (payload: string) => readonly RpcQueryRecord[],
+): void {
+  const query = api.query.bind(api);
+  api.query = (params, sink) => {
+    if (params.name !== name) return query(params, sink);
+    const records = reply(Buffer.from(params.payload).toString());
+    setImmediate(() => {
+      for (const record of records) sink(record);
+    });
+    return () => {};
+  };
+}
+
 /** Starts a fake agent web1 in a cluster with balancers. Every query gets the same `replies`. */
 async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
@@ -25,6 +42,7 @@ async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<
     member("web3", { status: "left" }),
   ];
   fakeAgent.api.replies = replies;
+  respondTo(fakeAgent, "lb-state-stored", (node) => [responseFrom(node, "true\n"), done]);
   return fakeAgent;
 }
 
@@ -126,6 +144,46 @@ test("drain prints the target member's error with control characters escaped", a
   expect(await runCliCommand(fakeAgent, "drain", "web 2")).toEqual(
     failureResult("web 2 rejected the request: error: tags too long\\x1b[2J\n"),
   );
+});
+
+test("drain prints the number of closed connections and warns about emptied pools", async () => {
+  const response = { balancer: "edge", node: "web1", state: "out", closed: 2, emptied: ["web"] };
+  const fakeAgent = await startFakeCluster(responseFrom("lb1", JSON.stringify(response)), done);
+  expect(await runCliCommand(fakeAgent, "drain")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining("edge on lb1: out, 2 connections closed\n"),
+    stderr: "Warning: pool web of edge on lb1 is empty, because no other member is in rotation.\n",
+  });
+});
+
+test.for([
+  ["edge: drain deadline set", /^$/],
+  ["error: invalid kind", /lb1 did not accept the timeout/],
+] as const)(
+  "drain -no-wait sends its timeout and handles the response %j",
+  async ([text, stderr]) => {
+    const fakeAgent = await startFakeCluster();
+    const orders: unknown[] = [];
+    respondTo(fakeAgent, "lb-order", (payload) => {
+      orders.push(JSON.parse(payload));
+      return [responseFrom("lb1", text), done];
+    });
+    const result = await runCliCommand(fakeAgent, "drain", "-no-wait", "-timeout=60s");
+    expect(result).toMatchObject({ code: 0, stderr: expect.stringMatching(stderr) });
+    expect(orders).toEqual([
+      { kind: "drain", node: "web1", for: expect.stringMatching(/^\d+ms$/) },
+    ]);
+  },
+);
+
+test.for([
+  { replies: [responseFrom("web1", "false\n"), done], warning: "web1 cannot store its state" },
+  { replies: [done], warning: "web1 did not confirm that it stores its state" },
+])("maint warns that $warning", async ({ replies, warning }) => {
+  const fakeAgent = await startFakeCluster();
+  respondTo(fakeAgent, "lb-state-stored", () => replies);
+  const result = await runCliCommand(fakeAgent, "maint", "-no-wait");
+  expect(result).toMatchObject({ code: 0, stderr: expect.stringContaining(warning) });
 });
 
 test("drain rejects more than one node", async () => {

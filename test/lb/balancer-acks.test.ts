@@ -18,11 +18,13 @@ interface Scenario {
   readonly members: (now: Instant) => Readonly<Record<string, string>>;
   /** Returns a member's response, or undefined if it does not respond. */
   readonly respond: (member: string, now: Instant) => string | undefined;
+  /** Returns a member's response to `lb-order`, or undefined if the query is lost. */
+  readonly order?: (payload: string, now: Instant) => string | undefined;
   readonly wanted?: DrainTargetState;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
-async function runScenario({ members, respond, wanted = "out" }: Scenario) {
+async function runScenario({ members, respond, order, wanted = "out" }: Scenario) {
   let now: Instant = 1_000;
   const queryTimes: Instant[] = [];
   const updates: string[] = [];
@@ -33,7 +35,13 @@ async function runScenario({ members, respond, wanted = "out" }: Scenario) {
       now += delay;
     },
     balancers: () => present().map(([name, tag]) => ({ name, tags: new Map([["balancer", tag]]) })),
-    query: async ({ awaited, timeout }, onResponse) => {
+    query: async ({ awaited, name, payload, timeout }, onResponse) => {
+      if (name === "lb-order") {
+        if (order === undefined) throw new Error("this balancer does not support deadlines");
+        const text = order(payload, now - 1_000);
+        if (text !== undefined) onResponse({ from: "lb1", payload: Buffer.from(text) });
+        return;
+      }
       queryTimes.push(now - 1_000);
       const responses = present().map(([name]) => ({ name, text: respond(name, now - 1_000) }));
       const missing = responses.filter(
@@ -45,7 +53,8 @@ async function runScenario({ members, respond, wanted = "out" }: Scenario) {
       }
     },
   };
-  const acks = await waitForBalancerDrainAcks("web1", wanted, 10_000, cluster, (state) =>
+  const wait = { node: "web1", target: wanted, timeout: 10_000, closeTimeout: 3_000 };
+  const acks = await waitForBalancerDrainAcks(wait, cluster, (state) =>
     updates.push(state.map(formatAck).join(" ")),
   );
   return { took: now - 1_000, asked: queryTimes, news: updates, answers: acks.map(formatAck) };
@@ -110,13 +119,13 @@ describe("waitForBalancerDrainAcks: draining", () => {
     expect(result.answers).toEqual(["edge@lb2:out!"]);
   });
 
-  test("stops waiting for a balancer once it has reported an unknown state for two seconds", async () => {
+  test("does not accept an unreachable proxy as confirmation, but waits for it to recover", async () => {
     const { answers, took } = await runScenario({
       members: singleBalancer,
       respond: () => line("edge", "unknown"),
     });
-    expect(answers).toEqual(["edge@lb1:unknown!"]);
-    expect(took).toBeGreaterThanOrEqual(2_000);
+    expect(answers).toEqual(["edge@lb1:unknown"]);
+    expect(took).toBe(10_000);
     const recovering = await runScenario({
       members: singleBalancer,
       respond: (_, now) => line("edge", now < 1_500 ? "unknown" : now < 4_000 ? "serving" : "out"),
@@ -144,7 +153,65 @@ describe("waitForBalancerDrainAcks: draining", () => {
   });
 });
 
+const lineWith = (state: State, fields: object): string =>
+  JSON.stringify({ ...JSON.parse(line("edge", state)), ...fields });
+
+describe("waitForBalancerDrainAcks: deadlines", () => {
+  test("sends the remaining time until it is accepted, and again after the balancer restarts", async () => {
+    const orders: unknown[] = [];
+    let acceptedAt: Instant | undefined;
+    await runScenario({
+      members: singleBalancer,
+      respond: (_, now) => {
+        const isLost = acceptedAt === undefined || (acceptedAt < 3_000 && now > 3_000);
+        return now > 6_000 ? line("edge", "out") : lineWith("draining", { hasDeadline: !isLost });
+      },
+      order: (payload, now) => {
+        orders.push(JSON.parse(payload));
+        if (orders.length > 1) acceptedAt = now;
+        return acceptedAt === undefined ? undefined : "edge: drain deadline set";
+      },
+    });
+    expect(orders).toEqual(
+      ["9950ms", "9750ms", "6325ms"].map((left) => ({ kind: "drain", node: "web1", for: left })),
+    );
+  });
+
+  test.for([
+    { state: "draining", fields: { hasDeadline: true }, outAt: 10_500, answer: "out!" },
+    { state: "draining", fields: { hasDeadline: true }, outAt: 13_500, answer: "draining" },
+    { state: "serving", fields: { hasDeadline: true }, outAt: 10_500, answer: "serving" },
+    { state: "draining", fields: {}, outAt: 10_500, answer: "draining" },
+  ] as const)(
+    "returns $answer for a balancer that reports $state with $fields until $outAt ms",
+    async ({ state, fields, outAt, answer }) => {
+      const { answers } = await runScenario({
+        members: singleBalancer,
+        respond: (_, now) => (now < outAt ? lineWith(state, fields) : line("edge", "out")),
+        order: () => "edge: drain deadline set",
+      });
+      expect(answers).toEqual([`edge@lb1:${answer}`]);
+    },
+  );
+});
+
 describe("waitForBalancerDrainAcks: returning to rotation", () => {
+  test.for(["out", "serving"] as const)(
+    "keeps waiting for a slow balancer that reports %s while the node is missing from a pool",
+    async (state) => {
+      const { answers, took } = await runScenario({
+        members: () => ({ lb1: "edge", lb2: "edge" }),
+        respond: (member, now) =>
+          member === "lb2" && now < 6_000
+            ? lineWith(state, { missing: true })
+            : line("edge", "serving"),
+        wanted: "serving",
+      });
+      expect(answers).toEqual(["edge@lb1:serving!", "edge@lb2:serving!"]);
+      expect(took).toBeGreaterThan(6_000);
+    },
+  );
+
   test("waits until the balancer reports the node as serving", async () => {
     const { answers } = await runScenario({
       members: singleBalancer,

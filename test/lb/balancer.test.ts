@@ -112,17 +112,30 @@ describe("Balancer: membership changes", () => {
     expect(spent / (harness.host.now() - startedAt)).toBeLessThan(0.25);
   });
 
-  test("reloads at most 3 times for 200 changes in 10 s without a runtime API", async () => {
+  test("reloads at most 3 times for 200 joins in 10 s without a runtime API", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
     await harness.host.advance(20_000);
     const before = harness.status.counters.reloads;
+    for (let change = 0; change < 200; change += 1) {
+      harness.setMember(`web${change + 3}`);
+      await harness.host.advance(50);
+    }
+    await harness.host.advance(12_000);
+    expect(harness.isInSync).toBe(true);
+    expect(harness.status.counters.reloads - before).toBeLessThanOrEqual(3);
+  });
+
+  test("reloads at most once per second while members keep leaving", async () => {
+    const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
     for (let change = 0; change < 200; change += 1) {
       harness.setMember(`web${(change % 20) + 3}`, { status: change % 40 < 20 ? "alive" : "left" });
       await harness.host.advance(50);
     }
     await harness.host.advance(12_000);
     expect(harness.isInSync).toBe(true);
-    expect(harness.status.counters.reloads - before).toBeLessThanOrEqual(3);
+    const { reloads } = harness.proxy;
+    const gaps = reloads.slice(1).map((at, index) => at - (reloads[index] ?? 0));
+    expect(Math.min(...gaps)).toBeGreaterThanOrEqual(1_000);
   });
 });
 
@@ -226,16 +239,19 @@ describe("Balancer: drain status", () => {
     expect(harness.balancer.drainStatus("web1")).toMatchObject({ state: "unknown" });
   });
 
-  test('reports the drain status as "draining" until the old workers have exited', async () => {
-    const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
+  test('reports "draining" only for the nodes to which old workers have connections', async () => {
+    const harness = await createSyncedBalancer(["web1", "web2", "web3"], {}, false);
     await harness.host.advance(20_000);
     harness.proxy.oldWorkers = 1;
+    harness.proxy.server("web2").inUse = 2;
     harness.setMember("web2", { tag: ["state", "draining"] });
-    await harness.host.advance(immediateDelay);
+    harness.setMember("web3", { tag: ["state", "draining"] });
+    await harness.host.advance(2_000);
     expect(harness.proxy.ready).toEqual(["web1"]);
-    expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
-    harness.proxy.oldWorkers = 0;
-    await harness.host.advance(2_500);
+    expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 2 });
+    expect(harness.balancer.drainStatus("web3")).toMatchObject({ state: "out", inUse: 0 });
+    harness.proxy.oldServers.clear();
+    await harness.host.advance(500);
     expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "out", inUse: 0 });
   });
 });

@@ -94,7 +94,7 @@ describe("minimal configuration", () => {
             {
               port: undefined,
               portTag: "port",
-              weight: 100,
+              weight: undefined,
               requiredTags: [],
               includeSelf: false,
               exclusive: undefined,

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
 import { FakeProxy } from "./support/fake-proxy.js";
+import { sampleDesiredState } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
@@ -8,31 +9,46 @@ const serving = new FakeProxy(
   new VirtualHost(),
   "server web web1 10.0.0.1 80 1 ready",
 ).observeNow();
+const draining = sampleDesiredState({ web1: "drain" });
 
 test("ignores a stale proxy state snapshot that arrives after a newer one", () => {
   const tracker = new DrainTracker();
   const slow = tracker.startObservation();
   tracker.recordObservation(tracker.startObservation(), serving);
   tracker.recordObservation(slow, { ...serving, servers: [] });
-  expect(tracker.drainStatus("web1").state).toBe("serving");
+  expect(tracker.drainStatus("web1", draining).state).toBe("serving");
 });
 
 test('reports the drain status as "unknown" when the proxy\'s loaded configuration is unknown', () => {
   const tracker = new DrainTracker();
   tracker.recordObservation(tracker.startObservation(), serving);
   tracker.recordObservation(tracker.startObservation(), { ...serving, process: "", servers: [] });
-  expect(tracker.drainStatus("web1").state).toBe("unknown");
+  expect(tracker.drainStatus("web1", draining).state).toBe("unknown");
 });
 
-test("reports a removed server as draining while pre-reload proxy workers are still running", async () => {
-  const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
-  await harness.host.advance(20_000);
-  harness.proxy.oldWorkers = 1;
-  harness.file.confirm = () => harness.host.sleep(1_000);
-  harness.setMember("web2", { tag: ["state", "draining"] });
-  await harness.host.advance(100);
-  expect(harness.proxy.ready).toEqual(["web1"]);
-  expect(harness.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
+test("counts a static server that has the node's address as the node's server", () => {
+  const tracker = new DrainTracker();
+  const servers = serving.servers.map((server) => ({ ...server, node: undefined }));
+  tracker.recordObservation(tracker.startObservation(), { ...serving, servers });
+  expect(tracker.drainStatus("web1", draining).state).toBe("serving");
+});
+
+test('does not report "out" for a node that the balancer is about to add', () => {
+  const tracker = new DrainTracker();
+  tracker.recordObservation(tracker.startObservation(), { ...serving, servers: [] });
+  const ready = sampleDesiredState({ web1: "ready" });
+  expect(tracker.drainStatus("web1", draining).state).toBe("out");
+  expect(tracker.drainStatus("web1", ready).state).toBe("draining");
+  tracker.planned = ready;
+  expect(tracker.drainStatus("web1", draining).state).toBe("draining");
+});
+
+test('reports "draining" for an idle server whose connections cannot all be counted', () => {
+  const tracker = new DrainTracker();
+  const uncounted = { state: "maint", hasUncountedConnections: true } as const;
+  const servers = serving.servers.map((server) => ({ ...server, ...uncounted }));
+  tracker.recordObservation(tracker.startObservation(), { ...serving, servers });
+  expect(tracker.drainStatus("web1", draining).state).toBe("draining");
 });
 
 test("derives the drain status from the loaded config file when the proxy cannot list its servers", async () => {

@@ -19,7 +19,9 @@ function createStatus(name: string, overrides: Partial<BalancerStatus> = {}): Ba
     version: "0123456789ab",
     applied: "0123456789ab",
     ok: true,
+    condition: "in step",
     holds: [],
+    pools: [],
     reason: null,
     ...overrides,
   } as BalancerStatus;
@@ -107,7 +109,32 @@ test("encodes and decodes an lb-status response, truncating long failure reasons
   });
 });
 
+test("encodes and decodes the optional fields of lb-drained and lb-status responses", () => {
+  const details = { hasDeadline: true, closed: 2, emptied: ["web"], missing: true };
+  const response = {
+    balancer: "edge",
+    node: "web1",
+    state: "draining",
+    inUse: 1,
+    ...details,
+  } as const;
+  const balancers = new FakeLoadBalancer(createStatus("edge", { condition: "paused" }));
+  balancers.drainResponses.push(response);
+  expect(parseDrainResponses(bytes(balancers.query("lb-drained", "web1") ?? ""))).toEqual([
+    response,
+  ]);
+  expect(parseStatusResponses(bytes(balancers.query("lb-status", "") ?? ""))).toMatchObject([
+    { condition: "paused" },
+  ]);
+});
+
 describe("lb-order", () => {
+  test("converts the time left in a drain command to a local deadline", () => {
+    const command = parseLbCommand('{"kind":"drain","node":"web1","for":"5950ms"}', 1_000);
+    expect(command).toEqual({ kind: "drain", node: "web1", deadline: 6_950 });
+    expect(() => parseLbCommand('{"kind":"drain","node":"web1"}', 0)).toThrow("for is missing");
+  });
+
   test.for<[string, LbCommand]>([
     ['{"kind":"pause"}', { kind: "pause" }],
     ['{"kind":"resume","balancer":"edge"}', { kind: "resume", balancer: "edge" }],
@@ -132,7 +159,7 @@ describe("lb-order", () => {
     {
       text: '{"kind":"destroy"}',
       error:
-        "invalid kind (expected one of: accept, apply, forgive, override, pause, prefer, resume)",
+        "invalid kind (expected one of: accept, apply, drain, forgive, override, pause, prefer, resume)",
     },
     { text: '{"kind":"forgive"}', error: "node is missing" },
     { text: '{"kind":"forgive","node":1}', error: "node must be a string" },

@@ -115,16 +115,37 @@ describe("ReloadThrottle: reloads", () => {
     expect(throttle.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
-  test("an urgent reload ignores the stagger delay and the old worker limit, but respects the minimum reload interval", () => {
+  test.for([
+    { removeBy: Number.POSITIVE_INFINITY, at: 1_100 },
+    { removeBy: 500, at: 500 },
+    { removeBy: 150, at: undefined },
+  ])("delays a removal due by $removeBy until $at despite the other limits", ({ removeBy, at }) => {
     const throttle = createThrottle();
-    throttle.stagger = 500;
-    expect(throttle.reloadDelay(100, 99, true)).toBeUndefined();
-    throttle.onReloadStart(100);
-    throttle.onReloadEnd(true);
-    expect(throttle.reloadDelay(200, 99, true)).toMatchObject({
-      reason: "the minimum reload interval",
-    });
+    throttle.stagger = 1_500;
+    throttle.recordChange(0, 100);
+    for (const startedAt of [0, 100]) {
+      throttle.onReloadStart(startedAt);
+      throttle.onReloadEnd(false);
+    }
+    expect(throttle.removalDelay(200, removeBy)?.at).toBe(at);
   });
+
+  test.for([
+    { failure: "validation", expected: [1_000, 1_000, 1_000, 1_000, 1_000] },
+    { failure: "reload", expected: [1_000, 2_000, 4_000, 5_000, 5_000] },
+  ])(
+    "shortens the retry backoff for a removal after a failed $failure",
+    ({ failure, expected }) => {
+      const throttle = createThrottle();
+      const delays = expected.map(() => {
+        throttle.onRunStart();
+        if (failure === "reload") throttle.onReloadEnd(false);
+        throttle.onRunEnd(0, false, true);
+        return throttle.nextRunAt(0);
+      });
+      expect(delays).toEqual(expected);
+    },
+  );
 
   test("postpones a reload by the balancer's stagger delay", () => {
     const throttle = createThrottle();

@@ -22,6 +22,8 @@ export interface BuiltinQueryDeps {
    */
   readonly respond: (id: number, payload: Bytes) => void;
   readonly peerQueries: ReadonlyMap<string, PeerQueryHandler>;
+  /** Returns true if the member's maintenance lasts across a restart. */
+  readonly isMaintenanceStored?: () => boolean;
   readonly lbComponent: Pick<LbComponent, "handleQuery">;
 }
 
@@ -40,6 +42,7 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
     }
     if (!query.name.startsWith("lb-")) return false;
     if (query.name === "lb-state") return handleStateQuery(query);
+    if (query.name === "lb-state-stored") return handleStoredQuery(query);
     const response = lbComponent.handleQuery(query.name, query.payload);
     if (response === undefined) return false;
     log.debug({ query: query.name, from: query.from }, "responded to load balancer query");
@@ -70,6 +73,13 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
     const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
     if (node !== self || state === undefined) return false;
     void setState(query, state);
+    return true;
+  }
+
+  /** Handles `lb-state-stored`, whose payload is the name of a member in maintenance. */
+  function handleStoredQuery(query: QueryEvent): boolean {
+    if (new TextDecoder().decode(query.payload).replace(/\n$/, "") !== self) return false;
+    respond(query, `${deps.isMaintenanceStored?.() === true}\n`);
     return true;
   }
 

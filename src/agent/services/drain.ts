@@ -2,7 +2,7 @@ import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { balancerTagName, isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
-import type { Millis } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.js";
 import type { BalancerDrainAck } from "../../lb/balancer-acks.js";
 import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -14,6 +14,12 @@ import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LocalTagStore } from "../member/local-tags.js";
 import { monotonicNow } from "../net/driver.js";
 import type { LbComponent } from "./lb-component.js";
+
+/**
+ * How long to wait after `drain_timeout` for the balancers to confirm that they have closed the
+ * remaining connections. It is short, so that a leave fits in Docker's 10 s grace period.
+ */
+const closeTimeout: Millis = seconds(1);
 
 export interface DrainCoordinatorDeps {
   readonly log: StructuredLogger;
@@ -29,8 +35,8 @@ export interface DrainCoordinatorDeps {
  * Drains the local member from the cluster's load balancers before it leaves.
  *
  * The member sets its state tag to `draining`, then queries the balancers until all have removed it
- * or `drain_timeout` expires. Both steps use standard Serf tags and queries, so scripts can
- * implement either side.
+ * or `drain_timeout` expires, which is also the deadline at which they close its connections. Both
+ * steps use standard Serf tags and queries, so scripts can implement either side.
  */
 export class DrainCoordinator {
   readonly #context: DrainCoordinatorDeps;
@@ -64,10 +70,15 @@ export class DrainCoordinator {
     try {
       const acks = await this.#waitForAcks(timeout);
       const elapsedMs = Math.round(monotonicNow() - startedAt);
-      for (const { balancer, done, inUse, member, state } of acks) {
+      for (const { balancer, closed, done, emptied, inUse, member, state } of acks) {
+        if (emptied !== undefined)
+          log.warn(
+            { balancer, member, pools: emptied },
+            "no other member is in rotation; pool is now empty",
+          );
         if (done)
           log.info(
-            { balancer, member, state, elapsedMs },
+            { balancer, member, state, ...(closed && { closedConnections: closed }), elapsedMs },
             "load balancer finished draining this member",
           );
         else
@@ -114,14 +125,18 @@ export class DrainCoordinator {
       this.#cancelWait = running.stop;
       return running;
     };
-    return await waitForBalancerDrainAcks(this.#context.serf.local.name, "out", timeout, {
-      now: monotonicNow,
-      sleep: (delay) =>
-        new Promise((resolve) => {
-          this.#cancelWait = scheduleTimeout(delay, resolve);
-        }),
-      balancers: () => this.#findBalancers(),
-      query: (request, onResponse) => queryMembers({ query }, request, onResponse),
-    });
+    const node = this.#context.serf.local.name;
+    return await waitForBalancerDrainAcks(
+      { node, target: "out", timeout, closeTimeout },
+      {
+        now: monotonicNow,
+        sleep: (delay) =>
+          new Promise((resolve) => {
+            this.#cancelWait = scheduleTimeout(delay, resolve);
+          }),
+        balancers: () => this.#findBalancers(),
+        query: (request, onResponse) => queryMembers({ query }, request, onResponse),
+      },
+    );
   }
 }

@@ -1,20 +1,19 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareStrings } from "../../base/compare-strings.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
 import { balancerTagName, stateTagName } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
-  type BalancerDrainAck,
   type BalancerDrainAckDeps,
-  type DrainTargetState,
+  type DrainWait,
+  sendDrainDeadline,
   waitForBalancerDrainAcks,
 } from "../../lb/balancer-acks.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { formatDrainProgress, printDrainResult } from "../drain-report.js";
 import { escapeControlCharacters } from "../output.js";
 import { defineFlagsWithRpc, runUntilInterrupted, withAgentConnection } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
@@ -25,25 +24,31 @@ type MemberState = "draining" | "maint" | "ready";
 
 const defaultTimeout: Millis = seconds(10);
 
+/** How long to wait after the deadline for the balancers to close the remaining connections. */
+const closeTimeout: Millis = seconds(3);
+
 /** Timeout of the `lb-state` query. */
 const stateQueryTimeout: Millis = seconds(6);
+
+/** How long to wait for a response to `lb-state-stored` after the member's ack. */
+const storedResponseTimeout: Millis = 500;
 
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
-  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
+  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. Connections that are still open when the timeout expires are closed, and the command prints how many there were. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
 );
 
 export const maintCommand = createStateCommand(
   "maint",
   "maint",
-  'Takes NODE (default: the local member) out of rotation immediately, without waiting for in-flight requests. The member remains in the cluster with the tag state=maint until you run "gossipd ready". The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
+  'Takes NODE (default: the local member) out of rotation in the same way as "gossipd drain". The member remains in the cluster with the tag state=maint until you run "gossipd ready". Maintenance lasts across restarts if the agent has a tags file, a snapshot or a load balancer state directory; otherwise the command prints a warning. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
 );
 
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. The exit code is 1 if any load balancer does not confirm the change before the timeout expires.',
+  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
 );
 
 /**
@@ -56,7 +61,10 @@ function createStateCommand(name: string, state: MemberState, description: strin
     description,
     positionals: "member",
     options: defineFlagsWithRpc({
-      "-timeout DURATION": `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`,
+      "-timeout DURATION":
+        state === "ready"
+          ? `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`
+          : `Maximum time that in-flight requests may take before their connections are closed (default ${formatDuration(defaultTimeout)}). A lower drain_limit on a load balancer takes precedence.`,
       "-no-wait": "Update the tag without waiting for the load balancers.",
     }),
     run: async (args, terminal) => {
@@ -83,38 +91,71 @@ async function changeState(
   terminal.out(
     `${escapeControlCharacters(node)} is ${state === "maint" ? "in maintenance" : state}\n`,
   );
-  if (args.isEnabled("no-wait")) return 0;
-  const target = state === "ready" ? "serving" : "out";
-  const timeout = args.duration("timeout") ?? defaultTimeout;
+  const timeout = args.duration("timeout");
+  const wait: DrainWait = {
+    node,
+    target: state === "ready" ? "serving" : "out",
+    timeout: timeout ?? defaultTimeout,
+    closeTimeout,
+  };
+  const cluster = createBalancerCluster(agent);
+  return await withErrorPrefixAsync("Error", async () => {
+    if (state === "maint") await warnUnlessStored(agent, node, terminal);
+    if (!args.isEnabled("no-wait")) return await waitForBalancers(wait, cluster, terminal);
+    if (state !== "ready" && timeout !== undefined) await announceDeadline(wait, cluster, terminal);
+    return 0;
+  });
+}
+
+async function waitForBalancers(
+  wait: DrainWait,
+  cluster: BalancerDrainAckDeps,
+  terminal: Terminal,
+): Promise<number> {
   const progress = new StatusLine(terminal);
-  const acks = await withErrorPrefixAsync("Error", () =>
-    waitForBalancerDrainAcks(node, target, timeout, createBalancerCluster(agent), (updates) => {
-      const waiting = updates.filter(({ done }) => !done);
-      const descriptions = waiting.map(
-        (ack) => `${formatBalancerName(ack)} (${describeAcknowledgement(ack, "out")})`,
-      );
-      if (descriptions.length > 0) progress.show(`Waiting for ${descriptions.join(", ")}`);
-    }),
-  );
+  const acks = await waitForBalancerDrainAcks(wait, cluster, (updates) => {
+    if (updates.some(({ done }) => !done)) progress.show(formatDrainProgress(updates, wait.target));
+  });
   progress.clear();
-  if (acks.length === 0) {
-    terminal.out("No load balancers to wait for (no member has a balancer tag).\n");
-    return 0;
-  }
-  const sorted = acks.toSorted((a, b) =>
-    compareStrings(formatBalancerName(a), formatBalancerName(b)),
+  printDrainResult(wait, acks, terminal);
+  return acks.every(({ done }) => done) ? 0 : 1;
+}
+
+/** Sends the deadline of a drain that the command does not wait for. */
+async function announceDeadline(
+  { node, timeout }: DrainWait,
+  cluster: BalancerDrainAckDeps,
+  terminal: Terminal,
+): Promise<void> {
+  const members = (await cluster.balancers()).map(({ name }) => name);
+  if (members.length === 0) return;
+  const accepted = await sendDrainDeadline(node, cluster.now() + timeout, members, cluster);
+  const others = members.filter((name) => !accepted.includes(name)).join(", ");
+  if (others === "") return;
+  terminal.err(
+    `Warning: the load balancers on ${escapeControlCharacters(others)} did not accept the timeout and will use their own drain limit.\n`,
   );
-  for (const ack of sorted)
-    terminal.out(`${formatBalancerName(ack)}: ${describeAcknowledgement(ack, target)}\n`);
-  const missing = sorted.filter(({ done }) => !done);
-  if (missing.length === 0) {
-    const traffic = target === "out" ? "no longer receiving" : "receiving";
-    terminal.out(`${escapeControlCharacters(node)} is ${traffic} requests\n`);
-    return 0;
-  }
-  const names = missing.map(formatBalancerName).join(", ");
-  terminal.out(`Timed out after ${formatDuration(timeout)} waiting for ${names}\n`);
-  return 1;
+}
+
+/** Warns if the member would return to rotation when its agent restarts. */
+async function warnUnlessStored(agent: RpcClient, node: string, terminal: Terminal): Promise<void> {
+  const responses = await collectQueryResponses(agent, {
+    name: "lb-state-stored",
+    payload: node,
+    filterNodes: [node],
+    timeout: stateQueryTimeout,
+    awaited: [node],
+    afterAck: storedResponseTimeout,
+  });
+  const payload = responses.get(node);
+  const response = payload && Buffer.from(payload).toString().trim();
+  if (response === "true") return;
+  const quoted = escapeControlCharacters(node);
+  terminal.err(
+    response === undefined
+      ? `Warning: ${quoted} did not confirm that it stores its state. Unless its agent runs with -tags-file, maintenance ends when the agent restarts.\n`
+      : `Warning: ${quoted} cannot store its state, so maintenance ends when its agent restarts. Run the agent with a writable -snapshot or -tags-file to keep it.\n`,
+  );
 }
 
 async function setLocalState(agent: RpcClient, state: MemberState): Promise<void> {
@@ -170,20 +211,4 @@ function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {
     balancers: () => agent.members(balancerFilter),
     query: (request, onReply) => queryMembers(agent, request, onReply),
   };
-}
-
-/** Formats a balancer's name, such as `edge on lb1`. */
-function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
-  return escapeControlCharacters(balancer === "" ? member : `${balancer} on ${member}`);
-}
-
-function describeAcknowledgement(
-  { done, inUse, state }: BalancerDrainAck,
-  target: DrainTargetState,
-): string {
-  if (state === undefined) return "no response";
-  if (state === "unknown") return "unknown (cannot query the proxy)";
-  if (state === "out" && target === "serving" && done) return "out (not in any pool)";
-  if (state === "out" || inUse === 0) return state;
-  return `${state}, ${pluralize(inUse, "request")} in flight`;
 }

@@ -86,8 +86,11 @@ export const poolConfigSchema = {
   addressTag: keyWithDefault(tag, "lb_addr").describe(
     "Name of the tag that contains a member's service IP address. If a member does not have this tag, its gossip address is used.",
   ),
-  weight: keyWithDefault(integerDecoder("a weight", 0, 256), 100).describe(
-    "Default server weight. Used for members that do not have the tag specified by `weight_tag`.",
+  weight: optionalKey(
+    integerDecoder("a weight", 0, 256),
+    "100, converted to the proxy's scale",
+  ).describe(
+    "Default server weight. Used for members that do not have the tag specified by `weight_tag`. If this key is not set, such a member gets as much traffic as a hand-written HAProxy or nginx server that has no weight, and weight tags are relative to 100. If it is set, all weights are written as they are.",
   ),
   weightTag: keyWithDefault(tag, "weight").describe(
     "Name of the tag that contains a member's weight (0 to 256).",
@@ -136,10 +139,10 @@ export const reloadThrottleConfigSchema = {
     "Maximum time that debouncing can delay a change.",
   ),
   reloadGap: keyWithDefault(durationDecoder(0, minutes(60)), seconds(5)).describe(
-    "Minimum time between reloads. Changes made through the runtime API are not delayed.",
+    "Minimum time between reloads. A reload that removes a draining or dead server waits for at most one second, and changes made through the runtime API are not delayed.",
   ),
   maxLingering: keyWithDefault(integerDecoder("an integer", 1, 1_000), 5).describe(
-    "Limit on the number of old worker processes that are still draining connections. When the limit is reached, reloads are postponed until a worker exits or `reload_patience` elapses.",
+    "Limit on the number of old worker processes that are still draining connections. When the limit is reached, reloads are postponed until a worker exits or `reload_patience` elapses. A reload that removes a draining or dead server is not postponed.",
   ),
   reloadPatience: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
     "Maximum time that the `max_lingering` limit can delay a reload.",
@@ -148,7 +151,7 @@ export const reloadThrottleConfigSchema = {
     seconds(1),
     seconds(30),
   ]).describe(
-    "Initial and maximum delay between retries after a failure. The delay doubles after each attempt.",
+    "Initial and maximum delay between retries after a failure. The delay doubles after each attempt. While a draining or dead server is still in rotation, the delay is at most 1s after a failed validation and at most 5s after a failed reload.",
   ),
 };
 

@@ -16,7 +16,12 @@ import {
   findMembersWithoutTraffic,
   formatMemberWithoutTraffic,
 } from "../report/unserved-members.js";
-import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
+import {
+  getResultError,
+  type ReconcileRecorder,
+  type ReconcileResult,
+  type ReconcilerContext,
+} from "./reconcile-run.js";
 import type { Reconciler } from "./reconciler.js";
 
 /**
@@ -30,6 +35,8 @@ const maxListedWaits = 100;
 
 /** The reconcile loop's scheduling state, for the status. */
 export interface ReconcileLoopState {
+  /** False while the desired state awaits a health check result or a deferred decision. */
+  readonly isDecided: boolean;
   readonly isPaused: boolean;
   readonly isRunning: boolean;
   /** Time at which pending operations are next rechecked. */
@@ -76,7 +83,7 @@ export class BalancerReporter {
     if (toCondition(result) !== toCondition(this.result)) this.#since = at;
     this.result = result;
     if (result.kind === "confirmed" && (hasChanges || !this.#appliedAt)) this.#appliedAt = at;
-    const error = result.kind === "failed" ? result.reason : null;
+    const error = getResultError(result);
     const isNew = error !== (this.#last?.error ?? null);
     this.#last = {
       at,
@@ -150,24 +157,31 @@ export class BalancerReporter {
 
   status(loopState: ReconcileLoopState): BalancerStatus {
     const { config, counters, desired, host } = this.#ctx;
-    const { applied, file, updater } = this.#reconciler;
+    const { file, isVerified, updater } = this.#reconciler;
     const { observed } = updater;
     const result = this.result;
     const proxyError = observed?.error;
-    const reason = result?.kind === "failed" ? result.reason : (proxyError ?? null);
+    const reason = getResultError(result) ?? proxyError ?? null;
     const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
     const unserved = findMembersWithoutTraffic(pools);
     const { holds } = file.effectiveDesired();
     const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
+    // A matching version means success to every reader, so it is reported only while it is verified.
+    const isOutdated = this.#reconciler.applied === desired.version && !isVerified;
+    const applied = isOutdated ? undefined : this.#reconciler.applied;
+    const isApplied = config.dryRun || (applied === desired.version && loopState.isDecided);
     let condition = toCondition(result);
     if (loopState.isRunning && condition !== "warming up") condition = "working";
-    if (condition === "in step" && !isFullyServed) condition = "waiting";
+    if (condition === "in step" && reason !== null) condition = "failed";
+    if (condition === "in step" && !(isFullyServed && isApplied)) condition = "waiting";
+    // Until its first observation, a paused balancer must not look as if its proxy were unreachable.
+    if (loopState.isPaused && observed !== undefined) condition = "paused";
     return {
       name: config.name,
       kind: config.proxy.kind,
       file: config.file,
       dryRun: config.dryRun,
-      condition: loopState.isPaused ? "paused" : condition,
+      condition,
       since: this.#since,
       ok: reason === null,
       reason,
@@ -285,7 +299,8 @@ export class BalancerReporter {
 
 function toCondition(result: ReconcileResult | undefined): BalancerCondition {
   if (result === undefined || result.kind === "frozen") return "warming up";
-  if (result.kind === "failed" || result.kind === "waiting") return result.kind;
+  if (result.kind === "failed" || result.kind === "waiting")
+    return getResultError(result) === null ? "waiting" : "failed";
   const pending = result.kind === "confirmed" ? result.waits : result.action;
   return pending.length > 0 ? "waiting" : "in step";
 }

@@ -8,6 +8,7 @@ import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
 import { startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
+import { buildDrainResponse } from "./drain-response.js";
 import { HealthChecker } from "./health-checker.js";
 import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
 import { ReloadThrottle } from "./reload-throttle.js";
@@ -114,17 +115,18 @@ export class Balancer {
     const { name } = this.config;
     switch (execute.kind) {
       case "pause":
-        this.#loop.isPaused = true;
-        this.#scheduler.reschedule();
+        this.#loop.setPaused(true);
         return `${name}: paused; no changes will be applied until it is resumed`;
       case "resume":
-        this.#loop.isPaused = false;
-        this.#loop.requestReconcile("resumed");
+        this.#loop.setPaused(false);
         return `${name}: resumed`;
       case "apply":
         this.#loop.reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
+      case "drain":
+        this.#loop.setDrainDeadline(execute.node, execute.deadline);
+        return `${name}: drain deadline set`;
       default: {
         const message = this.#policy.execute(this.#shared.host.now(), execute);
         this.#decide(operatorCause);
@@ -134,17 +136,22 @@ export class Balancer {
   }
 
   drainStatus(node: string): DrainResponse {
-    const { drainTracker } = this.#loop.reconciler.updater;
-    return { balancer: this.config.name, node, ...drainTracker.drainStatus(node) };
+    const { drainTracker: tracker, observed } = this.#loop.reconciler.updater;
+    const desired = this.#loop.reconciler.file.effectiveDesired();
+    return buildDrainResponse(node, { ...this.#ctx, view: this.#view, desired, observed, tracker });
   }
 
   /**
    * Resolves when the proxy is in sync with `view`, a reconciliation fails, or `deadline` passes.
+   * A paused balancer only observes the proxy.
    */
   async reconcileOnce(view: MembershipView, deadline: Instant): Promise<void> {
     const before = this.#loop.result;
-    this.#loop.isPaused = false;
     this.#applyViewNow(view);
+    if (this.#loop.isPaused) {
+      const { updater } = this.#loop.reconciler;
+      return await this.#scheduler.waitUntil(deadline, () => updater.observed !== undefined);
+    }
     this.#loop.reconcile();
     await this.#scheduler.waitUntil(deadline, () => {
       const { result, running, reconciler } = this.#loop;
@@ -178,7 +185,7 @@ export class Balancer {
   }
 
   status(): BalancerStatus {
-    return this.#loop.status();
+    return this.#loop.status(this.#isDecided);
   }
 
   /**

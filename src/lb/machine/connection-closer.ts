@@ -3,6 +3,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { DrainTracker } from "./drain-tracker.js";
 import type { ReconcilerContext } from "./reconcile-run.js";
 import { getAddress, listRemovals, type Removal } from "./removals.js";
 
@@ -31,11 +32,13 @@ interface ServerDrain {
 /** Enforces drain deadlines by closing the connections that are still open when one passes. */
 export class ConnectionCloser {
   readonly #ctx: ReconcilerContext;
+  readonly #tracker: DrainTracker;
   /** The drains in progress, at most one per live server. */
   #drains: ReadonlyMap<string, ServerDrain> = new Map();
 
-  constructor(ctx: ReconcilerContext) {
+  constructor(ctx: ReconcilerContext, tracker: DrainTracker) {
     this.#ctx = ctx;
+    this.#tracker = tracker;
   }
 
   get hasDrains(): boolean {
@@ -101,12 +104,12 @@ export class ConnectionCloser {
   }
 
   *#close(drain: ServerDrain): Coroutine<void> {
-    const { config, deadlines, host } = this.#ctx;
+    const { config, deadlines, desired, host } = this.#ctx;
     const { live, node } = drain.removal;
     const address = formatHostPort(live.ip, live.port);
     const fields = { balancer: config.name, pool: live.pool, member: node, address };
     try {
-      const reported = yield* runBalancerTask("close", live);
+      const reported = yield* this.#tracker.trackChange(desired, runBalancerTask("close", live));
       // A connection that is slow to disappear must not be counted again when the close is repeated.
       const connections = reported ?? (drain.wasClosed ? 0 : live.inUse);
       drain.wasClosed = true;

@@ -1,15 +1,18 @@
 import type { DrainResponse } from "../host.js";
-import { type DesiredState, type ProxyObservation, receivesTraffic } from "../model.js";
+import type { DesiredState, LiveServer, ProxyObservation } from "../model.js";
 import type { Coroutine } from "./coroutine.js";
+import { listServingNodes } from "./drain-deadlines.js";
+import { getAddress, isActive, listRemovals } from "./removals.js";
 
 /**
  * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
  *
  * The latest observation of the proxy is not sufficient for this. A change takes effect before it
- * is observed, and after a reload the old workers keep using the previous servers without reporting
- * which ones.
+ * is observed, and some proxies cannot list their servers at all.
  */
 export class DrainTracker {
+  /** The desired state that the running reconciliation applies, if one is running. */
+  planned: DesiredState | undefined;
   /** The latest successful observation. `#isKnown` is false if a later observation failed. */
   #last: ProxyObservation | undefined;
   #isKnown = false;
@@ -20,17 +23,17 @@ export class DrainTracker {
    * Changes sent to the proxy that no observation has confirmed yet. Only an observation with a
    * sequence number above `after` reflects a change.
    */
-  #unobservedChanges: { readonly nodes: readonly string[]; after: number }[] = [];
+  #unobservedChanges: { readonly nodes: ReadonlySet<string>; after: number }[] = [];
   /**
-   * Nodes that old workers may still send requests to. Cleared whenever no old workers remain,
-   * which bounds its size.
+   * Nodes that old workers may still send requests to if the proxy cannot list its servers. Cleared
+   * whenever no old workers remain, which bounds its size.
    */
   readonly #oldWorkerNodes = new Set<string>();
   /**
    * The nodes assumed to be in rotation if the proxy cannot list its servers. `loaded` are those in
    * the last confirmed config, and `tried` are those in reloads attempted since.
    */
-  #assumed: { readonly loaded: readonly string[]; readonly tried: Set<string> } | undefined;
+  #assumed: { readonly loaded: ReadonlySet<string>; readonly tried: Set<string> } | undefined;
 
   /** Whether the proxy has been changed since its servers were last observed. */
   get hasUnobservedChanges(): boolean {
@@ -41,12 +44,16 @@ export class DrainTracker {
    * Runs `operation`, which moves the proxy towards `goal`, and tracks the change. A failed
    * operation may have been applied in part.
    */
-  *trackChange(goal: DesiredState, operation: Coroutine<unknown>): Coroutine<void> {
-    const change = { nodes: listServingNodes(goal), after: Number.POSITIVE_INFINITY };
+  *trackChange<T>(goal: DesiredState, operation: Coroutine<T>): Coroutine<T> {
+    const added = listServingNodes(goal);
+    // During a reload, the proxy may report its new worker before it reports the previous one as
+    // old, so the nodes of the previous worker count as in use until the reload has ended.
+    const active = (this.#last?.servers ?? []).filter(isActive).flatMap(({ node }) => node ?? []);
+    const change = { nodes: new Set([...added, ...active]), after: Number.POSITIVE_INFINITY };
     this.#unobservedChanges.push(change);
-    for (const node of change.nodes) this.#assumed?.tried.add(node);
+    for (const node of added) this.#assumed?.tried.add(node);
     try {
-      yield* operation;
+      return yield* operation;
     } finally {
       change.after = this.#lastSeq;
     }
@@ -70,13 +77,6 @@ export class DrainTracker {
       return;
     this.#isKnown = observed.error === undefined && observed.process !== "";
     if (!this.#isKnown) return;
-    if (this.#last !== undefined && this.#last.process !== observed.process) {
-      for (const { node, state, inUse } of this.#last.servers) {
-        if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldWorkerNodes.add(node);
-      }
-    }
-    // Do not clear the set while a change is unobserved. During a reload, the proxy may report the
-    // new worker before it counts the previous one as old.
     if (observed.oldWorkers === 0 && !this.hasUnobservedChanges) this.#oldWorkerNodes.clear();
     this.#last = observed;
   }
@@ -90,32 +90,63 @@ export class DrainTracker {
       : undefined;
   }
 
+  /**
+   * Returns the owner of each server that still receives new requests although `desired` takes it
+   * out of rotation. An unknown owner is undefined. If `admitsSticky` is set, a server in the
+   * `drain` state also counts, because sticky clients still reach it.
+   */
+  listPendingRemovals(desired: DesiredState, admitsSticky: boolean): readonly (string | undefined)[] {
+    if (this.#last === undefined || !this.#isKnown) return [];
+    if (this.#last.cannotListServers) {
+      const serving = listServingNodes(desired);
+      return [...(this.#assumed?.loaded ?? [])].filter((node) => !serving.has(node));
+    }
+    const removals = listRemovals(desired, this.#last.servers);
+    return removals
+      .filter(({ live }) => live.state === "ready" || (admitsSticky && live.state === "drain"))
+      .map(({ node }) => node);
+  }
+
   /** Returns the drain state of `node` and its number of in-flight requests. */
-  drainStatus(node: string): Pick<DrainResponse, "state" | "inUse"> {
+  drainStatus(node: string, desired: DesiredState): Pick<DrainResponse, "state" | "inUse"> {
     const observed = this.#last;
     if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
     if (observed.cannotListServers) {
       if (this.#assumed === undefined) return { state: "unknown", inUse: 0 };
-      if (this.#assumed.loaded.includes(node)) return { state: "serving", inUse: 0 };
+      if (this.#assumed.loaded.has(node)) return { state: "serving", inUse: 0 };
       if (this.#assumed.tried.has(node)) return { state: "draining", inUse: 0 };
+      if (this.#oldWorkerNodes.has(node)) return { state: "draining", inUse: observed.oldWorkers };
     }
-    const nodeServers = observed.servers.filter((server) => server.node === node);
-    const oldWorkerCount = this.#oldWorkerNodes.has(node) ? observed.oldWorkers : 0;
-    // Take the maximum, because a driver that can inspect old workers has already included their
-    // sessions.
-    const inUse = Math.max(
-      oldWorkerCount,
-      nodeServers.reduce((sum, server) => sum + server.inUse, 0),
+    const servers = findNodeServers(node, desired, observed.servers);
+    const inUse = servers.reduce((sum, server) => sum + server.inUse, 0);
+    if (servers.some(({ state }) => state === "ready")) return { state: "serving", inUse };
+    const isOut = !servers.some(isActive) && !this.#mayBeAdded(node, desired);
+    return { state: isOut ? "out" : "draining", inUse };
+  }
+
+  /** Returns true if a change that is due or in progress can put `node` in rotation. */
+  #mayBeAdded(node: string, desired: DesiredState): boolean {
+    return (
+      this.#unobservedChanges.some(({ nodes }) => nodes.has(node)) ||
+      [desired, this.planned].some((state) => state && listServingNodes(state).has(node))
     );
-    if (nodeServers.some(({ state }) => state === "ready")) return { state: "serving", inUse };
-    const isOut = inUse === 0 && nodeServers.every(({ state }) => state === "maint");
-    const canReceiveMore =
-      this.#oldWorkerNodes.has(node) ||
-      this.#unobservedChanges.some(({ nodes }) => nodes.includes(node));
-    return { state: isOut && !canReceiveMore ? "out" : "draining", inUse };
   }
 }
 
-function listServingNodes({ pools }: DesiredState): readonly string[] {
-  return pools.flatMap(({ servers }) => servers.filter(receivesTraffic)).map(({ node }) => node);
+/** Returns the live servers of `node`, including the static servers that have its address. */
+function findNodeServers(
+  node: string,
+  { pools }: DesiredState,
+  servers: readonly LiveServer[],
+): readonly LiveServer[] {
+  const addresses = pools.flatMap((pool) =>
+    pool.servers.flatMap((server) =>
+      server.node === node ? `${pool.name} ${getAddress(server)}` : [],
+    ),
+  );
+  return servers.filter((live) =>
+    live.node === undefined
+      ? addresses.includes(`${live.pool} ${getAddress(live)}`)
+      : live.node === node,
+  );
 }

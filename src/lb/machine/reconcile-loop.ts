@@ -13,6 +13,7 @@ import type { BalancerStatus } from "../report/status.js";
 import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
+  getResultError,
   ReconcileRecorder,
   type ReconcileResult,
   type ReconcilerContext,
@@ -26,6 +27,9 @@ const minRecheckDelay: Millis = 20;
 
 /** Recheck delay for pending operations if the driver requests none. */
 const defaultRecheckDelay: Millis = 500;
+
+/** State store key that is true while the operator has paused the balancer. */
+const pausedKey = "paused";
 
 /** Dependencies that all balancers in a process share. */
 export interface SharedBalancerDeps {
@@ -56,7 +60,6 @@ type JobKind = "reconcile" | "evict" | "drift-check";
 export class ReconcileLoop {
   readonly reconciler: Reconciler;
   readonly running = new Set<JobKind>();
-  isPaused: boolean;
   readonly #ctx: BalancerContext;
   readonly #shared: SharedBalancerDeps;
   readonly #scheduler: Scheduler;
@@ -86,10 +89,26 @@ export class ReconcileLoop {
     this.#onRunEnd = onRunEnd;
     this.reconciler = new Reconciler(ctx);
     this.#report = new BalancerReporter(ctx, this.reconciler, audit);
-    this.isPaused = mode === "read-only";
-    this.#driftCheckAt = this.isPaused ? noDeadline : host.now();
+    this.#driftCheckAt = mode === "read-only" ? noDeadline : host.now();
+    if (mode === "manage" && this.isPaused)
+      host.log.warn(
+        { balancer: ctx.config.name },
+        'balancer is paused until "gossipd lb resume" is run',
+      );
     this.#resyncAt = this.#driftCheckAt;
     scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
+  }
+
+  /** Whether the loop changes nothing. An operator's pause lasts across restarts. */
+  get isPaused(): boolean {
+    return this.#shared.mode === "read-only" || this.#ctx.stateStore.read(pausedKey) === true;
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.#ctx.stateStore.write(pausedKey, isPaused);
+    if (isPaused) this.#scheduler.reschedule();
+    else this.requestReconcile("resumed");
+    this.#shared.onStatusChange();
   }
 
   /** The result of the last reconciliation. */
@@ -108,6 +127,7 @@ export class ReconcileLoop {
     this.#ctx.deadlines.forgetReadmitted(before, desired);
     this.#report.recordDecision(decision);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
+    this.reconciler.isVerified = false;
     const { servers, lessens } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
@@ -118,6 +138,14 @@ export class ReconcileLoop {
   requestReconcile(cause: string): void {
     this.#cause = cause;
     this.#ctx.throttle.recordChange(this.#shared.host.now(), 0);
+    this.#scheduler.reschedule();
+  }
+
+  /** Sets the deadline of a node's drain, and reconsiders a reload that is being delayed. */
+  setDrainDeadline(node: string, deadline: Instant): void {
+    const now = this.#shared.host.now();
+    this.#ctx.deadlines.request(now, node, deadline);
+    if (this.result?.kind === "waiting") this.#recheckAt = now;
     this.#scheduler.reschedule();
   }
 
@@ -140,7 +168,10 @@ export class ReconcileLoop {
     const finish = (result: ReconcileResult): void => {
       const now = host.now();
       run.durationMillis = roundMillis(now - startedAt);
-      this.#ctx.throttle.onRunEnd(now, result.kind !== "failed");
+      const hasFailed = result.kind === "failed";
+      const isRemovalPending =
+        hasFailed && this.reconciler.updater.findRemovalDeadline() !== undefined;
+      this.#ctx.throttle.onRunEnd(now, !hasFailed, isRemovalPending);
       this.#resyncAt = now + config.interval;
       this.#driftCheckAt = now + config.watchInterval;
       this.#recheckAt = this.#nextRecheck(now, result);
@@ -151,8 +182,9 @@ export class ReconcileLoop {
     this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
   }
 
-  status(): BalancerStatus {
+  status(isDecided: boolean): BalancerStatus {
     return this.#report.status({
+      isDecided,
       isPaused: this.isPaused,
       isRunning: this.running.has("reconcile"),
       recheckAt: this.#recheckAt,
@@ -208,13 +240,21 @@ export class ReconcileLoop {
   #checkDrift(now: Instant): void {
     this.#driftCheckAt = now + this.#shared.config.watchInterval;
     if (this.running.has("drift-check")) return;
-    const before = this.reconciler.updater.observed;
+    const { file, updater } = this.reconciler;
+    const before = updater.observed;
+    const textBefore = file.text;
     this.#start("drift-check", this.reconciler.detectDrift(), (drift) => {
-      const { observed } = this.reconciler.updater;
+      const { observed } = updater;
       const hasRecovered = before?.error !== undefined && observed?.error === undefined;
+      const isReloaded = observed?.error === undefined && observed?.process !== before?.process;
       if (hasRecovered) this.requestReconcile("proxy reachable again");
-      else if (drift !== undefined && this.result?.kind !== "failed")
-        this.requestReconcile(`drift: ${drift}`);
+      else if (getResultError(this.result) === null) {
+        if (drift !== undefined) this.requestReconcile(`drift: ${drift}`);
+      } else if ((isReloaded || file.text !== textBefore) && !this.running.has("reconcile")) {
+        // Someone else has changed the file or reloaded the proxy, which may have fixed the failure.
+        this.reconciler.clearFailures();
+        this.requestReconcile("external change after a failure");
+      }
       if (drift !== undefined || observed !== before) this.#shared.onStatusChange();
     });
   }

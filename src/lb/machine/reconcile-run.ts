@@ -11,10 +11,10 @@ import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 /** State and dependencies that the reconciliation components of one balancer share. */
 export interface ReconcilerContext {
   readonly config: BalancerConfig;
-  /** The driver's methods that do no I/O. */
+  /** The driver's methods that do no I/O. `perform` is only tested for presence. */
   readonly proxy: Pick<
     ProxyDriver,
-    "checkTransport" | "listStaticServers" | "plan" | "populatedPools" | "shape"
+    "checkTransport" | "listStaticServers" | "perform" | "plan" | "populatedPools" | "shape"
   >;
   readonly deadlines: DrainDeadlines;
   readonly throttle: ReloadThrottle;
@@ -34,11 +34,21 @@ export type ReconcileResult =
    * progress.
    */
   | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
-  /** A reload is required but throttled. */
-  | ({ readonly kind: "waiting"; readonly action: string } & ReloadDelay)
+  /** A reload is required but throttled. `error` is set if the previous attempt failed. */
+  | ({
+      readonly kind: "waiting";
+      readonly action: string;
+      readonly error: string | undefined;
+    } & ReloadDelay)
   /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
   | { readonly kind: "dry run"; readonly action: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
+
+/** Returns the error that keeps the proxy from serving the desired state, or null if none does. */
+export function getResultError(result: ReconcileResult | undefined): string | null {
+  if (result?.kind === "failed") return result.reason;
+  return result?.kind === "waiting" ? (result.error ?? null) : null;
+}
 
 const maxSummaryLines = 20;
 

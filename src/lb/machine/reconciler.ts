@@ -26,6 +26,11 @@ export class Reconciler {
   readonly updater: RuntimeUpdater;
   /** The desired state version that the proxy was last confirmed to serve in full. */
   applied: string | undefined;
+  /**
+   * Whether {@link applied} still describes the proxy. It becomes false when the desired state
+   * changes or the proxy is found to differ from it.
+   */
+  isVerified = false;
   readonly #ctx: ReconcilerContext;
   readonly #reloader: Reloader;
   #isReconciling = false;
@@ -49,8 +54,9 @@ export class Reconciler {
     return this.#reloader.isReloading || this.file.isValidating;
   }
 
-  /** Clears cached failures so that they are retried, at the operator's request. */
+  /** Clears cached failures and their backoff, because their cause may have been fixed. */
   clearFailures(): void {
+    this.#ctx.throttle.resetBackoff();
     this.#lastNoOpInputs = [];
     this.file.clearFailures();
   }
@@ -61,6 +67,10 @@ export class Reconciler {
     counters.passes += 1;
     run.version = desired.version;
     this.#isReconciling = true;
+    this.updater.drainTracker.planned = desired;
+    // A cached rejection must not delay a removal, so the proxy's validator is asked again.
+    if (this.updater.hasFailed && this.updater.findRemovalDeadline() !== undefined)
+      this.file.clearFailures();
     this.updater.hasFailed = false;
     this.updater.recheckAfter = undefined;
     try {
@@ -77,6 +87,7 @@ export class Reconciler {
       return { kind: "failed", reason: formatErrorLine(error) };
     } finally {
       this.#isReconciling = false;
+      this.updater.drainTracker.planned = undefined;
     }
   }
 
@@ -147,6 +158,7 @@ export class Reconciler {
     const isIdle = this.#isUnchanged(desired) && !updater.closer.hasDrains;
     if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
+      this.isVerified = true;
       updater.drainTracker.confirm(desired, observed);
       return { kind: "confirmed", waits: [], recheckAfter: undefined };
     }
@@ -179,6 +191,7 @@ export class Reconciler {
         this.updater.drainTracker.confirm(desired, observed);
         return yield* this.#confirm(run, update, goal === desired);
       }
+      this.isVerified = false;
       const planSummary = [...plan.steps.map((step) => step.description), plan.reload ?? []]
         .flat()
         .join("; ");
@@ -187,10 +200,11 @@ export class Reconciler {
         throw new OperatorError(`the proxy did not apply these changes: ${planSummary}`);
       attemptsByPlan.set(planSummary, attempts);
       if (plan.reload === undefined) continue;
-      const delay = yield* this.#reloader.reload(run, update, plan.reload, text);
+      const delay = yield* this.#reloader.reload(run, update, plan.reload, desired, text);
       if (delay === undefined) continue;
       this.#isWaiting = true;
-      return { kind: "waiting", action: `reload: ${plan.reload}`, ...delay };
+      const error = this.#reloader.lastError;
+      return { kind: "waiting", action: `reload: ${plan.reload}`, error, ...delay };
     }
     throw new OperatorError(
       `the proxy did not reach the desired state after ${maxIterations} attempts`,
@@ -204,11 +218,13 @@ export class Reconciler {
   ): Coroutine<ReconcileResult> {
     const { throttle, counters, host, config } = this.#ctx;
     throttle.cancelReload();
+    this.#reloader.lastError = undefined;
     yield* this.file.confirm(observed.process);
     if (run.hasChanges) counters.changes += 1;
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
     if (isComplete) this.applied = run.version;
+    this.isVerified = isComplete;
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
@@ -218,16 +234,22 @@ export class Reconciler {
    * proxy is back in sync.
    */
   *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
-    if (observed.error !== undefined) return observed.error;
+    if (observed.error !== undefined) {
+      this.isVerified = false;
+      return observed.error;
+    }
     const { config, counters, host } = this.#ctx;
     const desired = this.file.effectiveDesired();
     const isSettled = this.applied === desired.version && !this.#isWaiting;
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
-    if (observed.process !== expectedProcess)
+    if (observed.process !== expectedProcess) {
+      this.isVerified = false;
       drift ??= "the proxy was restarted or reloaded externally";
+    }
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
+      if (drift !== undefined) this.isVerified = false;
       // Edits outside the managed blocks that the proxy has not loaded yet need a reconciliation,
       // but are not counted as drift.
       if (!this.file.isConfirmed) return drift;

@@ -1,5 +1,5 @@
 import { pluralize } from "../../base/format-text.js";
-import type { Instant, Millis } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 
 /**
@@ -13,6 +13,18 @@ const stormThreshold = 20;
  * `reloadGap`. During a storm, at most two reloads start per window.
  */
 const stormWindowFactor = 5;
+
+/**
+ * Maximum time that a reload or a retry is delayed while the proxy sends requests to a server that
+ * is draining or dead.
+ */
+const maxRemovalDelay: Millis = seconds(1);
+
+/**
+ * Backoff range for retrying such a removal after the reload itself has failed. It is longer,
+ * because a failed reload, unlike a failed validation, can disturb the running proxy.
+ */
+const failedRemovalBackoff: readonly [Millis, Millis] = [maxRemovalDelay, seconds(5)];
 
 /** Polling interval while a reload waits for old workers to exit. */
 const oldWorkerPollInterval: Millis = 500;
@@ -35,7 +47,8 @@ export interface ReloadDelay {
  * The first change after a quiet period runs immediately, and later changes are debounced. Reloads
  * are more expensive, because old workers linger and nginx closes idle connections. They have a
  * minimum interval with exponential backoff on failure, a stricter limit during a storm of changes,
- * and are postponed while too many old workers exist.
+ * and are postponed while too many old workers exist. None of these limits delays the removal of a
+ * server by more than {@link maxRemovalDelay}.
  */
 export class ReloadThrottle {
   /** Delay before this balancer reloads, so that balancers do not all reload at the same time. */
@@ -55,6 +68,9 @@ export class ReloadThrottle {
   /** Start times of the last two reloads. */
   #reloads: readonly [Instant, Instant] = [longAgo, longAgo];
   #reloadFailures = 0;
+  #hasReloadFailedInRun = false;
+  /** Number of consecutive reconciliations in which a reload failed. */
+  #failedReloadRuns = 0;
   #reloadRequestedAt: Instant | undefined;
   /** Change counts within the storm window, in at most {@link maxBuckets} buckets. */
   #changeBuckets: { readonly at: Instant; count: number }[] = [];
@@ -84,39 +100,51 @@ export class ReloadThrottle {
   /** Called when a reconciliation starts. It consumes all pending changes. */
   onRunStart(): void {
     this.#isRunning = true;
+    this.#hasReloadFailedInRun = false;
     this.#pending = undefined;
     this.#retryAt = undefined;
   }
 
   /** Called when a reconciliation ends. A failure schedules a retry with exponential backoff. */
-  onRunEnd(now: Instant, succeeded: boolean): void {
+  onRunEnd(now: Instant, succeeded: boolean, isRemovalPending = false): void {
     this.#isRunning = false;
     this.#lastRunEndedAt = now;
-    if (!succeeded) this.#retryAt = now + computeRetryBackoff(this.#config.retry, this.#failures);
+    if (!succeeded) this.#retryAt = now + this.#retryDelay(isRemovalPending);
     this.#failures = succeeded ? 0 : this.#failures + 1;
+    this.#failedReloadRuns = this.#hasReloadFailedInRun ? this.#failedReloadRuns + 1 : 0;
   }
 
-  /**
-   * Returns how long and why a reload must wait, or undefined if it can start now.
-   *
-   * `isUrgent` means that a dead server receives traffic until the reload, so the stagger and the
-   * old worker limit are skipped.
-   */
-  reloadDelay(now: Instant, oldWorkers: number, isUrgent = false): ReloadDelay | undefined {
+  /** Forgets earlier failures, because their cause may have been fixed. */
+  resetBackoff(): void {
+    this.#failures = 0;
+    this.#reloadFailures = 0;
+    this.#failedReloadRuns = 0;
+  }
+
+  /** Returns how long and why a reload must wait, or undefined if it can start now. */
+  reloadDelay(now: Instant, oldWorkers: number): ReloadDelay | undefined {
     this.#reloadRequestedAt ??= now;
     const { maxLingering, reloadPatience } = this.#config;
     const staggeredAt = this.#reloadRequestedAt + this.stagger;
-    if (staggeredAt > now && !isUrgent)
-      return { at: staggeredAt, reason: "other balancers to reload first" };
+    if (staggeredAt > now) return { at: staggeredAt, reason: "other balancers to reload first" };
     const rateLimit = this.#rateLimitDelay(now);
     if (rateLimit.at > now) return rateLimit;
-    if (isUrgent) return undefined;
     const deadline = this.#reloadRequestedAt + reloadPatience;
     if (oldWorkers >= maxLingering && deadline > now) {
       const at = Math.min(deadline, now + oldWorkerPollInterval);
       return { at, reason: `${pluralize(oldWorkers, "old worker")} to exit` };
     }
     return undefined;
+  }
+
+  /**
+   * Like {@link reloadDelay}, for a reload that takes a server out of rotation. It starts no later
+   * than `removeBy`.
+   */
+  removalDelay(now: Instant, removeBy: Instant): ReloadDelay | undefined {
+    const gap = Math.min(this.#config.reloadGap, maxRemovalDelay);
+    const at = Math.min(this.#reloads[1] + gap, removeBy);
+    return at > now ? { at, reason: "the minimum reload interval" } : undefined;
   }
 
   onReloadStart(now: Instant): void {
@@ -126,11 +154,19 @@ export class ReloadThrottle {
 
   onReloadEnd(succeeded: boolean): void {
     this.#reloadFailures = succeeded ? 0 : Math.min(this.#reloadFailures + 1, 30);
+    this.#hasReloadFailedInRun ||= !succeeded;
   }
 
   /** Called when the proxy is in sync and no reload is needed any more. */
   cancelReload(): void {
     this.#reloadRequestedAt = undefined;
+  }
+
+  #retryDelay(isRemovalPending: boolean): Millis {
+    const backoff = computeRetryBackoff(this.#config.retry, this.#failures);
+    if (!isRemovalPending) return backoff;
+    const failedReloads = this.#hasReloadFailedInRun ? this.#failedReloadRuns : 0;
+    return Math.min(backoff, computeRetryBackoff(failedRemovalBackoff, failedReloads));
   }
 
   #debounceDeadline(): Instant | undefined {

@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { DesiredState, ProxyObservation } from "../model.js";
+import type { DesiredState } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -15,6 +15,8 @@ const busyRetryDelay: Millis = seconds(1);
 /** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
 export class Reloader {
   isReloading = false;
+  /** The error of the last reload, until a reload succeeds or is no longer needed. */
+  lastError: string | undefined;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
   readonly #updater: RuntimeUpdater;
@@ -29,18 +31,23 @@ export class Reloader {
 
   /**
    * Reloads the proxy if the throttle allows it. Otherwise returns how long and why the reload must
-   * wait.
+   * wait. `text` was rendered from `desired`.
    */
   *reload(
     run: ReconcileRecorder,
     update: RuntimeUpdateResult,
     reason: string,
+    desired: DesiredState,
     text: string,
   ): Coroutine<ReloadDelay | undefined> {
-    const { goal, observed, plan } = update;
-    const { config, counters, throttle, host } = this.#ctx;
-    const isUrgent = isRoutingToDeadServer(goal, observed);
-    const delay = throttle.reloadDelay(host.now(), observed.oldWorkers, isUrgent);
+    const { goal, observed, plan, steps } = update;
+    const { config, counters, proxy, throttle, host } = this.#ctx;
+    // Runtime steps that were just applied may have made the removal already.
+    const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
+    const delay =
+      removeBy === undefined
+        ? throttle.reloadDelay(host.now(), observed.oldWorkers)
+        : throttle.removalDelay(host.now(), removeBy);
     if (delay !== undefined) {
       this.#updater.scheduleRecheck(plan);
       return delay;
@@ -49,13 +56,17 @@ export class Reloader {
     run.recordReload(reason);
     host.log.info({ balancer: config.name, reason }, "reloading proxy");
     try {
-      yield* this.#load(goal, text);
+      // Only a proxy with a runtime API can carry newer removals over into its new process. Any
+      // other proxy serves exactly what the file says.
+      yield* this.#load(proxy.perform === undefined ? desired : goal, text);
       counters.reloads += 1;
+      this.lastError = undefined;
       return undefined;
     } catch (error) {
       if (error instanceof ProxyBusyError)
         return { at: host.now() + busyRetryDelay, reason: error.message };
       counters.reloadFailures += 1;
+      this.lastError = formatErrorLine(error);
       // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
       // the reload could not be verified, the file may still be valid.
       if (error instanceof ConfigRejectedError)
@@ -118,24 +129,17 @@ export class Reloader {
     }
     const text = this.#file.text;
     if (this.#pendingRollbackStep !== "reload" || text === undefined) return;
-    yield* this.#load(desired, text);
+    try {
+      yield* this.#load(desired, text);
+    } catch (error) {
+      if (error instanceof ConfigRejectedError) {
+        // The proxy also rejects the last good file, so the fault is elsewhere, for example in an
+        // included file. The newer file must be loaded as soon as the validator accepts it again.
+        this.#pendingRollbackStep = undefined;
+        this.#file.clearFailures();
+      }
+      throw error;
+    }
     this.#pendingRollbackStep = undefined;
   }
-}
-
-/** Returns true if the proxy still sends requests to a server whose desired state is `out`. */
-export function isRoutingToDeadServer(
-  desired: DesiredState,
-  { servers }: ProxyObservation,
-): boolean {
-  return desired.pools.some(({ name, servers: wanted }) =>
-    wanted.some(
-      ({ admission: adminState, ip, port }) =>
-        adminState === "out" &&
-        servers.some(
-          (live) =>
-            live.state === "ready" && live.pool === name && live.ip === ip && live.port === port,
-        ),
-    ),
-  );
 }

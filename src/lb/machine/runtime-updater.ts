@@ -69,7 +69,7 @@ export class RuntimeUpdater {
   constructor(ctx: ReconcilerContext, file: ManagedConfigFile) {
     this.#ctx = ctx;
     this.#file = file;
-    this.closer = new ConnectionCloser(ctx);
+    this.closer = new ConnectionCloser(ctx, this.drainTracker);
   }
 
   /**
@@ -150,6 +150,19 @@ export class RuntimeUpdater {
       run?.recordSteps(steps);
     }
     return { goal, observed, plan: this.closer.extendPlan(plan, hasClosed), steps };
+  }
+
+  /**
+   * Returns undefined if no unwanted server still receives new requests. Otherwise returns the time
+   * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
+   */
+  findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
+    // Without a runtime API, `drain` only describes a server that old workers are finishing with.
+    const admitsSticky = this.#ctx.proxy.perform !== undefined;
+    const nodes = desired.frozen ? [] : this.drainTracker.listPendingRemovals(desired, admitsSticky);
+    return nodes.length === 0
+      ? undefined
+      : this.#ctx.deadlines.removeBy(this.#ctx.host.now(), nodes);
   }
 
   plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {

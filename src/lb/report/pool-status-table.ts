@@ -42,7 +42,8 @@ export class PoolStatusTable {
         const lastChange = before.get(`${name} ${key}`);
         const since = lastChange?.signature === signature ? lastChange.since : at;
         this.#changeTimes.set(`${name} ${key}`, { signature, since });
-        const { node = "", ip, port, weight } = desiredServer ?? server;
+        const { node = "", ip, port } = desiredServer ?? server;
+        const weight = desiredServer?.weight ?? liveServer?.nominalWeight ?? server.weight;
         const desired = desiredServer
           ? { admission: desiredServer.admission, cause: desiredServer.cause }
           : null;
@@ -57,8 +58,8 @@ export class PoolStatusTable {
 }
 
 function toLiveStatus(server: LiveServer): NonNullable<ServerStatus["served"]> {
-  const { name, state, weight, up, inUse } = server;
-  return { name, state, weight, up, inUse };
+  const { name, state, weight, nominalWeight, up, inUse } = server;
+  return { name, state, weight: nominalWeight ?? weight, up, inUse };
 }
 
 /** Returns every IP address with a port in `text`, formatted as `ip port`. */

@@ -73,8 +73,8 @@ export interface VirtualIpStatus {
  * - `working`: a reconciliation is running.
  * - `waiting`: an action is pending (see {@link BalancerStatus.next}), or a matching member
  *   receives no traffic.
- * - `in step`: the proxy is confirmed to be in sync.
- * - `failed`: the last reconciliation failed, and the last good state is served.
+ * - `in step`: the proxy is confirmed to serve the current desired state.
+ * - `failed`: the last reconciliation failed or the proxy is unreachable.
  */
 export type BalancerCondition = (typeof balancerConditions)[number];
 export const balancerConditions = [
@@ -102,7 +102,10 @@ export interface BalancerStatus {
   readonly reason: string | null;
   /** Version of the desired state, or null during warm-up. */
   readonly version: string | null;
-  /** The version that the proxy was last confirmed to serve in full. */
+  /**
+   * The version that the proxy was last confirmed to serve in full. It equals {@link version} only
+   * while the latest observation of the proxy confirms it.
+   */
   readonly applied: string | null;
   readonly appliedAt: string | null;
   /** The version that the file on disk was last written for. */

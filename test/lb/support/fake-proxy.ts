@@ -7,7 +7,12 @@ import type {
   ProxyPlan,
   RuntimeStep,
 } from "../../../src/lb/model.js";
-import { ConfigRejectedError, ProxyBusyError, type ProxyDriver } from "../../../src/lb/proxy.js";
+import {
+  ConfigRejectedError,
+  ProxyBusyError,
+  type ProxyDriver,
+  RuntimeFallbackError,
+} from "../../../src/lb/proxy.js";
 
 type DriverMethod = "observe" | "render" | "check" | "perform" | "reload" | "close";
 
@@ -41,6 +46,9 @@ export class FakeProxy implements ProxyDriver {
   /** Number of observations that listed the servers. */
   listings = 0;
   oldWorkers = 0;
+  /** Servers that only old workers still use, by name. */
+  readonly oldServers = new Map<string, LiveServer>();
+  reloadFallbacks: ProxyObservation["reloadFallbacks"];
   isDown = false;
   /** Simulates an external reload in progress. */
   isLoading = false;
@@ -48,7 +56,7 @@ export class FakeProxy implements ProxyDriver {
   isOutdated = false;
   /** Called whenever the live servers change. */
   onChange: () => void = () => {};
-  readonly #runtime: boolean;
+  #runtime: boolean;
   readonly #host: { now(): Instant; sleep(delay: Millis): Promise<void> };
   #process = 1;
   #loaded = "";
@@ -91,6 +99,13 @@ export class FakeProxy implements ProxyDriver {
     return [...this.#servers.values()].some((candidate) => candidate.node === node);
   }
 
+  /** Switches from the runtime API to reloads and throws, like a driver whose command is refused. */
+  fallBackToReloads(reason: string): never {
+    this.#runtime = false;
+    this.reloadFallbacks = [{ pool: "web", reason }];
+    throw new RuntimeFallbackError(reason);
+  }
+
   /** Simulates an external restart that loads `text`. */
   restart(text: string): void {
     this.isDown = false;
@@ -115,9 +130,10 @@ export class FakeProxy implements ProxyDriver {
     const servers = [...this.#servers.values()].map(
       (server): LiveServer => ({ ...server, up: true }),
     );
-    const { isOutdated, oldWorkers } = this;
+    servers.push(...this.oldServers.values());
+    const { isOutdated, oldWorkers, reloadFallbacks } = this;
     const process = String(this.#process);
-    return { error: undefined, process, isOutdated, servers, oldWorkers };
+    return { error: undefined, process, isOutdated, servers, oldWorkers, reloadFallbacks };
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
@@ -218,6 +234,7 @@ export class FakeProxy implements ProxyDriver {
     await this.#call("close");
     const server = this.#servers.get(name);
     if (server !== undefined) server.inUse = 0;
+    this.oldServers.delete(name);
   }
 
   async reload(_desired: DesiredState, text: string): Promise<void> {
@@ -231,6 +248,11 @@ export class FakeProxy implements ProxyDriver {
     const trap = text.split("\n").find((line) => /^(server \S+ )?trap/.test(line));
     if (trap !== undefined) throw new ConfigRejectedError(`the new process failed: ${trap}`);
     this.reloads.push(this.#host.now());
+    for (const server of this.#servers.values()) {
+      const name = `old ${server.name}`;
+      if (server.inUse > 0)
+        this.oldServers.set(name, { ...server, name, state: "drain", up: true });
+    }
     this.#load(text);
   }
 

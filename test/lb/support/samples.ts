@@ -51,7 +51,7 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
         onSuspect: "drain",
         maxSuspects: 0.25,
         probe: undefined,
-        drainLimit: 10_000,
+        drainLimit: undefined,
       },
     ],
     governor: sampleThrottleConfig,

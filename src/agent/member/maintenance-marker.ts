@@ -1,0 +1,79 @@
+import { existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type { StructuredLogger } from "../../base/log.js";
+import { stateTagName } from "../../base/member.js";
+import { formatSystemError } from "../../base/system-errors.js";
+import { replaceFile } from "../../system/replace-file.js";
+import type { Settings } from "../config/settings.js";
+
+type Tags = ReadonlyMap<string, string>;
+
+/** Only the existence of the file matters. The text is for an operator who comes across it. */
+const markerText = 'This member is in maintenance until "gossipd ready" is run.\n';
+
+/**
+ * Keeps a member in maintenance across restarts.
+ *
+ * A tags file does that by itself. Without one, a marker file exists for as long as the maintenance
+ * lasts, beside the snapshot or else in the load balancer's state directory. The `draining` state is
+ * not stored, because a drained member is usually about to be restarted in a deployment.
+ */
+export class MaintenanceMarker {
+  readonly #hasTagsFile: boolean;
+  readonly #path: string | undefined;
+  readonly #log: StructuredLogger;
+  #exists: boolean;
+  #isConfigured: boolean;
+
+  constructor(
+    { snapshotPath, tags, tagsFile }: Pick<Settings, "snapshotPath" | "tags" | "tagsFile">,
+    stateDir: string | undefined,
+    log: StructuredLogger,
+  ) {
+    this.#hasTagsFile = tagsFile !== "";
+    this.#path = this.#hasTagsFile ? undefined : getMarkerPath(snapshotPath, stateDir);
+    this.#log = log;
+    this.#exists = this.#path !== undefined && existsSync(this.#path);
+    this.#isConfigured = isInMaintenance(tags);
+  }
+
+  /** Whether a member that is now in maintenance will still be in it after a restart. */
+  get isStored(): boolean {
+    return this.#hasTagsFile || this.#exists || this.#isConfigured;
+  }
+
+  /** Returns the tags to start with, which include the maintenance of an earlier run. */
+  restore(tags: Tags): Tags {
+    if (!this.#exists) return tags;
+    this.#log.warn({ file: this.#path }, 'member is in maintenance until "gossipd ready" is run');
+    return new Map([...tags, [stateTagName, "maint"]]);
+  }
+
+  /**
+   * Creates or removes the marker after a change of tags. Maintenance that comes from the
+   * configuration is not stored, so that it ends when it is removed from there. A failure is only
+   * logged, because a full disk must not keep a member in or out of rotation.
+   */
+  update(tags: Tags, configured: Tags): void {
+    this.#isConfigured = isInMaintenance(configured);
+    const shouldExist = isInMaintenance(tags) && !this.#isConfigured;
+    if (this.#path === undefined || shouldExist === this.#exists) return;
+    try {
+      if (shouldExist) replaceFile(this.#path, markerText, "owner");
+      else rmSync(this.#path, { force: true });
+      this.#exists = shouldExist;
+    } catch (error) {
+      const fields = { file: this.#path, reason: formatSystemError(error) };
+      this.#log.error(fields, "failed to update the maintenance marker");
+    }
+  }
+}
+
+function getMarkerPath(snapshotPath: string, stateDir: string | undefined): string | undefined {
+  if (snapshotPath !== "") return `${snapshotPath}.maint`;
+  return stateDir === undefined ? undefined : join(stateDir, "maint");
+}
+
+function isInMaintenance(tags: Tags): boolean {
+  return tags.get(stateTagName) === "maint";
+}

@@ -1,0 +1,68 @@
+import { compareStrings } from "../base/compare-strings.js";
+import { formatDuration } from "../base/duration.js";
+import { pluralize } from "../base/format-text.js";
+import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/balancer-acks.js";
+import type { Terminal } from "./command.js";
+import { escapeControlCharacters } from "./output.js";
+
+/** Formats the progress line of `drain`, `maint` and `ready`. */
+export function formatDrainProgress(
+  acks: readonly BalancerDrainAck[],
+  target: DrainTargetState,
+): string {
+  const waiting = acks.filter(({ done }) => !done);
+  const descriptions = waiting.map(
+    (ack) => `${formatBalancerName(ack)} (${describeAcknowledgement(ack, target)})`,
+  );
+  return `Waiting for ${descriptions.join(", ")}`;
+}
+
+/** Prints each balancer's final response, followed by the overall result. */
+export function printDrainResult(
+  { node, target, timeout }: DrainWait,
+  acks: readonly BalancerDrainAck[],
+  terminal: Terminal,
+): void {
+  if (acks.length === 0) {
+    terminal.out("No load balancers to wait for (no member has a balancer tag).\n");
+    return;
+  }
+  const sorted = acks.toSorted((a, b) =>
+    compareStrings(formatBalancerName(a), formatBalancerName(b)),
+  );
+  for (const ack of sorted) {
+    const name = formatBalancerName(ack);
+    terminal.out(`${name}: ${describeAcknowledgement(ack, target)}\n`);
+    for (const pool of target === "out" ? (ack.emptied ?? []) : []) {
+      terminal.err(
+        `Warning: pool ${escapeControlCharacters(pool)} of ${name} is empty, because no other member is in rotation.\n`,
+      );
+    }
+  }
+  const unconfirmed = sorted.filter(({ done }) => !done).map(formatBalancerName);
+  const traffic = target === "out" ? "no longer receiving" : "receiving";
+  terminal.out(
+    unconfirmed.length === 0
+      ? `${escapeControlCharacters(node)} is ${traffic} requests\n`
+      : `Timed out after ${formatDuration(timeout)} waiting for ${unconfirmed.join(", ")}\n`,
+  );
+}
+
+/** Formats a balancer's name, such as `edge on lb1`. */
+function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
+  return escapeControlCharacters(balancer === "" ? member : `${balancer} on ${member}`);
+}
+
+function describeAcknowledgement(
+  { closed = 0, done, inUse, missing, state }: BalancerDrainAck,
+  target: DrainTargetState,
+): string {
+  if (state === undefined) return "no response";
+  if (state === "unknown") return "unknown (cannot query the proxy)";
+  if (target === "serving" && missing) return "not yet in rotation in all of its pools";
+  if (target === "serving" && state === "out" && done) return "out (not in any pool)";
+  const parts: string[] = [state];
+  if (state !== "out" && inUse > 0) parts.push(`${pluralize(inUse, "request")} in flight`);
+  if (target === "out" && closed > 0) parts.push(`${pluralize(closed, "connection")} closed`);
+  return parts.join(", ");
+}

@@ -1,0 +1,87 @@
+import type { BalancerConfig } from "../config/config.js";
+import type { DrainResponse } from "../host.js";
+import {
+  type DesiredPool,
+  type DesiredState,
+  type LiveServer,
+  type MembershipView,
+  type ProxyObservation,
+  receivesTraffic,
+} from "../model.js";
+import { matchesSelector } from "../selector.js";
+import type { DrainDeadlines } from "./drain-deadlines.js";
+import type { DrainTracker } from "./drain-tracker.js";
+
+/** Maximum number of emptied pools in a response, which must fit in one packet. */
+const maxEmptiedPools = 3;
+
+/** The parts of a balancer's state that determine its response to `lb-drained`. */
+export interface DrainResponseInputs {
+  readonly config: BalancerConfig;
+  readonly view: MembershipView | undefined;
+  readonly desired: DesiredState;
+  readonly observed: ProxyObservation | undefined;
+  readonly tracker: Pick<DrainTracker, "drainStatus">;
+  readonly deadlines: Pick<DrainDeadlines, "countClosed" | "hasDeadline">;
+}
+
+/** Builds a balancer's response to `lb-drained`. Fields that do not apply are omitted. */
+export function buildDrainResponse(node: string, inputs: DrainResponseInputs): DrainResponse {
+  const { config, deadlines, desired, observed, tracker } = inputs;
+  const { state, inUse } = tracker.drainStatus(node, desired);
+  const removedFrom = desired.pools.filter(({ servers }) =>
+    servers.some((server) => server.node === node && server.admission !== "ready"),
+  );
+  const isDraining = removedFrom.length > 0 && (state === "serving" || state === "draining");
+  const closed = deadlines.countClosed(node);
+  const emptied = removedFrom.filter((pool) => isEmptied(pool, node, observed?.servers ?? []));
+  return {
+    balancer: config.name,
+    node,
+    state,
+    inUse,
+    ...(isDraining && { hasDeadline: deadlines.hasDeadline(node) }),
+    ...(closed > 0 && { closed }),
+    ...(emptied.length > 0 && {
+      emptied: emptied.slice(0, maxEmptiedPools).map(({ name }) => name),
+    }),
+    ...(isMissingFromPool(node, state === "serving", inputs) && { missing: true }),
+  };
+}
+
+function isEmptied(pool: DesiredPool, node: string, live: readonly LiveServer[]): boolean {
+  if (pool.servers.some(receivesTraffic) || (pool.staticServers ?? []).length > 0) return false;
+  return !live.some((server) => server.pool === pool.name && server.node !== node && isUp(server));
+}
+
+/** Returns true if a pool that selects `node`, and would accept it, is not sending it traffic. */
+function isMissingFromPool(
+  node: string,
+  isServing: boolean,
+  { config, desired, observed, view }: DrainResponseInputs,
+): boolean {
+  const member = view?.members.find(({ name }) => name === node);
+  if (member === undefined) return false;
+  return config.pools.some(({ includeSelf, name, select }) => {
+    if (!matchesSelector(select, member.tags) || (node === view?.self && !includeSelf))
+      return false;
+    if (desired.refused.some((refusal) => refusal.pool === name && refusal.node === node))
+      return false;
+    const pool = desired.pools.find((candidate) => candidate.name === name);
+    const server = pool?.servers.find((candidate) => candidate.node === node);
+    if (server === undefined) return true;
+    if (server.weight === 0 || server.cause === "rival") return false;
+    // A member does not have to run the service of every pool that selects it.
+    if (server.cause === "pending") return !isServing;
+    if (server.admission !== "ready") return true;
+    if (observed === undefined || observed.cannotListServers === true) return !isServing;
+    const { ip, port } = server;
+    return !observed.servers.some(
+      (live) => live.pool === name && live.ip === ip && live.port === port && isUp(live),
+    );
+  });
+}
+
+function isUp({ state, up, weight }: LiveServer): boolean {
+  return state === "ready" && up && weight > 0;
+}
