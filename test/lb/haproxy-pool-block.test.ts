@@ -69,7 +69,7 @@ describe("listStaticServers", () => {
   test.for([
     ["server a 10.0.0.1:80 check maxconn 5 # rack1", "10.0.0.1", 80, "check maxconn 5"],
     ["server s01 10.0.0.1:80 check", "10.0.0.1", 80, "check"],
-    ["server web-0001 10.0.0.1:80 # rack1", "10.0.0.1", 80, ""],
+    ["server web-0001 10.0.0.1:80 weight 5 # rack1", "10.0.0.1", 80, "weight 5"],
     ["server a [fd00:0::1]:80", "fd00::1", 80, ""],
     ["server a app.internal check", "app.internal", undefined, "check"],
     ['server a "10.0.0.1:$PORT" agent-send "a  b"', "10.0.0.1", 81, 'agent-send "a  b"'],

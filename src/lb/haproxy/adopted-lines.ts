@@ -1,5 +1,4 @@
-import type { DesiredPool, DesiredServer, LiveServer } from "../model.js";
-import { getServerKey } from "../model.js";
+import { type DesiredPool, type DesiredServer, getServerKey } from "../model.js";
 import type { BlockEntry, StaticEntry } from "./block-entries.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 import {
@@ -8,7 +7,7 @@ import {
   type ServerLine,
   toServerLine,
 } from "./server-lines.js";
-import { getOptionValue, removeOptions } from "./server-options.js";
+import { getOptionValue, parseWeightOption, removeOptions } from "./server-options.js";
 
 // A member that has the address of a static server takes over that server's line. The line keeps
 // its name, position and options, because clients can observe all three: `use-server`, `track` and
@@ -23,7 +22,7 @@ export interface AdoptionRequest {
   /** Weight of a new line that has none. */
   readonly implicitWeight: number;
   /** Returns true if a server that has left the pool may still have connections. */
-  isBusy(name: LiveServer["name"]): boolean;
+  isBusy(name: string): boolean;
 }
 
 /**
@@ -60,10 +59,12 @@ function assignOwners(
   const owners = new Map<BlockEntry, DesiredServer>();
   const unassigned = new Set(servers);
   const assign = (entry: BlockEntry, matches: (server: DesiredServer) => boolean): void => {
-    const owner = owners.has(entry) ? undefined : [...unassigned].find(matches);
-    if (owner === undefined) return;
-    owners.set(entry, owner);
-    unassigned.delete(owner);
+    for (const server of unassigned) {
+      if (owners.has(entry)) return;
+      if (!matches(server)) continue;
+      owners.set(entry, server);
+      unassigned.delete(server);
+    }
   };
   const withOwnLine = new Set(
     entries.flatMap((entry) => (entry.kind === "generated" ? getServerKey(entry.line) : [])),
@@ -118,11 +119,6 @@ function wasOwner({ inheritedLine, node }: DesiredServer, line: ServerLine): boo
 
 /** The options that gossipd sets according to the member's state. */
 const stateFlags = ["disabled", "enabled"];
-
-export function parseWeightOption(options: string): number | undefined {
-  const weight = Number(getOptionValue(options, "weight"));
-  return Number.isInteger(weight) ? weight : undefined;
-}
 
 /** Converts a static line to an adopted line that has no member. */
 function toAdoptedLine({ declared, server }: StaticEntry, implicitWeight: number): ServerLine {

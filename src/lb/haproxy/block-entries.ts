@@ -48,6 +48,14 @@ export function listStaticServers(location: PoolLocation): readonly StaticServer
   );
 }
 
+/** Returns the options of the block's static and adopted lines. */
+export function listHandWrittenOptions(location: PoolLocation): readonly string[] {
+  return listBlockEntries(location).flatMap((entry) => {
+    if (entry.kind === "static") return entry.server.options;
+    return entry.kind === "adopted" ? entry.line.options : [];
+  });
+}
+
 function toStaticEntry(text: string, declared: DeclaredServer): StaticEntry {
   const words = splitWords(stripComment(text));
   const isTemplate = words[0] === "server-template";

@@ -11,7 +11,7 @@ export function isManagedLine(line: ServerLine): boolean {
   if (adopted !== undefined) return true;
   const isMemberLine = weight !== undefined && node !== undefined;
   if (parseSlotNumber(name) === undefined)
-    return isMemberLine && generatedServerNamePattern.test(name);
+    return isMemberLine && name.startsWith(`${node}-`) && generatedServerNamePattern.test(name);
   const isFree = ip === freeSlotAddress.ip && port === freeSlotAddress.port;
   return isMemberLine || isFree || (disabled && weight !== undefined);
 }

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { connectOnlyTransport, type HealthCheckTransport } from "../health-check.js";
-import { listBlockEntries } from "./block-entries.js";
+import { listHandWrittenOptions } from "./block-entries.js";
 import { getPoolServerDefaults, parseCheckTransport } from "./config-servers.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 
@@ -11,11 +11,7 @@ import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 export function detectPoolTransport(location: PoolLocation, options: string): HealthCheckTransport {
   const defaults = getPoolServerDefaults(location);
   const transport = parseCheckTransport(`${defaults} ${options}`);
-  const adopted = listBlockEntries(location).flatMap((entry) => {
-    if (entry.kind === "static") return entry.server.options;
-    return entry.kind === "adopted" ? entry.line.options : [];
-  });
-  const isUniform = adopted.every((own) =>
+  const isUniform = listHandWrittenOptions(location).every((own) =>
     isDeepStrictEqual(parseCheckTransport(`${defaults} ${own}`), transport),
   );
   if (!isUniform) return connectOnlyTransport;

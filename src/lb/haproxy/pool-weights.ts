@@ -1,12 +1,11 @@
 import type { PoolConfig } from "../config/config.js";
-import type { DesiredPool } from "../model.js";
-import { getServerKey } from "../model.js";
+import { type DesiredPool, getServerKey } from "../model.js";
 import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
-import { parseWeightOption } from "./adopted-lines.js";
 import type { BlockEntry } from "./block-entries.js";
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
 import { isManagedLine } from "./line-origin.js";
 import type { PoolLocation } from "./parsed-config.js";
+import { parseWeightOption } from "./server-options.js";
 
 /** The largest weight that HAProxy accepts. */
 const maxWeight = 256;

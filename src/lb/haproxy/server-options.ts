@@ -24,6 +24,11 @@ export function getOptionValue(options: string, keyword: string): string | undef
   return index < 0 ? undefined : words[index + 1];
 }
 
+export function parseWeightOption(options: string): number | undefined {
+  const weight = Number(getOptionValue(options, "weight"));
+  return Number.isInteger(weight) ? weight : undefined;
+}
+
 /** Returns true if an option is enabled. The last of `KEYWORD` and `no-KEYWORD` wins. */
 export function isOptionEnabled(
   words: readonly string[],

@@ -1,7 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { StateStore } from "../proxy.js";
-import { listBlockEntries } from "./block-entries.js";
+import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
 import { findDirectives, type PoolLocation } from "./parsed-config.js";
 import { getOptionValue, isOptionEnabled, removeOptions, splitWords } from "./server-options.js";
 
@@ -37,15 +37,11 @@ export function resolveServerOptions(
 
 /** Returns the options of the block's servers, or undefined if it has none. */
 function inferBlockOptions(location: PoolLocation): string | undefined {
-  const entries = listBlockEntries(location);
-  const generated = entries.flatMap((entry) =>
+  const generated = listBlockEntries(location).flatMap((entry) =>
     entry.kind === "generated" ? entry.line.options : [],
   );
   if (generated.length > 0) return pickCommon(generated);
-  const handWritten = entries.flatMap((entry) => {
-    if (entry.kind === "static") return entry.server.options;
-    return entry.kind === "adopted" ? entry.line.options : [];
-  });
+  const handWritten = listHandWrittenOptions(location);
   const active = handWritten.filter((options) => !isBackup(options));
   if (active.length > 0) return pickCommon(active);
   // A block of only backups is a pool of backups if there are other servers to back up. Otherwise
