@@ -1,4 +1,22 @@
-#!/usr/bin/env node
+#!/bin/sh
+// 2> /dev/null; : '
+/*'
+# This file is both a shell script and a JavaScript program. Node.js applies NODE_OPTIONS before it
+# runs any code, so only a shell can keep an application's options out of gossipd. See
+# src/cli/launcher-environment.ts. docker/image/gossipd.sh contains the same commands.
+export GOSSIPD_SAVED_NODE_OPTIONS="${NODE_OPTIONS+=$NODE_OPTIONS}"
+case $1 in
+  agent | simulate) ;;
+  *) NODE_OPTIONS= ;;
+esac
+export NODE_OPTIONS="${GOSSIPD_NODE_OPTIONS:-$NODE_OPTIONS}"
+# dash drops variables with names such as spring.profiles.active, so pass them on in hexadecimal.
+# Linux limits the size of one variable to 128 KiB.
+GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2> /dev/null < /proc/self/environ)
+[ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
+exec node -- "$0" "$@"
+*/
+
 // This file is CommonJS (see bin/package.json), because the ES module loader slows down start-up.
 const { enableCompileCache } = require("node:module");
 

@@ -12,7 +12,7 @@ services:
       GOSSIPD_NODE_NAME: balancer
       GOSSIPD_RETRY_JOIN: controller
       # Reduce memory use by collecting garbage more often.
-      NODE_OPTIONS: --max-semi-space-size=1
+      GOSSIPD_NODE_OPTIONS: --max-semi-space-size=1
       GOSSIPD_ENCRYPT_KEY: &key ${GOSSIPD_ENCRYPT_KEY:-}
     ports:
       - 127.0.0.1:8088:8088

@@ -28,6 +28,19 @@ case $* in
   agent* | run*) export GOSSIPD_HEALTH_FILE="$health_file" ;;
 esac
 
+# Keep an application's NODE_OPTIONS out of gossipd. See src/cli/launcher-environment.ts.
+# bin/gossipd.js contains the same commands.
+export GOSSIPD_SAVED_NODE_OPTIONS="${NODE_OPTIONS+=$NODE_OPTIONS}"
+case $1 in
+  agent | simulate) ;;
+  *) NODE_OPTIONS= ;;
+esac
+export NODE_OPTIONS="${GOSSIPD_NODE_OPTIONS:-$NODE_OPTIONS}"
+# dash drops variables with names such as spring.profiles.active, so pass them on in hexadecimal.
+# Linux limits the size of one variable to 128 KiB.
+GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2> /dev/null < /proc/self/environ)
+[ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
+
 # Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.
 # Measure before adding a flag: most V8 flags invalidate the code cache of Node's built-in modules.
 set -- "$home/node" --no-concurrent-recompilation "$home/start.cjs" "$@"

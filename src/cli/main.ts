@@ -4,6 +4,7 @@ import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { CliCommand, Terminal } from "./command.js";
+import { restoreLauncherEnvironment } from "./launcher-environment.js";
 import { escapeControlsAndWhitespace } from "./output.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
 import { getErrorHint } from "./rpc-options.js";
@@ -21,6 +22,7 @@ const exitGracePeriod: Millis = 500;
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
+  restoreLauncherEnvironment(process.env);
   const err = new StdioWriter(process.stderr, () => {});
   const out = new StdioWriter(process.stdout, (error) => {
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.

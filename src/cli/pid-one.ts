@@ -107,7 +107,9 @@ function survivesExec(command: readonly string[], env: Environment): boolean {
   // Node.js has replaced invalid UTF-8 in the arguments with U+FFFD, so an exec would lose the
   // original bytes.
   if (command.some((argument) => argument.includes("\ufffd"))) return false;
-  // Node.js marks inherited descriptors close-on-exec, which would break `-config-file <(...)`.
+  // Node.js marks inherited descriptors close-on-exec, which would break socket activation and
+  // `-config-file <(...)`.
+  if (env.LISTEN_FDS !== undefined) return false;
   return ![...command, ...Object.values(env)].some((text = "") => descriptorPath.test(text));
 }
 

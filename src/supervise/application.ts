@@ -1,25 +1,22 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
-import { isatty } from "node:tty";
 import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
-import { findInPath, getPathKind, listExecutableCandidates } from "../system/paths.js";
+import { getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
   type Environment,
   ignoresSignal,
   signalGroup,
   signalProcess,
 } from "../system/process-group.js";
-import { readOwnProcessEntry } from "../system/processes.js";
+import {
+  type ApplicationLaunchSpec,
+  shouldRunInForeground,
+  spawnInBackground,
+  spawnInForeground,
+} from "./spawn-application.js";
 import type { Watchdog } from "./watchdog.js";
-
-/** The program to run and its arguments. They are not interpreted by a shell. */
-export interface ApplicationLaunchSpec {
-  readonly program: string;
-  readonly args: readonly string[];
-  readonly environment: Environment;
-}
 
 /** How the application exited, or why it could not be started. */
 export type ApplicationExit =
@@ -39,28 +36,6 @@ const orphanGrace: Millis = seconds(2);
  * Interval for polling whether a process group is empty. The OS provides no notification for this.
  */
 const groupPollInterval: Millis = 20;
-
-/**
- * Shell wrapper that runs the application as the terminal's foreground process group.
- *
- * Node.js can only spawn a child in the agent's process group or in a new session without a
- * terminal. A shell with job control can give it its own group in the agent's session. Ctrl-C then
- * reaches only the application, and any signal that the agent receives is meant for the agent.
- *
- * The shell writes the process group ID to fd 3 before the application starts, waits for it, and
- * reclaims the terminal. A job suspended with Ctrl-Z is resumed immediately, because no interactive
- * shell could resume it and the member would fail in the meantime. `resume` is recursive because
- * bash breaks out of a loop when the job is suspended again. A status of 128 or less from `fg`
- * means that the terminal is gone. Without the trap, shells other than bash exit when Ctrl-C kills
- * their job and leave the terminal without an owner.
- */
-const jobControlScript = `[ -n "$BASH_VERSION" ] || trap : INT
-set -m
-/bin/sh -c 'echo "$$" >&3; exec 3>&- "$@"' "$0" "$@"
-status=$?
-resume() { [ "$status" -gt 128 ] && kill -s 0 %1 2>/dev/null && { fg %1 >/dev/null; status=$?; resume; }; }
-resume
-exit "$status"`;
 
 /** The wrapper shell's exit status after Ctrl-C (128 + SIGINT). */
 const interruptedStatus = 130;
@@ -88,6 +63,7 @@ export class ApplicationProcess {
   readonly ended = this.#ended.promise;
   readonly #watchdog: Watchdog;
   readonly #isForeground: boolean;
+  readonly #stopsMainOnly: boolean;
   #killTimer: NodeJS.Timeout | undefined;
   /**
    * The process group ID, which is the PID of the main process. Undefined before it is known and
@@ -95,11 +71,14 @@ export class ApplicationProcess {
    */
   #group: number | undefined;
   #isStopping = false;
+  #hasMainExited = false;
+  #hasSignalledGroup = false;
   #killedAt = Number.POSITIVE_INFINITY;
 
   constructor(launch: ApplicationLaunchSpec, watchdog: Watchdog) {
     this.#watchdog = watchdog;
     this.#isForeground = shouldRunInForeground(launch);
+    this.#stopsMainOnly = launch.stopsMainOnly ?? false;
     this.#start(launch);
   }
 
@@ -114,7 +93,8 @@ export class ApplicationProcess {
   }
 
   /**
-   * Sends a signal to the process group, then SIGKILL to any process that remains after `grace`.
+   * Sends a signal to the process group or the main process, then SIGKILL to any process in the
+   * group that remains after `grace`.
    */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
@@ -124,7 +104,8 @@ export class ApplicationProcess {
       // their jobs.
       const effectiveSignal =
         this.#isForeground && ignoresSignal(group, signal) ? "SIGHUP" : signal;
-      signalGroup(group, effectiveSignal);
+      this.#hasSignalledGroup = !this.#stopsMainOnly || this.#hasMainExited;
+      (this.#hasSignalledGroup ? signalGroup : signalProcess)(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
       this.#killTimer = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
@@ -149,7 +130,7 @@ export class ApplicationProcess {
   }
 
   #start(launch: ApplicationLaunchSpec): void {
-    const { args, environment, program } = launch;
+    const { environment, program } = launch;
     const env = this.#watchdog.prepareSpawn(environment);
     const fail = (error: unknown): void =>
       this.#finish(describeSpawnFailure(program, environment, error));
@@ -157,7 +138,7 @@ export class ApplicationProcess {
     try {
       child = this.#isForeground
         ? spawnInForeground({ ...launch, environment: env }, (group) => this.#onSpawned(group))
-        : spawn(program, args, { env, stdio: "inherit", detached: true });
+        : spawnInBackground({ ...launch, environment: env });
     } catch (error) {
       // `spawn` throws synchronously on errors such as a NUL in an argument or a command line that
       // is too long.
@@ -192,8 +173,12 @@ export class ApplicationProcess {
    * needs.
    */
   #terminateOrphans(exit: ApplicationExit): void {
+    this.#hasMainExited = true;
     if (this.#isGroupAlive()) {
       this.#orphaned.resolve();
+      if (this.#isStopping && !this.#hasSignalledGroup) {
+        this.#withGroup((group) => signalGroup(group, "SIGTERM"));
+      }
       this.stop("SIGTERM", orphanGrace);
     }
     const poll = (): void => {
@@ -216,58 +201,6 @@ export class ApplicationProcess {
     this.#watchdog.watch(undefined);
     this.#ended.resolve(exit);
   }
-}
-
-/**
- * Whether to run the application in the terminal's foreground. This requires that the agent is in
- * the foreground and that /bin/sh exists. In a pipeline the application stays in the background,
- * because other commands may need the terminal.
- */
-function shouldRunInForeground({ environment, program }: ApplicationLaunchSpec): boolean {
-  if (!isatty(0) || !isatty(1)) return false;
-  // Spawn a missing program directly, so that the error is reported by us and not by the wrapper
-  // shell.
-  if (["/bin/sh", program].some((command) => findInPath(command, environment.PATH) === undefined))
-    return false;
-  // Check that the agent's group is the terminal's foreground process group.
-  const self = readOwnProcessEntry();
-  return self !== undefined && self.pgid === self.foregroundPgid;
-}
-
-/**
- * Spawns the application in the terminal's foreground and calls `onGroup` with its process group
- * ID.
- */
-export function spawnInForeground(
-  { args, environment, program }: ApplicationLaunchSpec,
-  onGroup: (group: number) => void,
-): ChildProcess {
-  const shellArgs = [
-    "-c",
-    jobControlScript,
-    "gossipd-terminal",
-    ...buildEnvPrefix(environment),
-    program,
-  ];
-  const child = spawn("/bin/sh", [...shellArgs, ...args], {
-    env: environment,
-    stdio: ["inherit", "inherit", "inherit", "pipe"],
-  });
-  // `stdio` is undefined if we ran out of file descriptors. The child then emits an error.
-  const [, , , groupPipe] = child.stdio ?? [];
-  groupPipe?.once("data", (chunk: Buffer) => onGroup(Number(chunk)));
-  return child;
-}
-
-/**
- * Returns an `env` command prefix for variables that a shell would drop because their names are not
- * valid identifiers, such as `discovery.type`.
- */
-function buildEnvPrefix(environment: Environment): string[] {
-  const assignments = Object.entries(environment)
-    .filter(([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name))
-    .map(([name, value]) => `${name}=${value}`);
-  return assignments.length === 0 ? [] : ["/usr/bin/env", ...assignments];
 }
 
 /**

@@ -6,8 +6,8 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddressManager } from "../../src/lb/vip/interface-address.js";
-import { spawnInForeground } from "../../src/supervise/application.js";
 import { runReadinessChecks } from "../../src/supervise/run-checks.js";
+import { spawnInForeground } from "../../src/supervise/spawn-application.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Test files share a module cache, so reset it before and after mocking.

@@ -4,6 +4,7 @@ import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { runReadinessChecks } from "../../supervise/run-checks.js";
+import { resolveSocketActivation } from "../../supervise/socket-activation.js";
 import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { Watchdog } from "../../supervise/watchdog.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
@@ -65,13 +66,15 @@ function createSupervisedApp(
 
     start({ onExit, environment, log, setState }) {
       const watchdog = new Watchdog();
+      const activation = resolveSocketActivation(environment, process, log);
+      const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
       supervisor = new Supervisor(config, {
         log,
         now: monotonicNow,
         after: scheduleTimeout,
-        start: () => new ApplicationProcess({ program, args, environment }, watchdog),
+        start: () => new ApplicationProcess(launch, watchdog),
         check: () => runReadinessChecks(checks, settings.checkTimeout, environment),
         onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
         onExit: () => {

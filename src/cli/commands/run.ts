@@ -26,7 +26,9 @@ export const runApplicationCommand: CliCommand = {
   that group are terminated when it exits. Its environment includes
   SERF_RPC_ADDR, so that it can run gossipd commands, and RUN_BY_GOSSIPD, which
   identifies the processes that belong to the current run of the application.
-  The agent's secrets are removed from the environment.
+  The agent's secrets are removed from the environment. NODE_OPTIONS applies
+  only to the application, and sockets from systemd's socket activation
+  (LISTEN_FDS) are passed on to it.
 
 Exit code:
 
@@ -46,7 +48,7 @@ Signals:
   TERM, INT and the -stop-signal start a graceful shutdown:
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
-    3. The application is stopped (-stop-signal, -stop-timeout).
+    3. The application is stopped (-stop-signal, -stop-main-only, -stop-timeout).
     4. The agent leaves the cluster.
   A second signal kills the application immediately. The agent also leaves if
   the application exits and is not restarted.
