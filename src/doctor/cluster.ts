@@ -2,9 +2,8 @@ import { formatAddress } from "../base/address.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import type { Member } from "../base/member.js";
-import type { Reachability } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
-import type { Finding, RemediationStep } from "./finding.js";
+import type { Finding } from "./finding.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
@@ -12,8 +11,11 @@ import {
   formatNameList,
   quotePositionalArgument,
 } from "./finding.js";
-import type { PeerDiagnosticsClient, ReachabilityResponses } from "./peer-client.js";
+import { isKeyMismatch, keyMismatchDetails, reportKeyMismatch } from "./key-mismatch.js";
+import { checkLocalLoopback, checkPeerLoopback } from "./loopback.js";
+import type { PeerDiagnosticsClient } from "./peer-client.js";
 import { describePingOutcome } from "./peer-client.js";
+import { checkPeerSample, formatAllowUdpRemedy, respondsOnTcpAndUdp } from "./peer-sample.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;
@@ -24,24 +26,25 @@ export interface ClusterCheckContext {
   readonly encrypted: boolean;
   /** Seed addresses, as written in the configuration. */
   readonly seeds: readonly string[];
+  /** Undefined for a Serf agent. */
+  readonly setup: { readonly bound: string; readonly decryptionFailures?: number } | undefined;
 }
-
-/** Maximum number of peers to query. A small sample is enough to reveal network problems. */
-const maxQueriedPeers = 16;
 
 /** Maximum number of failed members to probe, all concurrently. The rest are only listed. */
 const maxProbedFailedMembers = 64;
 
-/**
- * Maximum tolerated clock skew in milliseconds. A larger skew makes it hard to correlate the logs
- * of two machines.
- */
-const maxClockSkew = 1_000;
-
 /** Checks membership, connectivity between members, clock skew and encryption keys. */
 export async function checkCluster(context: ClusterCheckContext): Promise<readonly Finding[]> {
+  const { members, self, setup } = context;
+  // On a loopback address every other check fails in a way that looks like a firewall problem.
+  const loopback = checkLocalLoopback(self, members, setup?.bound);
+  if (loopback.length > 0) return loopback;
   const checks = [checkMembership, checkFailedMembers, checkQueryAcks, checkPeers, checkKeys];
   return (await Promise.all(checks.map((check) => check(context)))).flat();
+}
+
+function checkPeers(context: ClusterCheckContext): Promise<readonly Finding[]> {
+  return checkPeerSample(context.peers, context.self, getAlivePeers(context));
 }
 
 function getAlivePeers({ members, self }: ClusterCheckContext): readonly Member[] {
@@ -53,6 +56,11 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   const findings = new FindingCollector("members", "members");
   const peerCount = getAlivePeers(context).length;
   if (peerCount > 0) return findings.ok(`${members.length} members, ${peerCount + 1} alive`);
+  const failures = context.setup?.decryptionFailures ?? 0;
+  if (failures > 0) {
+    const summary = `the agent has no live peers and failed to decrypt ${pluralize(failures, "message")}`;
+    findings.forSubject("encryption keys", "keys").fail(summary, keyMismatchDetails);
+  }
   if (seeds.length > 0) {
     const summary = `the agent has not joined any of the configured seed nodes: ${seeds.slice(0, 5).join(", ")}`;
     return findings.fail(summary, {
@@ -71,15 +79,12 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
 }
 
 /** Checks whether the members that are marked failed are really down. */
-async function checkFailedMembers({
-  members,
-  peers,
-}: ClusterCheckContext): Promise<readonly Finding[]> {
-  const failed = members.filter(({ status }) => status === "failed");
+async function checkFailedMembers(context: ClusterCheckContext): Promise<readonly Finding[]> {
+  const failed = context.members.filter(({ status }) => status === "failed");
   const findings = new FindingCollector("members", "other members");
   const probes = failed
     .slice(0, maxProbedFailedMembers)
-    .map((member) => checkFailedMember(member, peers));
+    .map((member) => checkFailedMember(member, context));
   findings.addAll((await Promise.all(probes)).flat());
   const unprobed = failed.slice(maxProbedFailedMembers);
   if (unprobed[0] === undefined) return findings.all;
@@ -92,8 +97,10 @@ async function checkFailedMembers({
 
 async function checkFailedMember(
   member: Member,
-  peers: PeerDiagnosticsClient,
+  { members, peers, self }: ClusterCheckContext,
 ): Promise<readonly Finding[]> {
+  const loopback = checkPeerLoopback(self, members, [member.name]);
+  if (loopback.length > 0) return loopback;
   const { name } = member;
   const address = formatAddress(member.address);
   const createFindings = (check: DoctorCheckName) =>
@@ -120,6 +127,7 @@ async function checkFailedMember(
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
   }
+  if (isKeyMismatch(reachability)) return reportKeyMismatch(name, reachability);
   const seenAt = await peers.findObservedAddress(name);
   if (seenAt !== undefined) {
     return findings.warn(
@@ -142,10 +150,6 @@ async function checkFailedMember(
   return findings.warn(summary, { cause, remedy });
 }
 
-function respondsOnTcpAndUdp(reachability: Reachability | undefined): boolean {
-  return reachability?.tcp === "answers" && reachability.udp === "answers";
-}
-
 /** Checks that every alive member acks Serf's built-in ping query. */
 async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const alivePeers = getAlivePeers(context);
@@ -154,10 +158,16 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Fi
   const unresponsive = await context.peers.findUnresponsive(alivePeers.map(({ name }) => name));
   if (unresponsive.length === 0)
     return findings.ok(`acknowledged by ${pluralize(alivePeers.length, "peer")}`);
+  const loopback = checkPeerLoopback(context.self, context.members, unresponsive);
+  if (loopback.length > 0) return loopback;
   const listed = unresponsive.slice(0, 8).join(", ");
   const results = await Promise.all(
     unresponsive.slice(0, 4).map((name) => context.peers.probe(name)),
   );
+  if (results.every(isKeyMismatch)) {
+    const keys = findings.forSubject("query delivery", "keys");
+    return keys.fail(`no acknowledgement from ${listed}`, keyMismatchDetails);
+  }
   if (results.some(respondsOnTcpAndUdp) && unresponsive.length === alivePeers.length) {
     // The peers respond to pings sent from another local port, so the problem must be inbound
     // traffic to the gossip port.
@@ -174,132 +184,6 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Fi
       : "packets are being lost, or these members have just failed",
     remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quotePositionalArgument(name)}`),
   });
-}
-
-/**
- * Checks connectivity in both directions with a sample of peers, and compares clocks and member
- * counts.
- */
-async function checkPeers(context: ClusterCheckContext): Promise<readonly Finding[]> {
-  const { members, peers, self } = context;
-  const sample = getAlivePeers(context).slice(0, maxQueriedPeers);
-  if (sample.length === 0) return [];
-  const names = sample.map(({ name }) => name);
-  const responses = await peers.queryInboundReachability(names);
-  const inbound = new FindingCollector("reach", "inbound connectivity");
-  if (responses.size === 0) {
-    return inbound.skip("not checked: no peer responded (Serf agents do not support this check)");
-  }
-  const outbound = await checkOutbound(peers, names);
-  const alive = members.filter(({ status }) => status === "alive").length;
-  const connectivity = [...checkInbound(self, responses, inbound), ...outbound];
-  return [...connectivity, ...checkClockSkew(responses), ...checkMemberCounts(alive, responses)];
-}
-
-function checkInbound(
-  self: string,
-  responses: ReachabilityResponses,
-  findings: FindingCollector,
-): readonly Finding[] {
-  const results = [...responses].flatMap(([name, { response }]) =>
-    response.reach === null ? [] : [{ name, reach: response.reach }],
-  );
-  const failingOn = (protocol: "tcp" | "udp") =>
-    results.filter(({ reach: reachability }) => reachability[protocol] !== "answers");
-  const [noTcp, noUdp] = [failingOn("tcp"), failingOn("udp")];
-  const address = results[0]?.reach.address ?? "";
-  const port = extractPort(address);
-  if (results.length > 0 && noTcp.length === results.length && noUdp.length === results.length) {
-    return findings.fail(`no peer can reach ${self} at its advertised address ${address}`, {
-      cause: "the address belongs to another host, or a firewall is blocking all traffic",
-      remedy: [
-        "restart the agent with -advertise set to an address that other members can reach",
-        `or allow TCP and UDP port ${port}`,
-      ],
-    });
-  }
-  if (noUdp.length > 0) {
-    findings.fail(`${address} is unreachable over UDP from ${formatNameList(noUdp, 5)}`, {
-      cause: noUdp.every(({ reach: reachability }) => reachability.tcp === "answers")
-        ? "TCP works, so a firewall is probably blocking UDP, which is required for gossip and probes"
-        : undefined,
-      remedy: formatAllowUdpRemedy(port),
-    });
-  }
-  if (noTcp.length > 0) {
-    const refused = noTcp.every(({ reach: reachability }) => reachability.tcp === "refused");
-    findings.fail(`${address} is unreachable over TCP from ${formatNameList(noTcp, 5)}`, {
-      cause: refused
-        ? "connections are refused; the address may belong to another host"
-        : undefined,
-      remedy: createHostRemediationStep(
-        "this host",
-        `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
-      ),
-    });
-  }
-  return findings.okIfNoProblems(
-    `${address} is reachable over TCP and UDP (checked from ${pluralize(results.length, "peer")})`,
-  );
-}
-
-async function checkOutbound(
-  peers: PeerDiagnosticsClient,
-  names: readonly string[],
-): Promise<readonly Finding[]> {
-  const findings = new FindingCollector("reach", "outbound connectivity");
-  const results = await Promise.all(
-    names.slice(0, 4).map(async (name) => ({ name, reach: await peers.probe(name) })),
-  );
-  for (const { name, reach: reachability } of results) {
-    if (reachability === undefined || respondsOnTcpAndUdp(reachability)) continue;
-    let problem = "unreachable over TCP and UDP";
-    if (reachability.tcp === "answers") problem = "unreachable over UDP";
-    if (reachability.udp === "answers") problem = "unreachable over TCP";
-    findings.fail(`${name} at ${reachability.address}: ${problem}`, {
-      cause: "probes or their replies are being dropped",
-      remedy: createHostRemediationStep(
-        name,
-        `allow TCP and UDP port ${extractPort(reachability.address)} in both directions`,
-      ),
-    });
-  }
-  return findings.okIfNoProblems("peers are reachable over TCP and UDP");
-}
-
-function checkClockSkew(responses: ReachabilityResponses): readonly Finding[] {
-  const findings = new FindingCollector("clock", "clocks");
-  for (const [name, { response, sentAt, receivedAt }] of responses) {
-    // The peer read its clock between `sentAt` and `receivedAt`, so only an offset outside that
-    // interval counts as skew.
-    const ahead = response.now - receivedAt;
-    const skew = Math.max(ahead, sentAt - response.now);
-    if (skew <= maxClockSkew) continue;
-    const summary = `the clock on ${name} is ${(skew / 1_000).toFixed(1)}s ${ahead > 0 ? "ahead of" : "behind"} the local clock`;
-    findings.warn(summary, {
-      cause:
-        "the clocks are not synchronised; this affects log timestamps and certificate validation, but does not affect gossip",
-      remedy: "enable NTP on the host whose clock is incorrect: timedatectl set-ntp true",
-    });
-  }
-  return findings.okIfNoProblems(`synchronised with ${pluralize(responses.size, "peer")}`);
-}
-
-function checkMemberCounts(alive: number, responses: ReachabilityResponses): readonly Finding[] {
-  const findings = new FindingCollector("split", "member count");
-  const disagreeing = [...responses].filter(([, { response }]) => response.alive !== alive);
-  if (disagreeing.length === 0) return findings.ok("peers report the same number of live members");
-  const descriptions = disagreeing
-    .slice(0, 5)
-    .map(([name, { response }]) => `${name} sees ${response.alive}`);
-  return findings.warn(
-    `this agent sees ${pluralize(alive, "live member")}, but ${descriptions.join(", ")}`,
-    {
-      cause: "gossip has not converged yet, or some members cannot reach each other",
-      remedy:
-        "run gossipd doctor again in a few seconds, or compare the member lists: gossipd members -agree",
-    },
-  );
 }
 
 /** Checks that every key is installed on every member. The keys themselves are never printed. */
@@ -326,15 +210,4 @@ async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<rea
   const memberErrors = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
   const cause = memberErrors.join("; ") || undefined;
   return findings.warn(`some members did not report their keys: ${error}`, { cause });
-}
-
-function extractPort(address: string): string {
-  return address.slice(address.lastIndexOf(":") + 1);
-}
-
-function formatAllowUdpRemedy(port: string): RemediationStep {
-  return createHostRemediationStep(
-    "this host",
-    `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
-  );
 }

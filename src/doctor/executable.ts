@@ -1,12 +1,12 @@
-import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
-import { runProgram } from "../lb/run-program.js";
-import { findInPath, getPathKind, isExecutable, trySyscall } from "../system/paths.js";
+import { findInPath, getPathKind, isExecutable } from "../system/paths.js";
 import type { Finding } from "./finding.js";
-import { escapeLeadingDash, type FindingCollector, quotePath } from "./finding.js";
+import { type FindingCollector, quotePath } from "./finding.js";
 import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.js";
 import { readElfInterpreter } from "./programs.js";
+import { extractCodeLines } from "./shell-lines.js";
+import { checkShellSyntax, shells } from "./shell-syntax.js";
 
 /** A script or program to check, and the collector for its findings. */
 interface ProgramCheckContext {
@@ -20,9 +20,6 @@ interface ProgramCheckContext {
   readonly interpreter?: string;
   readonly findings: FindingCollector;
 }
-
-/** Timeout for the shell syntax check (`sh -n`). */
-const syntaxCheckTimeout = 3_000;
 
 /**
  * Checks that a file can be executed and, for a script, that its interpreter exists and can parse
@@ -82,7 +79,11 @@ async function checkScript(
   const shell = interpreter.includes("/")
     ? interpreter
     : (findInPath(interpreter, context.path) ?? "/bin/sh");
-  return checkShellScript(context, text, shell);
+  if (await checkShellSyntax({ ...context, shell, text })) {
+    checkRequiredTools(context, text);
+    checkOutputDirectories(context, text);
+  }
+  return findings.all;
 }
 
 function suggestMissingFileRemedy(file: string): readonly string[] {
@@ -133,98 +134,6 @@ function resolveInterpreter(
       : `install ${name}, or change line 1 of ${file} to an installed interpreter such as #!/bin/sh`,
   });
   return undefined;
-}
-
-const shells: ReadonlySet<string> = new Set(["sh", "dash", "ash", "bash", "busybox", "ksh", "zsh"]);
-
-async function checkShellScript(
-  context: ProgramCheckContext,
-  text: string,
-  shell: string,
-): Promise<readonly Finding[]> {
-  const { file, findings, interpreter, path } = context;
-  // `/bin/sh` is usually a symlink to the real shell.
-  const shellName = basename(trySyscall(() => realpathSync(shell)) ?? shell);
-  const supportsBashisms = shellName === "bash" || shellName === "ksh" || shellName === "zsh";
-  const bashism = supportsBashisms ? undefined : findBashism(text, shellName);
-  const useBash =
-    interpreter === undefined
-      ? `change line 1 of ${file} to: #!${findInPath("bash", path) ?? "/bin/bash"}`
-      : `replace ${interpreter} with bash in the handler`;
-  if (bashism !== undefined) {
-    return findings.fail(
-      `line ${bashism.line} uses bash syntax, but the script is run by ${shellName}: ${bashism.text}`,
-      {
-        cause: `${shellName} does not support ${bashism.feature}`,
-        remedy: findInPath("bash", path) === undefined ? `install bash, then ${useBash}` : useBash,
-      },
-    );
-  }
-  const argv = [shell, "-n", escapeLeadingDash(file)];
-  const result = await runProgram(argv, { timeout: syntaxCheckTimeout });
-  if (result.code !== undefined && result.code !== 0) {
-    const message = result.output.trim().split("\n")[0] ?? "";
-    const remedy = argv.map(shellQuoteIfNeeded).join(" ");
-    return findings.fail(`${shellName} reports a syntax error: ${message}`, { remedy });
-  }
-  checkRequiredTools(context, text);
-  checkOutputDirectories(context, text);
-  return findings.all;
-}
-
-/** Syntax that a POSIX shell does not support. `ash` marks the forms that BusyBox ash accepts. */
-const bashisms = [
-  { pattern: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, feature: "[[", ash: true },
-  { pattern: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, feature: "arrays" },
-  { pattern: /\bread\s+(?:-\w+\s+)*-a\b/, feature: "read -a" },
-  { pattern: /<<</, feature: "<<<" },
-  {
-    pattern: /(?:^|\s)(?:declare|typeset|shopt|mapfile|readarray|pushd|popd)\s/,
-    feature: "this command",
-  },
-  { pattern: /^\s*function\s+\w+/, feature: "function", ash: true },
-  { pattern: /^\s*source\s/, feature: "source", ash: true },
-  { pattern: /\$\{[A-Za-z_]\w*(?:\/|:\d)/, feature: "this parameter expansion", ash: true },
-  { pattern: /\$\{[A-Za-z_]\w*[\^,]/, feature: "this parameter expansion" },
-  { pattern: /<\(/, feature: "<()" },
-  { pattern: /\$\{[A-Za-z_]\w*\[/, feature: "arrays" },
-];
-
-/** Returns the first line that uses a bashism that `shell` does not support. */
-function findBashism(text: string, shell: string) {
-  const isAsh = shell === "busybox" || shell === "ash";
-  for (const { code, line } of extractCodeLines(text)) {
-    const feature = bashisms.find(
-      ({ ash, pattern }) => pattern.test(code) && !(isAsh && ash),
-    )?.feature;
-    if (feature !== undefined) return { line, text: code.trim().slice(0, 80), feature };
-  }
-  return undefined;
-}
-
-/**
- * Returns the lines of a script without comments, here-documents and single-quoted strings, which
- * may contain other languages.
- */
-function extractCodeLines(text: string): readonly { code: string; line: number }[] {
-  const lines: { code: string; line: number }[] = [];
-  let quoted = false;
-  let heredocEnd: string | undefined;
-  for (const [index, rawLine] of text.split("\n").entries()) {
-    if (heredocEnd !== undefined) {
-      if (rawLine.trim() === heredocEnd) heredocEnd = undefined;
-      continue;
-    }
-    let code = "";
-    for (const [column, char] of [...rawLine].entries()) {
-      if (char === "'" && rawLine[column - 1] !== "\\") quoted = !quoted;
-      else if (!quoted && char === "#" && /^$|\s$/.test(code)) break;
-      else if (!quoted) code += char;
-    }
-    heredocEnd = quoted ? undefined : /<<-?\s*["\\]?(\w+)/.exec(rawLine.replaceAll("'", ""))?.[1];
-    if (code.trim() !== "") lines.push({ code, line: index + 1 });
-  }
-  return lines;
 }
 
 /**

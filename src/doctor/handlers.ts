@@ -1,4 +1,4 @@
-import { basename, isAbsolute } from "node:path";
+import { isAbsolute } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { pluralize } from "../base/format-text.js";
 import { parseFirstShellCommand } from "../base/shell-words.js";
@@ -9,6 +9,7 @@ import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath, quotePositionalArgument } from "./finding.js";
 import { resolvePathIn } from "./paths.js";
 import type { ExecutionEnvironment } from "./programs.js";
+import { findScriptArgument } from "./script-argument.js";
 
 /** An event handler script and the filters that trigger it. */
 export interface ConfiguredHandler {
@@ -16,10 +17,6 @@ export interface ConfiguredHandler {
   /** The shell command line. */
   readonly script: string;
 }
-
-const interpreters: ReadonlySet<string> = new Set(
-  "ash bash busybox dash ksh node perl php python python3 ruby sh zsh".split(" "),
-);
 
 /** Builtins and keywords that every shell provides. */
 const shellBuiltins: ReadonlySet<string> = new Set(
@@ -43,7 +40,7 @@ export async function checkHandler(
   if (program === "" || program.includes("$")) {
     return findings.skip("not checked: the command depends on shell expansion");
   }
-  const script = interpreters.has(basename(program)) ? findScriptArgument(words) : undefined;
+  const script = findScriptArgument(words);
   const file = resolvePathIn(cwd, program);
   if (program.includes("/")) {
     if (script === undefined || !isExecutable(file))
@@ -70,18 +67,6 @@ export async function checkHandler(
     }
   }
   return findings.okIfNoProblems(isComplete ? "executable" : "the first command is executable");
-}
-
-/**
- * Returns the script file passed to an interpreter, or undefined if the code comes from `-c`, `-e`
- * or `-m`.
- */
-function findScriptArgument([, ...rest]: readonly string[]): string | undefined {
-  for (const arg of rest) {
-    if (/^-\w*[ce]/.test(arg) || arg === "-m") return undefined;
-    if (!arg.startsWith("-") && !interpreters.has(arg)) return arg;
-  }
-  return undefined;
 }
 
 /**

@@ -65,8 +65,6 @@ export interface AgentConfigSummary extends SeedCheckDeps {
   /** RPC address in the form that clients use, or undefined if it is not configured. */
   readonly rpc: HostPort | undefined;
   readonly rpcAuth: string | undefined;
-  /** Gossip bind address, or undefined if it cannot be determined. */
-  readonly gossip: HostPort | undefined;
   /** Event handler specifications, as written in the configuration. */
   readonly handlerSpecs: readonly string[];
   readonly seeds: readonly string[];

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, formatIp } from "../base/address.js";
+import { type Address, formatAddress, formatHostPort, formatIp } from "../base/address.js";
 import type { Reachability } from "../observe/reachability.js";
 import type { Finding } from "./finding.js";
 import {
@@ -7,7 +7,9 @@ import {
   FindingCollector,
   quotePositionalArgument,
 } from "./finding.js";
+import { isLoopbackHost, isRemoteAddress, reportLoopbackAgent } from "./loopback.js";
 import { describePingOutcome } from "./peer-client.js";
+import type { HostPort } from "./ports.js";
 
 export interface SeedCheckDeps {
   /** Resolves a seed to its addresses, or to an error message. */
@@ -19,6 +21,8 @@ export interface SeedCheckDeps {
   probe(address: Address, plaintext: boolean): Promise<Reachability>;
   /** Whether encryption keys are configured. */
   readonly encrypted: boolean;
+  /** Gossip bind address, or undefined if it cannot be determined. */
+  readonly gossip: HostPort | undefined;
 }
 
 /** Checks that the seeds are reachable and would accept this agent. */
@@ -45,6 +49,12 @@ async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Fi
         "or use an IP address instead of the name",
       ],
     });
+  }
+  // The probes below are not sent from the bind address, so they would succeed.
+  const remote = addresses.find(isRemoteAddress);
+  if (remote !== undefined && deps.gossip !== undefined && isLoopbackHost(deps.gossip.host)) {
+    const bound = formatHostPort(deps.gossip.host, deps.gossip.port);
+    return reportLoopbackAgent("-bind", bound, `the seed at ${formatAddress(remote)}`);
   }
   for (const address of addresses.slice(0, 4)) await checkSeedAddress(address, deps, findings);
   return findings.all;

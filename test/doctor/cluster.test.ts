@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
 import type { MemberStatus } from "../../src/base/member.js";
-import { checkCluster } from "../../src/doctor/cluster.js";
+import { type ClusterCheckContext, checkCluster } from "../../src/doctor/cluster.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
 import { checkReadableFile } from "../../src/doctor/paths.js";
 import { PeerDiagnosticsClient } from "../../src/doctor/peer-client.js";
@@ -23,6 +23,11 @@ interface Scenario {
   readonly keys?: Partial<KeyReport>;
   readonly seeds?: readonly string[];
   readonly alone?: boolean;
+  /** The advertised addresses of this agent and the other member. Both default to loopback. */
+  readonly ips?: readonly [self: number[], other: number[]];
+  readonly setup?: ClusterCheckContext["setup"];
+  /** Whether web1 acknowledges queries. Default: true. */
+  readonly acks?: boolean;
   /** Name of the other member. Default: web1. */
   readonly name?: string;
   /** The agent's event history. */
@@ -40,14 +45,18 @@ async function runCheck(scenario: Scenario = {}) {
   const {
     alone = false,
     events = [],
+    ips = [
+      [127, 0, 0, 1],
+      [127, 0, 0, 2],
+    ],
     failedNames = [],
     name = "web1",
     reach = reachable,
     status = "alive",
   } = scenario;
-  const otherMembers = alone ? [] : [member(name, { status, ip: [127, 0, 0, 2] })];
+  const otherMembers = alone ? [] : [member(name, { status, ip: ips[1] })];
   api.memberList = [
-    member("self"),
+    member("self", { ip: ips[0] }),
     ...otherMembers,
     ...failedNames.map((failedName) => member(failedName, { status: "failed" })),
   ];
@@ -73,7 +82,7 @@ async function runCheck(scenario: Scenario = {}) {
     },
   };
   api.replies = [
-    { kind: "ack", from: "web1" },
+    ...(scenario.acks === false ? [] : [{ kind: "ack" as const, from: "web1" }]),
     ...(body === undefined ? [] : [response]),
     { kind: "done" },
   ];
@@ -82,10 +91,10 @@ async function runCheck(scenario: Scenario = {}) {
     RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
   const agent = await connect();
   try {
-    const { encrypted = false, seeds = [] } = scenario;
+    const { encrypted = false, seeds = [], setup } = scenario;
     const members = await agent.members();
     const peers = new PeerDiagnosticsClient(agent, "self", connect);
-    return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds });
+    return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds, setup });
   } finally {
     agent.close();
   }
@@ -248,4 +257,51 @@ test("reports an agent without peers as a failure if it has seeds, and as a warn
   );
   const report = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
   expect(report).toContain("has not joined any of the configured seed nodes: seed.internal");
+});
+
+const [loopback, remote, otherRemote] = [
+  [127, 0, 0, 1],
+  [198, 51, 100, 1],
+  [198, 51, 100, 2],
+];
+const noReply = { acks: false, response: undefined };
+const mute: Reachability = { ...reachable, tcp: "mute", udp: "silent" };
+
+test.for<[string, Scenario, string]>([
+  [
+    "a loopback bind",
+    { ...noReply, ips: [otherRemote, remote], setup: { bound: "[::1]:7946" } },
+    "is bound to the loopback address [::1]:7946",
+  ],
+  [
+    "an advertised loopback address",
+    { status: "failed", ips: [loopback, remote], setup: { bound: "0.0.0.0:7946" } },
+    "advertises the loopback address 127.0.0.1:7946",
+  ],
+  ["an alive peer on loopback", { ...noReply, ips: [remote, loopback] }, "advertises a loopback"],
+  [
+    "a failed peer on loopback",
+    { status: "failed", ips: [remote, loopback] },
+    "advertises a loopback",
+  ],
+  ["an alive peer with another key", { ...noReply, reach: mute }, "different encryption keys"],
+  [
+    "a failed peer with another key",
+    { status: "failed", reach: mute },
+    "different encryption keys",
+  ],
+  [
+    "a peer with another primary key",
+    { reach: mute, response: createReachResponse({ reach: mute }) },
+    "different encryption keys",
+  ],
+  [
+    "a join with the wrong key",
+    { alone: true, setup: { bound: "0.0.0.0:7946", decryptionFailures: 3 } },
+    "failed to decrypt 3 messages",
+  ],
+])("diagnoses %s without blaming a firewall", async ([, scenario, expected]) => {
+  const report = formatProblems(await runCheck(scenario));
+  expect(report).toContain(expected);
+  expect(report).not.toMatch(/firewall|iptables|allow TCP/);
 });

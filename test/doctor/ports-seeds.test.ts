@@ -61,6 +61,7 @@ const createKeyring = (fill: number): Keyring => new Keyring([new Uint8Array(16)
 function createDeps(keyring?: Keyring): SeedCheckDeps {
   return {
     encrypted: keyring !== undefined,
+    gossip: undefined,
     resolveSeed: async (seed) => {
       if (seed === "nowhere") return "lookup nowhere: no such host";
       const [ip = "", port] = seed.split(":");
@@ -115,8 +116,27 @@ test("distinguishes mismatched keys from encryption on only one side", async () 
 test("omits the brackets around an IPv6 address in the suggested nc command", async () => {
   const findings = await checkSeeds(["db"], {
     encrypted: false,
+    gossip: undefined,
     resolveSeed: async () => [{ ip: parseTestIp("2001:db8::1"), port: 7_946 }],
     probe: async (target) => ({ address: formatAddress(target), tcp: "silent", udp: "silent" }),
   });
   expect(formatProblems(findings)).toContain("nc -vz 2001:db8::1 7946");
 });
+
+test.for([
+  { bind: "127.0.0.1", seed: "198.51.100.1", isReported: true },
+  { bind: "::1", seed: "2001:db8::1", isReported: true },
+  { bind: "127.0.0.1", seed: "127.0.0.2", isReported: false },
+  { bind: "0.0.0.0", seed: "198.51.100.1", isReported: false },
+])(
+  "reports -bind $bind with the seed $seed as a problem: $isReported",
+  async ({ bind, isReported, seed }) => {
+    const findings = await checkSeeds([seed], {
+      encrypted: false,
+      gossip: { host: bind, port: 7_946 },
+      resolveSeed: async () => [{ ip: parseTestIp(seed), port: 7_946 }],
+      probe: async (target) => ({ address: formatAddress(target), tcp: "answers", udp: "answers" }),
+    });
+    expect(formatProblems(findings).includes("bound to the loopback address")).toBe(isReported);
+  },
+);

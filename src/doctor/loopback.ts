@@ -1,0 +1,80 @@
+import { type Address, formatAddress, formatIp, unmapIpv4 } from "../base/address.js";
+import type { Member } from "../base/member.js";
+import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
+import { listLocalIps } from "./ports.js";
+
+/** Whether an IP address, with or without a port, is a loopback address. */
+export function isLoopbackHost(text: string): boolean {
+  return /^127\.|^::1$|^\[::1\]/.test(text);
+}
+
+/** Whether an address belongs to another host. */
+export function isRemoteAddress({ ip }: Address): boolean {
+  const host = formatIp(unmapIpv4(ip));
+  return !isLoopbackHost(host) && !listLocalIps().includes(host);
+}
+
+/**
+ * Reports a running agent that uses a loopback address although it has peers on other hosts. Such an
+ * agent can join, because it opens the TCP connection itself, but all gossip and probes fail.
+ */
+export function checkLocalLoopback(
+  self: string,
+  members: readonly Member[],
+  bound: string | undefined,
+): readonly Finding[] {
+  const advertised = getAdvertisedAddress(self, members);
+  const isBound = bound !== undefined && isLoopbackHost(bound);
+  if (!isBound && !isLoopbackHost(advertised)) return [];
+  const remote = members.find(
+    ({ address, name, status }) => name !== self && status !== "left" && isRemoteAddress(address),
+  );
+  if (remote === undefined) return [];
+  const peer = `member ${remote.name} at ${formatAddress(remote.address)}`;
+  return isBound
+    ? reportLoopbackAgent("-bind", bound, peer)
+    : reportLoopbackAgent("-advertise", advertised, peer);
+}
+
+export function reportLoopbackAgent(
+  flag: "-bind" | "-advertise",
+  address: string,
+  peer: string,
+): readonly Finding[] {
+  const verb = flag === "-bind" ? "is bound to" : "advertises";
+  return new FindingCollector("ports", "gossip address").fail(
+    `the agent ${verb} the loopback address ${address}, but ${peer} is on another host`,
+    {
+      cause: "a loopback address cannot exchange packets with other hosts",
+      remedy: `restart the agent without ${flag}, or with an address that the other members can reach`,
+    },
+  );
+}
+
+/** Reports the `unresponsive` members that advertise a loopback address, unless this agent does too. */
+export function checkPeerLoopback(
+  self: string,
+  members: readonly Member[],
+  unresponsive: readonly string[],
+): readonly Finding[] {
+  if (isLoopbackHost(getAdvertisedAddress(self, members))) return [];
+  return members.flatMap(({ address, name }) => {
+    const text = formatAddress(address);
+    if (!isLoopbackHost(text) || !unresponsive.includes(name)) return [];
+    return new FindingCollector("ports", `member ${name} at ${text}`).fail(
+      "does not respond, and advertises a loopback address",
+      {
+        cause: "an agent on another host cannot be reached at a loopback address",
+        remedy: createHostRemediationStep(
+          name,
+          "restart the agent with an address that the other members can reach in -bind or -advertise",
+        ),
+      },
+    );
+  });
+}
+
+function getAdvertisedAddress(self: string, members: readonly Member[]): string {
+  const local = members.find(({ name }) => name === self);
+  return local === undefined ? "" : formatAddress(local.address);
+}

@@ -1,0 +1,141 @@
+import { realpathSync } from "node:fs";
+import { basename } from "node:path";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { type Millis, seconds } from "../base/units.js";
+import { runProgram } from "../lb/run-program.js";
+import { findInPath, trySyscall } from "../system/paths.js";
+import { escapeLeadingDash, type FindingCollector } from "./finding.js";
+
+export const shells: ReadonlySet<string> = new Set("ash bash busybox dash ksh sh zsh".split(" "));
+
+interface ShellScript {
+  readonly file: string;
+  readonly text: string;
+  /** The path of the shell that runs the script. */
+  readonly shell: string;
+  /** The shell as named in the handler, or undefined if the shebang line selects it. */
+  readonly interpreter?: string;
+  /** PATH with which the script runs. */
+  readonly path: string;
+  readonly findings: FindingCollector;
+}
+
+/** A construct that bash supports and the script's shell does not. */
+interface Bashism {
+  readonly line: number;
+  readonly cause: string;
+}
+
+const timeout: Millis = seconds(10);
+
+/** The shellcheck dialect of each shell that lacks some of bash's syntax. */
+const dialects: ReadonlyMap<string, string> = new Map([
+  ["dash", "dash"],
+  ["ash", "busybox"],
+  ["busybox", "busybox"],
+]);
+
+/** Words that dash parses as ordinary commands, and then fails to find at run time. */
+const bashCommands = "[[ declare mapfile popd pushd readarray shopt source typeset".split(" ");
+
+/**
+ * Checks a script with its own shell's `-n` and, because that accepts bash commands such as `[[`, with
+ * shellcheck. The script is never executed. Returns false if a problem was reported.
+ */
+export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
+  const { file, findings, shell } = script;
+  // `/bin/sh` is usually a symlink to the real shell.
+  const shellName = basename(trySyscall(() => realpathSync(shell)) ?? shell);
+  const command = basename(shell) === "busybox" ? [shell, "sh"] : [shell];
+  const argv = [...command, "-n", escapeLeadingDash(file)];
+  const { code = 0, output } = await runProgram(argv, { timeout });
+  const message = output.trim().split("\n")[0] ?? "";
+  let bashism: Bashism | undefined;
+  if (dialects.has(shellName)) {
+    bashism = await (code === 0
+      ? findBashism(script, shellName)
+      : blameBashSyntax(script, message));
+  }
+  if (bashism !== undefined) reportBashism(script, shellName, bashism);
+  else if (code !== 0) {
+    const remedy = argv.map(shellQuoteIfNeeded).join(" ");
+    findings.fail(`${shellName} reports a syntax error: ${message}`, { remedy });
+  }
+  return code === 0 && bashism === undefined;
+}
+
+/** Attributes a syntax error to bash syntax if bash accepts the script. */
+async function blameBashSyntax(
+  { file, path }: ShellScript,
+  message: string,
+): Promise<Bashism | undefined> {
+  const bash = findInPath("bash", path);
+  const line = parseErrorLine(message);
+  if (bash === undefined || line === undefined) return undefined;
+  const { code } = await runProgram([bash, "-n", escapeLeadingDash(file)], { timeout });
+  return code === 0 ? { line, cause: message } : undefined;
+}
+
+/** Finds bash syntax in a script that its shell can parse. */
+async function findBashism(script: ShellScript, shellName: string): Promise<Bashism | undefined> {
+  const report = await runShellcheck(script, dialects.get(shellName) ?? "sh");
+  if (report !== undefined) {
+    // Only portability problems are reported. Their codes are SC3000 and up, except for `function`.
+    const [, line, cause] = /:(\d+):\d+: \w+: (.* \[SC(?:3\d{3}|211[23])\])$/m.exec(report) ?? [];
+    return cause === undefined ? undefined : { line: Number(line), cause };
+  }
+  const bashism = shellName === "dash" ? await findBashCommand(script) : undefined;
+  if (bashism === undefined) {
+    script.findings.skip(
+      `not fully checked for bash syntax: this requires a version of shellcheck that supports ${shellName}`,
+    );
+  }
+  return bashism;
+}
+
+/** Returns shellcheck's report, or undefined if it is not installed or cannot check the script. */
+async function runShellcheck({ file, path }: ShellScript, dialect: string) {
+  const shellcheck = findInPath("shellcheck", path);
+  if (shellcheck === undefined) return undefined;
+  const options = [`--shell=${dialect}`, "--severity=warning", "--format=gcc"];
+  const argv = [shellcheck, ...options, escapeLeadingDash(file)];
+  const { code, output } = await runProgram(argv, { timeout });
+  return code === 0 || code === 1 ? output : undefined;
+}
+
+/**
+ * Finds a bash command with dash's own parser. Aliases are expanded during parsing and only in command
+ * position, so an alias for `)` turns each use into a syntax error. `set -n` prevents execution.
+ */
+async function findBashCommand({ file, shell, text }: ShellScript): Promise<Bashism | undefined> {
+  const undefinedCommands = bashCommands.filter((name) => !text.includes(`${name}()`));
+  const prelude = `alias ${undefinedCommands.map((name) => `'${name}=)'`).join(" ")}; set -n`;
+  const pipeline = '{ echo "$1"; cat < "$2"; } | "$0"';
+  const { code, output } = await runProgram([shell, "-c", pipeline, shell, prelude, file], {
+    timeout,
+  });
+  const line = code === 2 ? parseErrorLine(output) : undefined;
+  return line === undefined
+    ? undefined
+    : { line: line - 1, cause: "dash does not have this command" };
+}
+
+/** Parses the line number in `NAME: 3: Syntax error` (dash) or `NAME: line 3: syntax error` (ash). */
+function parseErrorLine(message: string): number | undefined {
+  const [, line] = /: (?:line )?(\d+): syntax error/i.exec(message) ?? [];
+  return line === undefined ? undefined : Number(line);
+}
+
+function reportBashism(script: ShellScript, shellName: string, { cause, line }: Bashism): void {
+  const { file, findings, interpreter, path, text } = script;
+  const bash = findInPath("bash", path);
+  const useBash =
+    interpreter === undefined
+      ? `change line 1 of ${file} to: #!${bash ?? "/bin/bash"}`
+      : `replace ${interpreter} with bash in the handler`;
+  const source = text.split("\n")[line - 1]?.trim().slice(0, 80) ?? "";
+  findings.fail(`line ${line} uses bash syntax, but the script is run by ${shellName}: ${source}`, {
+    cause,
+    remedy: bash === undefined ? `install bash, then ${useBash}` : useBash,
+  });
+}
