@@ -119,7 +119,10 @@ const recordOrNull = (fields: Record<string, JsonSchema>) => nullableSchema(obje
 const integers = (...names: string[]) =>
   objectSchema(Object.fromEntries(names.map((name) => [name, integerSchema])));
 
-const program = withDescription("The executable, without its arguments.", stringSchema);
+const program = withDescription(
+  "The executable, without its arguments. If several handlers use the same executable, their filters follow in parentheses.",
+  stringSchema,
+);
 const runOrNull = nullableSchema(schemaRef("HandlerRun"));
 const payload = {
   payload: withDescription(

@@ -1,6 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
+import { createHandlerNamer } from "../observe/handler-names.js";
 import type { HandlerStatus } from "../observe/handler-run.js";
 import type {
   IntrospectionMethodName,
@@ -141,7 +141,11 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     ),
     async handler(c) {
       const { handlers, journal } = await callIntrospectionMethod(c, "handlers", {});
-      return sendJson(c, { handlers: handlers.map(redactHandlerState), journal });
+      const redact = createScriptRedactor(handlers);
+      return sendJson(c, {
+        handlers: handlers.map((each) => redactHandlerState(each, redact)),
+        journal,
+      });
     },
   }),
   defineGetRoute("/v1/handlers/log", "handlersLog", {
@@ -162,7 +166,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     ),
     async handler(c, filter) {
       const { runs } = await callIntrospectionMethod(c, "handlers-log", filter);
-      return sendJson(c, { runs: runs.map(redactScriptArguments) });
+      return sendJson(c, { runs: runs.map(await loadScriptRedactor(c)) });
     },
   }),
   defineGetRoute("/healthz", "healthz", {
@@ -218,19 +222,26 @@ export function requireLbStatus(c: RouteContext): LbStatus {
 }
 
 /**
- * Strips the arguments from `script`, because they may contain secrets and read routes are
- * unauthenticated.
+ * Replaces the command line in `script` with the handler's name, because arguments may contain
+ * secrets and read routes are unauthenticated.
  */
-export function redactScriptArguments<Run extends { readonly script: string }>(run: Run): Run {
-  return { ...run, script: getProgramName(run.script) };
+type ScriptRedactor = <Run extends { readonly script: string }>(run: Run) => Run;
+
+export async function loadScriptRedactor(c: RouteContext): Promise<ScriptRedactor> {
+  return createScriptRedactor((await callIntrospectionMethod(c, "handlers", {})).handlers);
 }
 
-function redactHandlerState(handler: HandlerStatus): HandlerStatus {
+function createScriptRedactor(handlers: readonly HandlerStatus[]): ScriptRedactor {
+  const nameHandler = createHandlerNamer(handlers);
+  return (run) => ({ ...run, script: nameHandler(run.script) });
+}
+
+function redactHandlerState(handler: HandlerStatus, redact: ScriptRedactor): HandlerStatus {
   const { lastRun, running } = handler;
   return {
-    ...redactScriptArguments(handler),
-    running: running && redactScriptArguments(running),
-    lastRun: lastRun && redactScriptArguments(lastRun),
+    ...redact(handler),
+    running: running && redact(running),
+    lastRun: lastRun && redact(lastRun),
   };
 }
 

@@ -3,7 +3,7 @@ import { queryInProcess } from "../rpc/query-members.js";
 import { toPayloadJson } from "./event-replay-buffer.js";
 import { HttpError } from "./http-error.js";
 import { bodyFieldParsers, readBodyFields, readJsonBodyText, withFieldDefault } from "./inputs.js";
-import { callIntrospectionMethod, redactScriptArguments, requireLbStatus } from "./read-routes.js";
+import { callIntrospectionMethod, loadScriptRedactor, requireLbStatus } from "./read-routes.js";
 import {
   definePostRoute,
   type HttpRoute,
@@ -161,10 +161,8 @@ export const writeRoutes: readonly HttpRoute[] = [
         ...selector,
         wait,
       });
-      return sendJson(c, {
-        ...redactScriptArguments(rerun),
-        run: run && redactScriptArguments(run),
-      });
+      const redact = await loadScriptRedactor(c);
+      return sendJson(c, { ...redact(rerun), run: run && redact(run) });
     },
   }),
 ];

@@ -4,7 +4,7 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
 import { parseEventHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { HandlerWorker } from "../../src/handlers/dispatch/handler-worker.js";
-import { Semaphore } from "../../src/handlers/dispatch/worker-context.js";
+import { ScriptLocks, Semaphore } from "../../src/handlers/dispatch/worker-context.js";
 import type { SerfEvent } from "../../src/serf/events.js";
 import { ModelScript } from "./model-script.js";
 import { RecordedLog } from "./recorded-log.js";
@@ -36,6 +36,7 @@ export class SlowScript {
       log: new RecordedLog(),
       now: () => this.#now,
       semaphore: new Semaphore(1),
+      scriptLocks: new ScriptLocks(),
       schedule: (delay, run) => this.#schedule(delay, run),
       runner: {
         giveUp: () => {

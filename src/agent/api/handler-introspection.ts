@@ -173,8 +173,8 @@ function findRunToRepeat(hub: ClusterEventDispatcher, { id, script }: RerunParam
 }
 
 /**
- * Returns the runs whose command line equals `script`, falling back to a match on the program name,
- * which is all that the HTTP API exposes. Returns all runs if `script` is undefined.
+ * Returns the runs whose command line equals `script`, falling back to a match on the name that the
+ * HTTP API exposes or on the program name. Returns all runs if `script` is undefined.
  */
 function findRunsByScript(
   journal: HandlerJournal,
@@ -185,7 +185,11 @@ function findRunsByScript(
   const exact = journal.runs().filter((run) => run.script === name);
   return exact.length > 0
     ? exact
-    : journal.runs().filter((run) => getProgramName(run.script) === script);
+    : journal
+        .runs()
+        .filter((run) =>
+          [journal.getPublicName(run.script), getProgramName(run.script)].includes(script),
+        );
 }
 
 function ensure(condition: boolean, message: string): asserts condition {

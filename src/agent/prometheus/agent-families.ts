@@ -1,4 +1,4 @@
-import { getProgramName } from "../../base/shell-words.js";
+import { createHandlerNamer } from "../../observe/handler-names.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
@@ -124,8 +124,10 @@ function createPerScriptReader(
 ): MetricFamily["read"] {
   return ({ handlerStates }) => {
     const byLabel = new Map<string, number>();
-    for (const handler of handlerStates().slice(0, maxScriptLabelValues)) {
-      const label = toScriptLabel(getProgramName(handler.script));
+    const handlers = handlerStates();
+    const nameHandler = createHandlerNamer(handlers);
+    for (const handler of handlers.slice(0, maxScriptLabelValues)) {
+      const label = toScriptLabel(nameHandler(handler.script));
       byLabel.set(label, combine(byLabel.get(label) ?? 0, getValue(handler)));
     }
     return [...byLabel];

@@ -22,7 +22,12 @@ import {
 import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-worker.js";
 import { type HandlerDeps, ScriptRunner } from "./script-runner.js";
 import { StateHandlerRunner } from "./state-handlers.js";
-import { type HandlerWorkerContext, type RetryBackoff, Semaphore } from "./worker-context.js";
+import {
+  type HandlerWorkerContext,
+  type RetryBackoff,
+  ScriptLocks,
+  Semaphore,
+} from "./worker-context.js";
 
 export interface ClusterEventDispatcherOptions extends Omit<HandlerDeps, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
@@ -67,6 +72,7 @@ export class ClusterEventDispatcher {
     this.#context = {
       ...host,
       semaphore: new Semaphore(maxConcurrentRuns),
+      scriptLocks: new ScriptLocks(),
       runner: new ScriptRunner(host),
     };
     this.stateHandlers = new StateHandlerRunner(this.#context);

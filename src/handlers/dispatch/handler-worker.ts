@@ -243,7 +243,7 @@ export class HandlerWorker {
   }
 
   /**
-   * Runs the script once the semaphore grants a permit. Resolves with undefined if the runner has
+   * Runs the script once it has its lock and a permit. Resolves with undefined if the runner has
    * stopped or the event is a query that has expired by then.
    */
   #run(
@@ -251,12 +251,13 @@ export class HandlerWorker {
     event: SerfEvent,
     origin: HandlerRunOrigin,
   ): Promise<CompletedRun | undefined> {
-    const { now, runner, semaphore } = this.#context;
-    return semaphore.run(async () => {
+    const { now, runner, scriptLocks, semaphore } = this.#context;
+    const runUnlessExpired = async (): Promise<CompletedRun | undefined> => {
       const isExpired = event.kind === "query" && event.deadline <= now();
       if (isExpired) this.#queue.expired += 1;
       return isExpired ? undefined : await runner.run(script, event, origin);
-    });
+    };
+    return scriptLocks.run(script, () => semaphore.run(runUnlessExpired));
   }
 
   /**

@@ -49,11 +49,6 @@ export class StateHandlerRunner {
   readonly #context: StateContext;
   /** Workers keyed by filter and script. */
   #workers = new Map<string, StateWorker>();
-  /**
-   * The latest run of each script. Runs are chained on it, so that a script never runs concurrently
-   * with itself under different filters.
-   */
-  readonly #runChains = new Map<string, Promise<unknown>>();
   #dirtySince: Instant | undefined;
   #cancelDebounce: () => void = () => {};
   #stopped = false;
@@ -139,12 +134,7 @@ export class StateHandlerRunner {
     // Also loop while rerun requests are pending, because one may arrive after `#runIfNeeded` has
     // checked for them.
     while (hasRun || worker.waiters.length > 0) {
-      const run = Promise.resolve(this.#runChains.get(script)).then(() =>
-        this.#runIfNeeded(worker),
-      );
-      this.#runChains.set(script, run);
-      hasRun = await run;
-      if (this.#runChains.get(script) === run) this.#runChains.delete(script);
+      hasRun = await this.#context.scriptLocks.run(script, () => this.#runIfNeeded(worker));
     }
     worker.isWorking = false;
   }

@@ -4,6 +4,7 @@ import type { HandlerDeps, ScriptRunner } from "./script-runner.js";
 /** Dependencies shared by all event and state handler workers. */
 export interface HandlerWorkerContext extends Pick<HandlerDeps, "log" | "now" | "schedule"> {
   readonly semaphore: Semaphore;
+  readonly scriptLocks: ScriptLocks;
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }
 
@@ -52,6 +53,28 @@ export class Semaphore {
     } finally {
       this.#permits += 1;
       this.#waiters.shift()?.();
+    }
+  }
+}
+
+/**
+ * Keeps a script from running concurrently with itself when several workers use it, such as an event
+ * handler and a state handler. Take the lock before a {@link Semaphore} permit, so that a waiting
+ * script does not hold up others.
+ */
+export class ScriptLocks {
+  /** The last task of each script that has a running or waiting task. */
+  readonly #lastTasks = new Map<string, Promise<unknown>>();
+
+  /** Runs `task` once all earlier tasks of the script have settled. */
+  async run<Result>(script: string, task: () => Promise<Result>): Promise<Result> {
+    const key = script.trim();
+    const result = this.#lastTasks.get(key)?.then(task, task) ?? task();
+    this.#lastTasks.set(key, result);
+    try {
+      return await result;
+    } finally {
+      if (this.#lastTasks.get(key) === result) this.#lastTasks.delete(key);
     }
   }
 }

@@ -1,10 +1,10 @@
 import { groupBy } from "../../base/collections.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type HandlerFinishedEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
+import { createHandlerNamer } from "../../observe/handler-names.js";
 import {
   type HandlerCounters,
   type HandlerMembershipDiff,
@@ -105,6 +105,7 @@ export class HandlerJournal {
   readonly #stats = new Map<string, HandlerStats>();
   /** Filters of the configured handlers, keyed by {@link getStatsKey}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
+  #nameHandler = createHandlerNamer([]);
   readonly #file: JournalFile | undefined;
   #nextId = 1;
   #unfinished: RunRecord[] = [];
@@ -147,6 +148,11 @@ export class HandlerJournal {
     return redactSecrets(script, this.#deps.secrets?.() ?? []);
   }
 
+  /** Returns the name of a recorded script for readers who may not see its arguments. */
+  getPublicName(script: string): string {
+    return this.#nameHandler(script);
+  }
+
   /** Returns a script's output as a string, with the agent's secrets redacted. */
   redactOutput({ output, writtenBytes }: ScriptResult): string {
     const text = Buffer.from(output).toString("utf8");
@@ -171,6 +177,7 @@ export class HandlerJournal {
       script: this.redactScript(handler.script),
     }));
     this.#filters = new Map(redacted.map((handler) => [getStatsKey(handler), handler.filters]));
+    this.#nameHandler = createHandlerNamer(redacted);
     const tracked = new Set(
       redacted.filter((handler) => handler.coversAllMemberEvents).map(({ script }) => script),
     );
@@ -230,7 +237,7 @@ export class HandlerJournal {
     this.#file?.append(formatRunEndLine(id, end));
     this.getStats(getHandlerId(record)).add(record, outcome, this.#deps.wallClock());
     const summary = {
-      script: getProgramName(script),
+      script: this.getPublicName(script),
       event,
       nodes: names.slice(0, maxMemberNamesPerEvent),
       count,

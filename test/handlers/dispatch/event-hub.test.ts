@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
@@ -93,4 +94,29 @@ test("records a member event in the event history before notifying subscribers, 
     nodes: names.slice(0, 16),
     count: 40,
   });
+});
+
+test("does not run a script as an event handler while it is running as a state handler", async () => {
+  const script = 'read _ < "$DIR/gate"';
+  const { gate, hub, waitForRuns } = createTestHub([
+    `state=${script}`,
+    `user=${script}`,
+    "user=true",
+  ]);
+  const release = gate("gate");
+  const started = () =>
+    hub.journal
+      .runs()
+      .filter((run) => run.script === script)
+      .map(({ event }) => event);
+  await eventually("the state handler starts", () => started().length === 1);
+  hub.dispatch(userEvent("deploy"));
+  // The other script receives the same event and is not held up.
+  await waitForRuns(1);
+  expect(started()).toEqual(["state"]);
+  await release();
+  await waitForRuns(2);
+  await release();
+  await waitForRuns(3);
+  expect(started()).toEqual(["state", "user:deploy"]);
 });

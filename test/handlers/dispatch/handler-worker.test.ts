@@ -8,7 +8,7 @@ import {
   HandlerWorker,
 } from "../../../src/handlers/dispatch/handler-worker.js";
 import type { CompletedRun } from "../../../src/handlers/dispatch/script-runner.js";
-import { Semaphore } from "../../../src/handlers/dispatch/worker-context.js";
+import { ScriptLocks, Semaphore } from "../../../src/handlers/dispatch/worker-context.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { createRecordingLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 
@@ -72,6 +72,7 @@ function createHarness({ slots = 16 } = {}) {
     log,
     now: () => clock.now,
     semaphore: new Semaphore(slots),
+    scriptLocks: new ScriptLocks(),
     schedule: (delay: number, run: () => void) => {
       const timer = { until: clock.now + delay, run };
       timers.add(timer);

@@ -10,6 +10,7 @@ import {
 import { StateHandlerRunner } from "../../../src/handlers/dispatch/state-handlers.js";
 import {
   type HandlerWorkerContext,
+  ScriptLocks,
   Semaphore,
 } from "../../../src/handlers/dispatch/worker-context.js";
 import { createRecordingLog, member } from "../handler-events.js";
@@ -66,6 +67,7 @@ function createHarness(...specTexts: string[]) {
     log,
     now: () => now,
     semaphore: new Semaphore(16),
+    scriptLocks: new ScriptLocks(),
     schedule: (delay, run) => {
       let cancelled = false;
       timers.at(now + delay, () => {
