@@ -399,6 +399,7 @@ const schemas = {
       at: nullableSchema(dateTimeSchema),
     }),
     waits: arraySchema(stringSchema),
+    "reloadFallbacks?": arraySchema(objectSchema({ pool: stringSchema, reason: stringSchema })),
     pools: arraySchema(
       objectSchema({
         name: stringSchema,
@@ -469,8 +470,8 @@ const schemas = {
   }),
   LbOrder: describedRecord("A load balancer command, as sent by `gossipd lb`.", {
     kind: withDescription(
-      "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name.",
-      enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
+      "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name, except for `drain`, which sets the deadline of a member's drain.",
+      enumSchema("accept", "apply", "drain", "forgive", "override", "pause", "prefer", "resume"),
     ),
     "balancer?": withDescription(
       "Name of the balancer to send the command to. Defaults to all balancers.",
@@ -481,14 +482,17 @@ const schemas = {
       stringSchema,
     ),
     "node?": withDescription(
-      "For the `forgive`, `override` and `prefer` commands, the name of the target member.",
+      "For the `drain`, `forgive`, `override` and `prefer` commands, the name of the target member.",
       stringSchema,
     ),
     "admission?": withDescription(
       "For the `override` command, the state to assign to the member. Use `none` to remove the override.",
       enumSchema(...adminStates, "none"),
     ),
-    "for?": withDescription("Duration of an override, such as 10m.", stringSchema),
+    "for?": withDescription(
+      "Duration of an override, or the time left until a drain's deadline, such as 10m.",
+      stringSchema,
+    ),
   }),
   UserEventRequest: buildBodySchema(eventRequestFields),
   QueryRequest: buildBodySchema(queryRequestFields),
