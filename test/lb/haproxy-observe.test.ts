@@ -1,10 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../src/base/errors.js";
-import {
-  buildObservationCommands,
-  type HaproxyPoolLayout,
-  parseHaproxyObservation,
-} from "../../src/lb/haproxy/observe.js";
+import { type HaproxyPoolLayout, observeHaproxy } from "../../src/lb/haproxy/observe.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 
 const info =
@@ -29,22 +24,54 @@ const pool: HaproxyPoolLayout = {
   ]),
 };
 
-function observe(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
-  const responses = [info, [stateHeader, ...states].join("\n"), [statHeader, ...stats].join("\n")];
-  return parseHaproxyObservation(pools, responses);
+/** Creates a fake socket. `respond` returns the responses that differ from an empty backend. */
+function createSocket(respond: (command: string) => string | undefined) {
+  const defaultResponse = (command: string) =>
+    command === "show info" ? info : command.startsWith("show stat") ? statHeader : stateHeader;
+  return {
+    send: async (commands: readonly string[]) =>
+      commands.map((command) => respond(command) ?? defaultResponse(command)),
+  };
 }
 
-test("sends one process info command and one query per distinct backend", () => {
-  expect(
-    buildObservationCommands([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }]),
-  ).toEqual([
-    ...["show info", "show servers state web", "show stat web 4 -1"],
-    ...["show servers state b", "show stat b 4 -1"],
-  ]);
+/** Like HAProxy with a frontend named "web", the socket finds the backend's stats only by its ID. */
+function observe(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
+  const responses: Record<string, string> = {
+    "show servers state web": [stateHeader, ...states].join("\n"),
+    "show stat 3 4 -1": [statHeader, ...stats].join("\n"),
+  };
+  return observeHaproxy(
+    createSocket((command) => responses[command]),
+    pools,
+  );
+}
+
+test.for([
+  ["no row", []],
+  ["only the row of another backend", ["other,s01,0,0,0,9,,0,0,"]],
+  ["an empty counter", ["web,s01,0,0,,9,,0,0,"]],
+] as const)("reports an unknown load if the stats have %s", async ([, stats]) => {
+  const { servers } = await observe([stateRow("s01", "10.0.0.1", 2, 8)], stats);
+  expect(servers[0]?.hasUncountedConnections).toBe(true);
 });
 
-test("identifies the process by PID and start time", () => {
-  expect(observe([])).toMatchObject({ process: "17500@1795294210", error: undefined });
+test("reports an unknown load if the stats come from another process", async () => {
+  let infos = 0;
+  const socket = createSocket((command) => {
+    if (command === "show info") return `Pid: ${++infos}`;
+    if (command.startsWith("show stat")) return `${statHeader}\nweb,s01,0,0,0,9,,0,0,`;
+    return `${stateHeader}\n${stateRow("s01", "10.0.0.1", 2, 8)}`;
+  });
+  expect((await observeHaproxy(socket, [pool])).servers[0]?.hasUncountedConnections).toBe(true);
+});
+
+test.for([2, 16])("treats the state %i of a tracked server as health", async (bits) => {
+  const { servers } = await observe([stateRow("s01", "10.0.0.1", 2, bits)]);
+  expect(servers[0]).toMatchObject({ state: "ready", up: false });
+});
+
+test("identifies the process by PID and start time", async () => {
+  expect(await observe([])).toMatchObject({ process: "17500@1795294210", error: undefined });
 });
 
 test.for([
@@ -52,20 +79,18 @@ test.for([
   [4, "ready"],
   [1, "maint"],
   [5, "maint"],
-  [2, "maint"],
-  [32, "maint"],
-  [96, "maint"],
   [8, "drain"],
   [12, "drain"],
-  [16, "drain"],
   [9, "maint"],
-] as const)("maps srv_admin_state %i to %s", ([bits, state]) => {
-  expect(observe([stateRow("s01", "10.0.0.1", 2, bits)]).servers[0]).toMatchObject({ state });
+] as const)("maps srv_admin_state %i to %s", async ([bits, state]) => {
+  expect((await observe([stateRow("s01", "10.0.0.1", 2, bits)])).servers[0]).toMatchObject({
+    state,
+  });
 });
 
-describe("parseHaproxyObservation: servers", () => {
-  test("maps a running HAProxy server to the member in the config file only if their addresses match", () => {
-    const { servers } = observe([
+describe("observeHaproxy: servers", () => {
+  test("maps a running HAProxy server to the member in the config file only if their addresses match", async () => {
+    const { servers } = await observe([
       stateRow("s03", "10.0.0.3", 2, 4),
       stateRow("s02", "2001:db8:0::2", 2, 0),
       stateRow("s01", "10.0.0.1", 0, 0),
@@ -83,22 +108,25 @@ describe("parseHaproxyObservation: servers", () => {
     ["an in-use connection whose session has just ended", "web,s01,0,0,0,9,,0,1,", 1, 0],
     ["only idle connections", "web,s01,0,0,0,9,,4,0,", 0, 4],
     ["a description with commas", 'web,s01,0,0,3,9,"a,""b"",c",2,0,', 3, 2],
-  ] as const)("derives the in-use and idle counts from a row with %s", ([, row, inUse, idle]) => {
-    const [server] = observe([stateRow("s01", "10.0.0.1", 2, 0)], [row]).servers;
-    expect(server).toMatchObject({ pool: "users", inUse, idle, weight: 55, unchangedFor: 7_000 });
-  });
+  ] as const)(
+    "derives the in-use and idle counts from a row with %s",
+    async ([, row, inUse, idle]) => {
+      const [server] = (await observe([stateRow("s01", "10.0.0.1", 2, 0)], [row])).servers;
+      expect(server).toMatchObject({ pool: "users", inUse, idle, weight: 55, unchangedFor: 7_000 });
+    },
+  );
 
-  test("omits unmanaged servers outside the markers", () => {
+  test("omits unmanaged servers outside the markers", async () => {
     const unmanaged = new Set(["sorry"]);
     const states = [stateRow("sorry", "10.0.0.9", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
-    const { servers } = observe(states, [], [{ ...pool, unmanaged }]);
+    const { servers } = await observe(states, [], [{ ...pool, unmanaged }]);
     expect(servers.map(({ name }) => name)).toEqual(["s01"]);
   });
 
-  test("assigns servers in a shared backend to their own pools", () => {
+  test("assigns servers in a shared backend to their own pools", async () => {
     const apiPool = { ...pool, pool: "api", lines: parseServerLines(["server a01 10.0.0.8:80"]) };
     const states = [stateRow("a01", "10.0.0.8", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
-    const { servers } = observe(states, [], [pool, apiPool]);
+    const { servers } = await observe(states, [], [pool, apiPool]);
     expect(servers.map((server) => [server.pool, server.name])).toEqual([
       ["api", "a01"],
       ["users", "s01"],
@@ -106,14 +134,18 @@ describe("parseHaproxyObservation: servers", () => {
   });
 });
 
-test("returns no servers for a backend that the running process lacks", () => {
-  expect(parseHaproxyObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
+test("returns no servers for a backend that the running process lacks", async () => {
+  const socket = createSocket((command) =>
+    command === "show info" ? info : "Can't find backend.",
+  );
+  expect(await observeHaproxy(socket, [pool])).toMatchObject({ error: undefined, servers: [] });
 });
 
 test.for([
-  ["a response from a process that is not HAProxy", ["hello", stateHeader, statHeader]],
-  ["an unsupported server state version", [info, "2\n# a b", statHeader]],
-  ["a permission error", [info, "Permission denied", "Permission denied"]],
-] as const)("throws OperatorError for %s", ([, responses]) => {
-  expect(() => parseHaproxyObservation([pool], responses)).toThrow(OperatorError);
+  ["a response from a process that is not HAProxy", "show info", "hello"],
+  ["an unsupported server state version", "show servers state web", "2\n# a b"],
+  ["a permission error", "show servers state web", "Permission denied"],
+] as const)("reports an error for %s", async ([, failing, response]) => {
+  const socket = createSocket((command) => (command === failing ? response : undefined));
+  expect((await observeHaproxy(socket, [pool])).error).toContain("unexpected response");
 });

@@ -64,11 +64,27 @@ test("skips a server whose address change times out and applies the other steps"
 test("applyRuntimeSteps runs the remaining steps before reporting a rejected command, but aborts if the HAProxy process has changed", async () => {
   const { asked: batches, socket } = createFakeHaproxy("3.2.26", 0);
   const rejectedStep = step("nobody", "weight 1");
-  await expect(applyRuntimeSteps(socket, [rejectedStep, removal])).rejects.toThrow(
-    'rejected "set server web/nobody weight 1": No such server.',
-  );
+  expect(await applyRuntimeSteps(socket, [rejectedStep, removal])).toEqual([
+    { step: rejectedStep, command: "set server web/nobody weight 1", response: "No such server." },
+  ]);
   expect(batches.at(-1)).toContain(removal.commands[0]);
   await expect(applyRuntimeSteps(socket, [removal], "7@8")).rejects.toThrow(
     "process 7@9, previously 7@8",
   );
+});
+
+test("skips a pool's planned drains, but not its urgent steps, if a server cannot be added", async () => {
+  const { asked: batches, socket } = createFakeHaproxy("2.6.12", 0);
+  const commands = ["add server web/nobody 10.0.0.9:80", "set server web/nobody state ready"];
+  const refusals = await applyRuntimeSteps(socket, [
+    { description: "add", urgent: false, commands, pool: "web" },
+    { ...step("s02", "state drain"), pool: "web" },
+    { ...step("s03", "state maint"), pool: "web", urgent: true },
+    { ...step("s04", "state drain"), pool: "api" },
+  ]);
+  expect(refusals.map(({ command }) => command)).toEqual([commands[0]]);
+  expect(batches.at(-1)).toEqual([
+    "set server web/s03 state maint",
+    "set server web/s04 state drain",
+  ]);
 });

@@ -68,7 +68,6 @@ function plan({
       backend: "be",
       lines: parseServerLines(lines),
       exclusive,
-      drainLimit: 10_000,
     },
     desired: { name: "web", servers: members.map(member) },
   };
@@ -93,7 +92,11 @@ describe("planRuntimeUpdates: server transitions", () => {
     ],
     [
       "sets the absolute weight of a joining server",
-      { members: ["web1 10.0.0.1 ready alive 7"], lines: [web1], served: ["s01 127.0.0.1 maint"] },
+      {
+        members: ["web1 10.0.0.1"],
+        lines: [web1.replace("100", "7")],
+        served: ["s01 127.0.0.1 maint"],
+      },
       [
         "set server be/s01 addr 10.0.0.1 port 80",
         "set server be/s01 weight 7",
@@ -193,19 +196,11 @@ describe("planRuntimeUpdates: draining", () => {
     expect(recheckAfter).toBe(20);
   });
 
-  test("backs off polling during a long drain but still checks at the drain timeout", () => {
+  test("backs off polling during a long drain and leaves the deadline to the engine", () => {
     const drains = plan(draining).drains;
     expect(plan({ ...draining, drains, now: 1_000 }).recheckAfter).toBe(50);
     expect(plan({ ...draining, drains, now: 9_000 }).recheckAfter).toBe(250);
-    expect(plan({ ...draining, drains, now: 9_990 }).recheckAfter).toBe(10);
-  });
-
-  test("shuts down a server's remaining sessions when the drain timeout expires", () => {
-    const { drains } = plan({ ...draining, served: ["s01 10.0.0.1 ready 3"] });
-    expect(commands({ ...draining, drains, now: 10_000 })).toEqual([
-      "set server be/s01 state maint",
-      "shutdown sessions server be/s01",
-    ]);
+    expect(commands({ ...draining, drains, now: 3_600_000 })).toEqual([]);
   });
 
   test("resets the drain timer when the server becomes ready again", () => {
@@ -390,7 +385,7 @@ class ModelReconciler {
       [
         {
           ...{ pool: "web", backend: "be", lines: assigned, desired },
-          ...{ exclusive: this.#exclusive, drainLimit: 1_000 },
+          ...{ exclusive: this.#exclusive },
           ...(this.#dynamic ? { dynamic: { defaults: "" } } : {}),
         },
       ],
@@ -472,12 +467,13 @@ function runUntilConverged(
       balancer.reconcile(servers);
     } else balancer.model[event.kind](event.choice);
   }
-  // No more events occur and in-flight requests never finish, so the drain limit must end them.
+  // No more events occur and the remaining requests finish one by one.
   let iterations = 0;
   while (!balancer.reconcile(servers)) {
     balancer.model.now += 250;
+    balancer.model.end(0);
     iterations += 1;
-    expect(iterations).toBeLessThan(30);
+    expect(iterations).toBeLessThan(30 + events.length);
   }
   const { model, lines } = balancer;
   const ready = model.observed("web", lines).filter(({ state }) => state === "ready");
@@ -547,7 +543,7 @@ describe("planRuntimeUpdates: dynamic servers", () => {
     const { members = [], lines = [], served = [] } = scenario;
     const pool: PoolPlanInput = {
       ...{ pool: "web", backend: "be", lines: parseServerLines(lines), exclusive: false },
-      ...{ drainLimit: 10_000, dynamic: { defaults } },
+      ...{ dynamic: { defaults } },
       desired: { name: "web", servers: members.map(member) },
     };
     return planRuntimeUpdates(0, [pool], served.map(liveServer), scenario.drains ?? new Map());
@@ -563,12 +559,12 @@ describe("planRuntimeUpdates: dynamic servers", () => {
     ]);
   });
 
-  test('requires a reload for server options that the "add server" command does not support', () => {
+  test("requires a reload for server options that a command cannot express", () => {
     const joining = { members: ["web1 10.0.0.1 ready alive 5"], lines: [line] };
-    for (const defaults of ["init-addr none", "resolvers dns", 'check-sni "a;b"']) {
+    for (const defaults of ["check-sni a;b", 'check-sni "a b"']) {
       const { steps, reload } = dynamicPlan(joining, defaults);
       expect(steps).toEqual([]);
-      expect(reload).toMatch(/^web: server option ".+" cannot be set through the runtime API/);
+      expect(reload).toBe("web: server web1-00aa cannot be added through the runtime API");
     }
   });
 

@@ -16,11 +16,12 @@ interface State {
   readonly admin?: number;
   readonly weights?: string;
   readonly fqdn?: string;
+  readonly agent?: number;
 }
 
 function formatRow({ name = "s01", addr = "10.0.0.1", port = 80, op = 2, ...rest }: State): string {
-  const { admin = 0, weights = "100 100", fqdn = "-" } = rest;
-  return `3 web 1 ${name} ${addr} ${op} ${admin} ${weights} 10 6 3 4 6 0 0 0 ${fqdn} ${port} - 0 0 - - 0`;
+  const { admin = 0, weights = "100 100", fqdn = "-", agent = 0 } = rest;
+  return `3 web 1 ${name} ${addr} ${op} ${admin} ${weights} 10 6 3 4 6 ${agent} 0 0 ${fqdn} ${port} - 0 0 - - 0`;
 }
 
 function filterRows(line: string, admission: AdminState | undefined, ...states: State[]) {
@@ -50,13 +51,28 @@ describe("filterServerStates: managed servers", () => {
       { op: 0 },
       undefined,
     ],
-    ["drains a ready server whose desired state is drain", disabled, "drain", {}, { admin: 12 }],
+    ["drains a server whose line is not disabled", ready, "drain", {}, { admin: 8 }],
+    ["does not enable a disabled line for a ready server", disabled, "drain", {}, undefined],
     [
-      "preserves a drain although the file says disabled",
+      "does not enable a disabled line for a draining server",
       disabled,
       "drain",
       { admin: 8 },
-      { admin: 12 },
+      undefined,
+    ],
+    [
+      "keeps the state and weight that an agent has set",
+      `${ready} agent-check`,
+      "ready",
+      { admin: 12, weights: "50 100", agent: 22 },
+      { admin: 8, weights: "50 100", agent: 22 },
+    ],
+    [
+      "drops a row that would disable an agent check",
+      `${ready} agent-check`,
+      "ready",
+      { agent: 18 },
+      undefined,
     ],
     [
       "drops a stale row that would re-enable a server that is out",

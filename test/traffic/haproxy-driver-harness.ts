@@ -11,7 +11,7 @@ import type {
   ProxyObservation,
   ProxyPlan,
 } from "../../src/lb/model.js";
-import type { StateStore } from "../../src/lb/proxy.js";
+import { RuntimeFallbackError, type StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 
@@ -150,7 +150,12 @@ export class HaproxyDriverHarness {
         return actions;
       }
       for (const wait of plan.waits) this.waits.add(wait);
-      await this.proxy.perform(plan.steps);
+      try {
+        await this.proxy.perform(plan.steps);
+      } catch (error) {
+        if (!(error instanceof RuntimeFallbackError)) throw error;
+        return [...actions, `fallback: ${error.message}`, ...(await this.converge(desired))];
+      }
       this.steps += plan.steps.length;
       actions.push(...plan.steps.map(({ description }) => description));
       if (plan.reload !== undefined) {

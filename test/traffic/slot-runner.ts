@@ -28,7 +28,6 @@ import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haprox
 export interface SlotRunnerOptions {
   readonly pool?: string;
   readonly exclusive?: boolean;
-  readonly drainLimit?: number;
   readonly slots?: number;
   readonly rest?: number;
 }
@@ -48,7 +47,7 @@ export class SlotRunner {
     this.haproxy = haproxy;
     this.socket = new RuntimeSocket(haproxy.layout.statsSocket, 5_000);
     this.#options = {
-      ...{ pool: "web", exclusive: false, drainLimit: 10_000, slots: 8, rest: 0 },
+      ...{ pool: "web", exclusive: false, slots: 8, rest: 0 },
       ...options,
     };
   }
@@ -65,7 +64,7 @@ export class SlotRunner {
 
   /** Observes the proxy, writes the file and performs the next steps. Returns the plan. */
   async reconcile(servers: readonly DesiredServer[]): Promise<RuntimePlan> {
-    const { pool, slots, rest, exclusive, drainLimit } = this.#options;
+    const { pool, slots, rest, exclusive } = this.#options;
     const desired = { name: pool, servers };
     const observed = await this.observe();
     const served = observed.error === undefined ? observed.servers : undefined;
@@ -83,14 +82,15 @@ export class SlotRunner {
     });
     const changed = JSON.stringify(lines) !== JSON.stringify(before);
     if (changed) this.#write(lines);
-    const planned: PoolPlanInput = { ...this.#pool(), lines, desired, exclusive, drainLimit };
+    const planned: PoolPlanInput = { ...this.#pool(), lines, desired, exclusive };
     if (observed.error !== undefined) {
       const waits = [observed.error];
       return { steps: [], reload: undefined, waits, recheckAfter: undefined, drains: this.#drains };
     }
     const plan = planRuntimeUpdates(performance.now(), [planned], observed.servers, this.#drains);
     this.#drains = plan.drains;
-    await applyRuntimeSteps(this.socket, plan.steps);
+    const [refusal] = await applyRuntimeSteps(this.socket, plan.steps);
+    if (refusal !== undefined) throw new Error(`${refusal.command}: ${refusal.response}`);
     this.completedSteps.push(...plan.steps.map(({ description }) => description));
     if (plan.reload !== undefined) await this.reload();
     return plan;

@@ -187,7 +187,6 @@ export class HaproxyConfigRenderer {
         lines: matchServerLinesToMembers(location, pool),
         desired: pool,
         exclusive: settings.exclusive !== undefined,
-        drainLimit: settings.drainLimit,
         ...(isDynamic ? { dynamic: { defaults: getPoolServerDefaults(location) } } : {}),
       };
     });

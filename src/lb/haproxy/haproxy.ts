@@ -1,5 +1,4 @@
-import { asOperatorErrorOrRethrow, getErrorMessage } from "../../base/errors.js";
-import { isObject } from "../../base/json-object.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
@@ -7,97 +6,123 @@ import type { HealthCheckTransport } from "../health-check.js";
 import {
   createFailedObservation,
   type DesiredState,
+  type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
+  type StaticServer,
 } from "../model.js";
-import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
-import { formatBindKey } from "./binds.js";
+import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy.js";
+import { getBackendBehavior } from "./backend-behavior.js";
 import { HaproxyConfigCache } from "./config-cache.js";
 import { HaproxyConfigChecker } from "./config-checker.js";
 import { HaproxyConfigRenderer } from "./config-renderer.js";
+import { getPoolServerDefaults } from "./config-servers.js";
+import { HaproxyEndpoints } from "./haproxy-endpoints.js";
+import { HaproxyPlanner, type PoolsByUpdateMethod } from "./haproxy-planner.js";
+import { HaproxyReloader } from "./haproxy-reloader.js";
+import { listManagedServers, listSlotUsers } from "./haproxy-server.js";
 import { HaproxyLaunchWatcher } from "./launch-info.js";
+import { LineModeSelector } from "./line-mode.js";
+import { LoadedConfigTracker } from "./loaded-config.js";
+import type { HaproxyPoolLayout } from "./observe.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
-import type { ServerLineMode } from "./pool-lines.js";
-import { planReloadOnlyUpdate, reloadHaproxy } from "./reload.js";
-import { createNoRuntimeSocketError, HaproxyInspector } from "./running-haproxy.js";
-import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
-import { applyRuntimeSteps } from "./runtime-steps.js";
-import {
-  filterServerStates,
-  listServersWithDesiredAdminState,
-  removeServerStateFile,
-  writeServerStateFile,
-} from "./server-state-file.js";
-
-/**
- * State store key that records which configuration the serving process has loaded, because HAProxy
- * cannot report this. The record determines whether a reload is needed, including after a gossipd
- * restart or an external reload.
- */
-const loadedKey = "haproxy loaded";
+import { buildPoolLayouts } from "./pool-layout.js";
+import { ReloadFallbacks } from "./reload-fallbacks.js";
+import { planReloadHandover } from "./reload-plan.js";
+import { HaproxyInspector } from "./running-haproxy.js";
+import { RuntimeExecutor } from "./runtime-executor.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
 
 /** Proxy driver for HAProxy, managing one configuration file. */
 export class HaproxyDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
-  readonly #settings: HaproxyConfig;
-  readonly #deps: ProxyDriverDeps;
   readonly #file: CachedFile;
   readonly #launchWatcher: HaproxyLaunchWatcher;
-  readonly #running: HaproxyInspector;
   readonly #configs: HaproxyConfigCache;
+  readonly #fallbacks: ReloadFallbacks;
+  readonly #modes: LineModeSelector;
   readonly #renderer: HaproxyConfigRenderer;
+  readonly #loaded: LoadedConfigTracker;
+  readonly #running: HaproxyInspector;
   readonly #checker: HaproxyConfigChecker;
+  readonly #planner = new HaproxyPlanner();
+  readonly #executor: RuntimeExecutor;
+  readonly #reloader: HaproxyReloader;
   /** The config file as last read from disk. */
   #diskConfig: ParsedHaproxyConfig | undefined;
-  /** The last known locations of the pools. */
+  /** The last known locations of the pools, and their layouts. */
   #poolLocations: readonly PoolLocation[] = [];
-  /** ID of the last observed serving process. */
+  #layouts: readonly HaproxyPoolLayout[] = [];
+  /** ID and HAProxy version of the last observed serving process. */
   #process = "";
-  #drains: DrainStartTimes = new Map();
+  #version = "";
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
+    const { log, now, stateStore } = deps;
+    const launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings.binary);
+    const configs = new HaproxyConfigCache(config, launchWatcher);
+    const endpoints = new HaproxyEndpoints(settings, launchWatcher);
+    const fallbacks = new ReloadFallbacks(config, stateStore);
+    const modes = new LineModeSelector(settings, { configs, endpoints, fallbacks, launchWatcher });
+    const renderer = new HaproxyConfigRenderer(config, settings, {
+      log,
+      stateStore,
+      configs,
+      lineMode: (parsed, pool) => modes.select(parsed, pool),
+    });
+    const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.shapeHash(parsed));
+    const running = new HaproxyInspector({
+      file: config.file,
+      log,
+      endpoints,
+      hasLoaded: (process, parsed) => loaded.has(process, parsed),
+      isExclusive: (pool) => this.#isExclusive(pool),
+    });
     this.#config = config;
-    this.#settings = settings;
-    this.#deps = deps;
     this.#file = new CachedFile(config.file);
-    this.#launchWatcher = new HaproxyLaunchWatcher(config.file, deps.now);
-    this.#running = new HaproxyInspector(settings, deps.log, this.#launchWatcher);
-    this.#configs = new HaproxyConfigCache(config, this.#launchWatcher);
-    this.#renderer = new HaproxyConfigRenderer(config, settings, {
-      log: deps.log,
-      stateStore: deps.stateStore,
-      configs: this.#configs,
-      lineMode: (parsed) => this.#lineMode(parsed),
-    });
+    this.#launchWatcher = launchWatcher;
+    this.#configs = configs;
+    this.#fallbacks = fallbacks;
+    this.#modes = modes;
+    this.#renderer = renderer;
+    this.#loaded = loaded;
+    this.#running = running;
     this.#checker = new HaproxyConfigChecker(config, settings, {
-      configs: this.#configs,
-      launchWatcher: this.#launchWatcher,
-      renderer: this.#renderer,
-      running: this.#running,
+      configs,
+      launchWatcher,
+      renderer,
+      running,
     });
+    this.#executor = new RuntimeExecutor({
+      log,
+      oldWorkers: running.oldWorkers,
+      findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
+    });
+    this.#reloader = new HaproxyReloader(config, settings, { log, now, endpoints });
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
     try {
-      await this.#launchWatcher.refresh();
-      const snapshot = await this.#file.read();
-      const config = snapshot && this.#configs.parse(snapshot.text);
-      this.#diskConfig = config;
-      const locations = this.#configs.locatePools(config);
-      // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
-      // previous locations.
-      if (locations.length > 0) this.#poolLocations = locations;
-      const observed = await this.#running.observe(
-        config,
-        only === "process" ? [] : this.#poolLocations,
-      );
-      if (observed.process !== this.#process) this.#launchWatcher.resetBackoff();
-      this.#process = observed.process;
+      const config = await this.#readConfig();
+      const layouts = only === "process" ? [] : this.#layouts;
+      const { version, ...observed } = await this.#running.observe(config, layouts);
+      const { process } = observed;
+      if (process !== this.#process) this.#launchWatcher.resetBackoff();
+      this.#process = process;
       if (observed.error !== undefined || config === undefined) return observed;
+      if (version !== undefined) this.#fallbacks.forgetOtherVersions(version);
+      this.#version = version ?? "";
+      const isOutdated =
+        this.#loaded.get(process) === undefined &&
+        this.#loaded.adoptProcess(process, await this.#running.readLoadTime(process, config));
+      const reloadFallbacks = this.#modes.listFallbacks(config);
+      const servers = this.#renderer.addNominalWeights(observed.servers);
       return {
         ...observed,
-        isOutdated: this.#detectOutdatedProcess(config, snapshot?.modified ?? 0, observed),
+        servers,
+        isOutdated,
+        ...(reloadFallbacks.length > 0 && { reloadFallbacks }),
       };
     } catch (error) {
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
@@ -115,14 +140,21 @@ export class HaproxyDriver implements ProxyDriver {
     observed: ProxyObservation,
   ): Promise<string> {
     const config = current === undefined ? undefined : this.#configs.parse(current);
-    return await this.#renderer.render(config, desired, {
-      served: observed.error === undefined ? observed.servers : undefined,
-      isReloadPending: config !== undefined && this.#reloadReason(config, observed) !== undefined,
+    const text = await this.#renderer.render(config, desired, {
+      served: observed.error === undefined ? listSlotUsers(observed.servers) : undefined,
+      isReloadPending:
+        config !== undefined && this.#reloadReason(config, observed.process) !== undefined,
     });
+    this.#loaded.renderedText = text;
+    return text;
   }
 
   populatedPools(text: string): ReadonlySet<string> {
     return this.#renderer.populatedPools(this.#configs.parse(text));
+  }
+
+  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#renderer.listStaticServers(this.#configs.parse(text));
   }
 
   shape(text: string): string {
@@ -138,135 +170,102 @@ export class HaproxyDriver implements ProxyDriver {
       return { steps: [], reload: undefined, waits: [observed.error], recheckAfter: undefined };
     }
     const config = this.#configs.parse(text);
-    const stale = this.#reloadReason(config, observed);
-    const pools = this.#renderer.planPools(config, this.#configs.requirePools(config), desired);
-    if (this.#lineMode(config) === "named") return planReloadOnlyUpdate(pools, observed, stale);
-    const { drains, ...plan } = planRuntimeUpdates(now, pools, observed.servers, this.#drains);
-    this.#drains = drains;
-    return { ...plan, reload: stale ?? plan.reload };
+    this.#running.owners.desired = desired;
+    const plan = this.#planner.plan(now, this.#planPools(config, desired), observed.servers);
+    this.#executor.notePlan(observed.process, plan.steps);
+    return { ...plan, reload: this.#reloadReason(config, observed.process) ?? plan.reload };
   }
 
   async perform(steps: readonly RuntimeStep[]): Promise<void> {
     if (steps.length === 0) return;
-    const stats = this.#running.runtimeSocket(this.#diskConfig);
-    if (stats === undefined) throw createNoRuntimeSocketError(this.#config.file);
-    await applyRuntimeSteps(stats, steps, this.#process);
+    const config = this.#diskConfig;
+    const process = this.#process;
+    const failures = await this.#executor.perform(process, steps);
+    // A refusal by a process with an outdated config says nothing about the new one, and the reload
+    // that is pending applies the change anyway.
+    if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
+    for (const location of this.#poolLocations) {
+      const reason = failures.get(location.pool);
+      if (reason !== undefined) this.#fallbacks.add(config, location, this.#version, reason);
+    }
+    throw new RuntimeFallbackError(
+      [...failures].map(([pool, reason]) => `${pool}: ${reason}`).join("; "),
+    );
+  }
+
+  async closeConnections(server: LiveServer): Promise<undefined> {
+    const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
+    // A failed server only refuses further requests, so the clients of old workers can stay.
+    const sharedScope = this.#running.owners.isOut(server) ? "sessions" : "clients";
+    const scope = this.#isExclusive(server.pool) ? "worker" : sharedScope;
+    await this.#executor.closeConnections(this.#process, backend, server, scope);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
-    const { file, reloadTimeout } = this.#config;
     await this.#launchWatcher.refresh();
     const next = this.#configs.parse(text);
-    await this.#checker.revalidate(next, this.#getLoaded(this.#process)?.binds);
-    const stateFile = this.#settings.stateFile ?? next.stateFile;
-    try {
-      if (stateFile !== undefined) await this.#saveServerStates(stateFile, next, desired);
-      await reloadHaproxy({
-        file,
-        master: this.#running.master ?? (await this.#running.findMasterPid(next)),
-        stats: this.#running.runtimeSocket(next),
-        timeout: reloadTimeout,
-        now: this.#deps.now,
-      });
-    } finally {
-      const logError = (error: unknown) =>
-        this.#deps.log.error(
-          { error: getErrorMessage(error) },
-          "failed to remove server state file",
-        );
-      if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(logError);
-    }
+    await this.#checker.revalidate(next, this.#loaded.get(this.#process)?.binds);
+    const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
+    const servers =
+      pools.reload.length === 0 ? [] : listManagedServers((await this.observe()).servers);
+    const handovers = pools.reload.map((pool) => planReloadHandover(pool, servers));
+    await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
     const { process } = await this.#running.observe(next, []);
-    this.#recordLoaded(next, process);
+    this.#loaded.record(process, next);
   }
 
-  /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */
-  #lineMode(config: ParsedHaproxyConfig | undefined): ServerLineMode {
-    const { mode, socket } = this.#settings;
-    if (mode === "reload") return "named";
-    if (mode !== "auto") return mode;
-    const hasRuntimeApi =
-      socket !== undefined || config === undefined || config.statsSocket !== undefined;
-    return hasRuntimeApi ? "slots" : "named";
+  async #readConfig(): Promise<ParsedHaproxyConfig | undefined> {
+    await this.#launchWatcher.refresh();
+    const snapshot = await this.#file.read();
+    const config = snapshot && this.#configs.parse(snapshot.text);
+    this.#diskConfig = config;
+    if (snapshot === undefined || config === undefined) return undefined;
+    this.#loaded.noteFile(config, snapshot.modified);
+    const locations = this.#configs.locatePools(config);
+    // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
+    // previous locations.
+    if (locations.length > 0 && locations !== this.#poolLocations) {
+      this.#poolLocations = locations;
+      this.#layouts = buildPoolLayouts(config, locations, this.#config.template !== undefined);
+    }
+    return config;
   }
 
-  /**
-   * Returns why the serving process needs a reload, or undefined if it has already loaded this
-   * configuration.
-   */
-  #reloadReason(config: ParsedHaproxyConfig, { process }: ProxyObservation): string | undefined {
+  #planPools(
+    config: ParsedHaproxyConfig,
+    desired: DesiredState,
+    locations = this.#configs.requirePools(config),
+  ): PoolsByUpdateMethod {
+    const pools = locations.flatMap((location) =>
+      this.#renderer.planPools(config, [location], desired).map((pool) => ({
+        ...pool,
+        behavior: getBackendBehavior(location),
+        serverDefaults: getPoolServerDefaults(location),
+      })),
+    );
+    const needsReloads = ({ pool }: PoolPlanInput): boolean =>
+      this.#modes.select(config, pool) === "named";
+    return {
+      runtime: pools.filter((pool) => !needsReloads(pool)),
+      reload: pools.filter(needsReloads),
+    };
+  }
+
+  /** Returns why `process` needs a reload, or undefined if it has already loaded `config`. */
+  #reloadReason(config: ParsedHaproxyConfig, process: string): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
       return `the last reload failed (${failedReloads} in a row), and HAProxy will shut down if its current worker exits`;
     }
-    const loaded = this.#getLoaded(process);
-    if (loaded === undefined)
+    if (this.#loaded.get(process) === undefined)
       return `cannot determine which config was loaded by process ${process}`;
-    if (loaded.shape === this.#renderer.shapeHash(config)) return undefined;
+    if (this.#loaded.has(process, config)) return undefined;
     return "the config file has changes that cannot be applied through the runtime API";
   }
 
-  /**
-   * Returns true if the file was modified after the serving process started and the process's
-   * configuration is not recorded. As a side effect, a process that started after the last write is
-   * recorded as having loaded the file.
-   */
-  #detectOutdatedProcess(
-    config: ParsedHaproxyConfig,
-    modified: number,
-    { process }: ProxyObservation,
-  ): boolean {
-    if (this.#getLoaded(process) !== undefined) return false;
-    // The start time has one-second resolution, so the order is ambiguous within that second.
-    const started = 1_000 * Number(process.split("@")[1] || Number.NaN);
-    if (modified < started) this.#recordLoaded(config, process);
-    return modified >= started + 1_000;
-  }
-
-  /**
-   * Returns the structure hash and `bind` directives of the config that `process` has loaded, or
-   * undefined if they were not recorded.
-   */
-  #getLoaded(process: string): { shape: string; binds: readonly string[] } | undefined {
-    const record = this.#deps.stateStore.read(loadedKey);
-    const { shape, binds } = isObject(record) && record.process === process ? record : {};
-    if (typeof shape !== "string" || !Array.isArray(binds)) return undefined;
-    return { shape, binds: binds.map(String) };
-  }
-
-  #recordLoaded(config: ParsedHaproxyConfig, process: string): void {
-    const shape = this.#renderer.shapeHash(config);
-    this.#deps.stateStore.write(loadedKey, {
-      process,
-      shape,
-      binds: config.binds.map(formatBindKey),
-    });
-  }
-
-  /**
-   * Writes the server state file for the new process. A failure does not block the reload; the new
-   * process then assumes that all servers are up.
-   */
-  async #saveServerStates(
-    path: string,
-    next: ParsedHaproxyConfig,
-    desired: DesiredState,
-  ): Promise<void> {
-    try {
-      const responses = await this.#running
-        .runtimeSocket(this.#diskConfig)
-        ?.send(["show servers state"]);
-      const targets = listServersWithDesiredAdminState(
-        next,
-        this.#renderer.planPools(next, this.#configs.locatePools(next), desired),
-      );
-      await writeServerStateFile(path, filterServerStates(responses?.[0] ?? "", targets));
-    } catch (error) {
-      this.#deps.log.warn(
-        { error: asOperatorErrorOrRethrow(error).message },
-        "failed to save server state before reload",
-      );
-      await removeServerStateFile(path);
-    }
+  #isExclusive(pool: string): boolean {
+    return this.#config.pools.some(
+      ({ name, exclusive }) => name === pool && exclusive !== undefined,
+    );
   }
 }

@@ -1,6 +1,6 @@
-import { readFile } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { listChildProcesses, type ProcessEntry, readProcessEntry } from "../../system/processes.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
 
 /**
  * An HAProxy master and its workers according to the process table. Used when there is no master
@@ -33,7 +33,7 @@ export async function findProcessTree(pid: number): Promise<HaproxyProcessTree |
  * reload signal would terminate any other process.
  */
 export async function readMasterPid(pidFile: string): Promise<number> {
-  const text = await readFile(pidFile, "utf8").catch((error: NodeJS.ErrnoException) => {
+  const text = await readTextAnyEncoding(pidFile).catch((error: NodeJS.ErrnoException) => {
     throw new OperatorError(
       `cannot read HAProxy's PID from ${pidFile}: ${error.code === "ENOENT" ? `file not found; start HAProxy with -W -p ${pidFile}` : error.message}`,
       { cause: error },
@@ -65,6 +65,12 @@ export async function requireHaproxyMaster(
     );
   }
   return pid;
+}
+
+/** Returns true if `pid` is a running HAProxy process. */
+export async function isRunningHaproxy(pid: number): Promise<boolean> {
+  const entry = await readProcessEntry(pid);
+  return entry !== undefined && isHaproxyProcess(entry);
 }
 
 /** Returns the PIDs of a master's workers, newest first. */

@@ -6,15 +6,12 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
-import type { LiveServer, ProxyObservation, ProxyPlan } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { summarizeHaproxyAlerts } from "./config-validation.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
 import { classifyHaproxyReply } from "./replies.js";
-import type { PoolPlanInput } from "./runtime-slot.js";
-import type { ServerLine } from "./server-lines.js";
-import type { HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
+import type { HaproxyMasterState, MasterSocket, RuntimeApi } from "./sockets.js";
 
 /** Options for reloading HAProxy. */
 interface ReloadOptions {
@@ -23,7 +20,7 @@ interface ReloadOptions {
   /** The master socket, or the master's PID. */
   readonly master: MasterSocket | number;
   /** The runtime socket of the new configuration. */
-  readonly stats: RuntimeSocket | undefined;
+  readonly stats: RuntimeApi | undefined;
   readonly timeout: Millis;
   readonly now: () => Instant;
 }
@@ -39,9 +36,6 @@ const masterGrace: Millis = 500;
  * must not use up the whole reload timeout.
  */
 const requestTimeout: Millis = 500;
-
-/** Polling interval while waiting for in-flight requests to finish in reload-only mode. */
-const drainPollInterval: Millis = 250;
 
 /**
  * Reloads HAProxy and verifies that a new worker is serving. Throws OperatorError otherwise. After
@@ -221,48 +215,4 @@ function createUnverifiedError({ file }: ReloadOptions, detail: string): Operato
 function describeWaitMode(state: Pick<HaproxyMasterState, "master" | "worker" | "failed">): string {
   const { master, worker, failed } = state;
   return `worker ${worker ?? "?"} is still running the old config (${pluralize(failed, "consecutive failed reload")}), and master ${master} will exit if that worker does; check the HAProxy log for the cause (usually a port that is already in use or a low file descriptor limit)`;
-}
-
-/**
- * Returns the plan for an HAProxy that is updated only through its config file, where any
- * difference needs a reload. Without a runtime socket no servers are visible, and only
- * `staleReason` can trigger a reload.
- */
-export function planReloadOnlyUpdate(
-  pools: readonly PoolPlanInput[],
-  observed: ProxyObservation,
-  staleReason: string | undefined,
-): ProxyPlan {
-  const served = new Map(
-    observed.servers.map((server) => [`${server.pool}/${server.name}`, server]),
-  );
-  const different = pools.flatMap(({ pool, lines }) =>
-    lines.flatMap((line) => {
-      const server = served.get(`${pool}/${line.name}`);
-      const difference = server === undefined ? undefined : describeDifference(line, server);
-      return difference === undefined ? [] : [`${pool}/${line.name} ${difference}`];
-    }),
-  );
-  const waits = observed.servers
-    .filter(({ state, inUse }) => state !== "ready" && inUse > 0)
-    .map(({ pool, name, inUse }) => `${pool}/${name}: ${pluralize(inUse, "request")} in flight`);
-  const reload = staleReason ?? different[0];
-  return {
-    steps: [],
-    reload,
-    waits,
-    recheckAfter: waits.length > 0 ? drainPollInterval : undefined,
-  };
-}
-
-function describeDifference(line: ServerLine, server: LiveServer): string | undefined {
-  if (server.ip !== line.ip || server.port !== line.port) {
-    return `is ${server.ip}:${server.port} in HAProxy but ${line.ip}:${line.port} in the config file`;
-  }
-  const isReady = server.state === "ready";
-  if (isReady === line.disabled) {
-    return `is ${server.state} in HAProxy but ${line.disabled ? "disabled" : "enabled"} in the config file`;
-  }
-  if (line.weight === undefined || line.weight === server.weight) return undefined;
-  return `has weight ${server.weight} in HAProxy but ${line.weight} in the config file`;
 }

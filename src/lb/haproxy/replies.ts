@@ -4,11 +4,11 @@ import type { OperatorErrorCode } from "../../base/errors.js";
 
 /** The first match wins, so a specific pattern precedes a general one. */
 const replyPatterns = [
-  ["server-added", /^New server registered\.$/],
+  ["server-added", /^New server registered\.$/m],
   ["server-deleted", /^Server deleted\.$/],
   ["server-busy", /^Server still has connections/],
   ["backend-not-found", /^Can't find backend/],
-  ["not-found", /^Can't find/],
+  ["not-found", /^(Can't find|No such (server|backend))/],
   ["reload-in-progress", /^Success=0.*\n?.*still in progress/m],
   ["reload-failed", /^Success=0/m],
 ] as const;

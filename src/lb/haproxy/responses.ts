@@ -21,6 +21,16 @@ export function parseHaproxyProcessId(info: string): string {
   return `${pid}@${getShowInfoField(info, "Start_time_sec") ?? ""}`;
 }
 
+/** The `srv_admin_state` bits that a command, an agent check or the config file sets. */
+export const adminStateBits = {
+  forcedMaintenance: 0x01,
+  disabledInConfig: 0x04,
+  forcedDrain: 0x08,
+} as const;
+
+/** The `srv_agent_state` bits. */
+export const agentStateBits = { configured: 0x02, enabled: 0x04 } as const;
+
 /**
  * The `srv_admin_state` bits that mean maintenance: forced by a command (0x01), inherited from a
  * tracked server (0x02), or caused by a missing address (0x20). 0x04 is excluded, because it only
@@ -32,16 +42,16 @@ export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
 /** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
 export const drainStateMask = 0x08 | 0x10;
 
-/** Parses the server addresses from `show servers state`. Each `name` is `BACKEND/NAME`. */
+/** Parses the servers' addresses from `show servers state`. */
 export function parseServerAddresses(response: string) {
-  return parseServerStateRows(response, ["be_name", "srv_name", "srv_addr", "srv_port"]).map(
-    (row) => ({
-      backend: row.be_name,
-      name: `${row.be_name}/${row.srv_name}`,
-      ip: normalizeIp(row.srv_addr) ?? "",
-      port: Number(row.srv_port),
-    }),
-  );
+  const columns = ["be_name", "srv_name", "srv_addr", "srv_admin_state", "srv_port"] as const;
+  return parseServerStateRows(response, columns).map((row) => ({
+    backend: row.be_name,
+    name: row.srv_name,
+    ip: normalizeIp(row.srv_addr) ?? "",
+    port: Number(row.srv_port),
+    isInMaintenance: (Number(row.srv_admin_state) & maintenanceStateMask) !== 0,
+  }));
 }
 
 /**

@@ -1,43 +1,56 @@
-import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { HaproxyConfig } from "../config/config.js";
-import { createFailedObservation, type ProxyObservation } from "../model.js";
+import { readProcessStartTime } from "../../system/processes.js";
+import { createFailedObservation } from "../model.js";
+import { AgentCheckTracker } from "./agent-check.js";
+import { canRouteTo } from "./backend-behavior.js";
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
   getFileDescriptorLimit,
 } from "./config-validation.js";
-import type { HaproxyLaunchWatcher } from "./launch-info.js";
-import { addOldWorkerSessions, type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
-import { findDirectives, type ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
-import { findProcessTree, readMasterPid, requireHaproxyMaster } from "./process-table.js";
-import { getShowInfoField } from "./responses.js";
-import { type HaproxyMasterState, MasterSocket, RuntimeSocket } from "./sockets.js";
+import { createNoRuntimeSocketError, type HaproxyEndpoints } from "./haproxy-endpoints.js";
+import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
+import { estimateLoadTime, type LoadTime, parseLoadTime } from "./loaded-config.js";
+import { type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
+import type { OldWorker } from "./old-worker.js";
+import { CliOldWorker } from "./old-worker-cli.js";
+import { SocketOldWorker } from "./old-worker-sockets.js";
+import { OldWorkerTracker } from "./old-worker-tracker.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import { findProcessTree, isRunningHaproxy } from "./process-table.js";
+import { getShowInfoField, parseHaproxyProcessId } from "./responses.js";
+import { ServerOwners } from "./server-owners.js";
+import type { HaproxyMasterState } from "./sockets.js";
+
+interface InspectorDeps {
+  readonly file: string;
+  readonly log: StructuredLogger;
+  readonly endpoints: HaproxyEndpoints;
+  /** Returns true if `process` is known to have loaded `config`. */
+  hasLoaded(process: string, config: ParsedHaproxyConfig): boolean;
+  isExclusive(pool: string): boolean;
+}
 
 /**
  * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps
  * no connection open.
  */
 export class HaproxyInspector {
-  readonly #settings: HaproxyConfig;
-  readonly #log: StructuredLogger;
-  readonly #launchWatcher: HaproxyLaunchWatcher;
+  readonly oldWorkers = new OldWorkerTracker();
+  readonly owners = new ServerOwners();
+  readonly #deps: InspectorDeps;
+  readonly #agents = new AgentCheckTracker();
   #masterState: HaproxyMasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
+  /** The PID of the last observed worker, and the old workers at that time. */
+  #last: { readonly pid: number; readonly workers: readonly OldWorker[] } | undefined;
+  /** The servers that a process without a runtime API has, according to the file that it loaded. */
+  #assumed: { readonly process: string; readonly servers: readonly HaproxyServer[] } | undefined;
 
-  constructor(settings: HaproxyConfig, log: StructuredLogger, launchWatcher: HaproxyLaunchWatcher) {
-    this.#settings = settings;
-    this.#log = log;
-    this.#launchWatcher = launchWatcher;
-  }
-
-  /** The master socket, or undefined if none is known. */
-  get master(): MasterSocket | undefined {
-    const { masterSocket, pidFile } = this.#settings;
-    const detected = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
-    const path = masterSocket ?? detected;
-    return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
+  constructor(deps: InspectorDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -47,97 +60,118 @@ export class HaproxyInspector {
     return this.#masterState?.failed ?? 0;
   }
 
-  /** Returns the runtime socket for a configuration, or undefined if it has none. */
-  runtimeSocket(config: ParsedHaproxyConfig | undefined): RuntimeSocket | undefined {
-    const path = this.#settings.socket ?? config?.statsSocket;
-    return path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
-  }
-
-  /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
-  async findMasterPid(config: ParsedHaproxyConfig | undefined): Promise<number> {
-    const { pidFile, process } = this.#launchWatcher.launch;
-    const named = this.#settings.pidFile;
-    if (named === undefined && process !== undefined)
-      return await requireHaproxyMaster(process.pid);
-    const path = named ?? config?.pidFile ?? pidFile;
-    if (path !== undefined) return await readMasterPid(path);
-    throw new OperatorError(
-      `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to the path passed to -p`,
-    );
-  }
-
   /** Returns the live state, or an observation with an error if HAProxy is unreachable. */
   async observe(
     config: ParsedHaproxyConfig | undefined,
-    locations: readonly PoolLocation[],
-  ): Promise<ProxyObservation> {
+    pools: readonly HaproxyPoolLayout[],
+  ): Promise<HaproxyObservation> {
     try {
       const [observation, master] = await Promise.all([
-        this.#observeWorker(config, locations),
+        this.#observeWorker(config, pools),
         this.#queryMaster(),
       ]);
       this.#masterState = master;
       if (observation.error !== undefined) return observation;
-      const oldWorkers = await this.#countOldWorkers(observation.process);
-      if (this.master === undefined || master === undefined) return { ...observation, oldWorkers };
-      const backends = new Map(locations.map(({ pool, section }) => [pool, section.name]));
-      const combined = await addOldWorkerSessions(
-        observation,
-        this.master,
-        master.oldWorkers,
-        backends,
-      );
-      return { ...combined, oldWorkers };
+      const workers = await this.#findOldWorkers(Number.parseInt(observation.process, 10), config);
+      const servers =
+        pools.length === 0 ? [] : await this.#listServers(observation, workers, config, pools);
+      return { ...observation, servers, oldWorkers: workers.length };
     } catch (error) {
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
 
+  /** Returns when `process` read its config, or undefined if that is unknown. */
+  async readLoadTime(process: string, config: ParsedHaproxyConfig): Promise<LoadTime | undefined> {
+    const socket = this.#deps.endpoints.querySocket(config);
+    if (socket === undefined)
+      return estimateLoadTime(await readProcessStartTime(Number.parseInt(process, 10)));
+    const responses = await socket
+      .send(["show info", "show info float"])
+      .catch(ignoreOperatorError);
+    const [info, preciseInfo = ""] = responses ?? [];
+    if (info === undefined || parseHaproxyProcessId(info) !== process) return undefined;
+    return parseLoadTime(getShowInfoField(preciseInfo, "Start_time_sec"));
+  }
+
   /** Throws OperatorError if the `next` configuration would exceed the file descriptor limit. */
   async checkDescriptors(live: ParsedHaproxyConfig, next: ParsedHaproxyConfig): Promise<void> {
-    const request = this.runtimeSocket(live)?.send(["show info"]);
+    const request = this.#deps.endpoints.querySocket(live)?.send(["show info"]);
     const [info = ""] = (await request?.catch(() => undefined)) ?? [];
     const tree = await findProcessTree(Number(getShowInfoField(info, "Pid")));
     const limit = tree && (await getFileDescriptorLimit(tree.master));
-    checkFileDescriptorLimit(
-      estimateFileDescriptors(info, live, next),
-      limit,
-      this.#launchWatcher.file,
-    );
+    checkFileDescriptorLimit(estimateFileDescriptors(info, live, next), limit, this.#deps.file);
   }
 
   /**
-   * Reads the live state through the runtime socket. If there is no such socket, only identifies
-   * the serving process.
+   * Reads the live state through the runtime API. If there is none, only identifies the serving
+   * process.
    */
   async #observeWorker(
     config: ParsedHaproxyConfig | undefined,
-    locations: readonly PoolLocation[],
-  ): Promise<ProxyObservation> {
-    const stats = this.runtimeSocket(config);
-    if (stats !== undefined) return observeHaproxy(stats, locations.map(toRuntimePool));
-    const process = await this.#processWithoutSocket(config);
+    pools: readonly HaproxyPoolLayout[],
+  ): Promise<HaproxyObservation> {
+    const { endpoints, file } = this.#deps;
+    const socket = endpoints.querySocket(config);
+    if (socket !== undefined) return await observeHaproxy(socket, pools);
+    const tree = await findProcessTree(await endpoints.findMasterPid(config));
+    if (tree === undefined) throw createNoRuntimeSocketError(file);
+    const process = `${tree.workers[0] ?? ""}@`;
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
-  async #processWithoutSocket(config: ParsedHaproxyConfig | undefined): Promise<string> {
-    if (this.master !== undefined) {
-      const { worker, reloads } = await this.master.state();
-      return `${worker ?? ""}@reload ${reloads}`;
+  /** Returns the servers of the current worker, combined with what old workers do with them. */
+  async #listServers(
+    observation: HaproxyObservation,
+    workers: readonly OldWorker[],
+    config: ParsedHaproxyConfig | undefined,
+    pools: readonly HaproxyPoolLayout[],
+  ): Promise<readonly HaproxyServer[]> {
+    const { cannotListServers, process } = observation;
+    const current = cannotListServers
+      ? this.#assumeServers(process, config, pools)
+      : this.owners.attribute(this.#agents.apply(observation).servers);
+    if (current === undefined) return [];
+    const merged = await this.oldWorkers.inspect(
+      Number.parseInt(process, 10),
+      current,
+      workers,
+      pools,
+    );
+    const all = merged === current ? current : this.owners.attribute(merged);
+    this.owners.remember(all);
+    return all.filter(({ pool, node, oldWorkers }) => {
+      if (oldWorkers === undefined) return !cannotListServers;
+      // A server that no member had was static, and finishes its requests as after any reload.
+      return oldWorkers.current !== undefined || node !== undefined || this.#deps.isExclusive(pool);
+    });
+  }
+
+  #assumeServers(
+    process: string,
+    config: ParsedHaproxyConfig | undefined,
+    pools: readonly HaproxyPoolLayout[],
+  ): readonly HaproxyServer[] | undefined {
+    if (config !== undefined && this.#deps.hasLoaded(process, config)) {
+      const servers = pools.flatMap(({ pool, lines }) =>
+        lines.map(({ name, node, ip, port, weight = 1, disabled }): HaproxyServer => {
+          const state = disabled ? "maint" : "ready";
+          return { pool, name, node, ip, port, weight, state, up: true, inUse: 0 };
+        }),
+      );
+      this.#assumed = { process, servers };
     }
-    const tree = await findProcessTree(await this.findMasterPid(config));
-    if (tree === undefined) throw createNoRuntimeSocketError(this.#launchWatcher.file);
-    return `${tree.workers[0] ?? ""}@`;
+    return this.#assumed?.process === process ? this.#assumed.servers : undefined;
   }
 
   /**
-   * Queries the master's state. An unreachable master only affects reloads, so the error is logged
-   * once and not thrown. The first failure returns the previous state, because the master is
-   * briefly unreachable after each reload.
+   * Queries the master's state. The error of an unreachable master is logged once and not thrown.
+   * The first failure returns the previous state, because the master is briefly unreachable after
+   * each reload.
    */
   async #queryMaster(): Promise<HaproxyMasterState | undefined> {
     try {
-      const state = await this.master?.state();
+      const state = await this.#deps.endpoints.master?.state();
       this.#masterFailures = 0;
       return state;
     } catch (error) {
@@ -145,28 +179,43 @@ export class HaproxyInspector {
       this.#masterFailures += 1;
       if (this.#masterFailures === 1) return this.#masterState;
       if (this.#masterFailures === 2)
-        this.#log.warn({ reason }, "HAProxy master is not responding");
+        this.#deps.log.warn({ reason }, "HAProxy master is not responding");
       return undefined;
     }
   }
 
-  async #countOldWorkers(process: string): Promise<number> {
-    if (this.#masterState !== undefined) return this.#masterState.oldWorkers.length;
-    const tree = await findProcessTree(Number.parseInt(process, 10));
-    return tree === undefined ? 0 : Math.max(0, tree.workers.length - 1);
+  /** Returns all workers other than `current`, newest first. */
+  async #findOldWorkers(
+    current: number,
+    config: ParsedHaproxyConfig | undefined,
+  ): Promise<readonly OldWorker[]> {
+    const state = this.#masterState;
+    const master = state && this.#deps.endpoints.master;
+    // During a reload, the master may still name the previous worker as the current one.
+    const pids = state
+      ? [state.worker ?? [], ...state.oldWorkers].flat()
+      : await this.#scanWorkers(current);
+    const open = (pid: number): OldWorker => {
+      if (master === undefined) return new SocketOldWorker(pid);
+      const known = this.#last?.workers.find((worker) => worker.pid === pid);
+      if (known instanceof CliOldWorker) return known;
+      return new CliOldWorker(pid, master, (frontend, backend) =>
+        canRouteTo(config, frontend, backend),
+      );
+    };
+    const workers = pids.filter((pid) => pid !== current).map(open);
+    this.#last = { pid: current, workers };
+    return workers;
   }
-}
 
-export function createNoRuntimeSocketError(file: string): OperatorError {
-  return new OperatorError(
-    `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
-  );
-}
-
-function toRuntimePool({ pool, section, lines }: PoolLocation): HaproxyPoolLayout {
-  const unmanaged = new Set(
-    findDirectives(section, "server").flatMap(({ words }) => words[1] ?? []),
-  );
-  for (const { name } of lines) unmanaged.delete(name);
-  return { pool, backend: section.name, lines, unmanaged };
+  /** Lists the workers without the master CLI. */
+  async #scanWorkers(current: number): Promise<readonly number[]> {
+    const tree = await findProcessTree(current);
+    if (tree !== undefined) return tree.workers;
+    // Without a master, a process that was replaced with -sf is known only from having served.
+    const known = this.#last ? [this.#last.pid, ...this.#last.workers.map(({ pid }) => pid)] : [];
+    const others = known.filter((pid) => pid !== current);
+    const isRunning = await Promise.all(others.map(isRunningHaproxy));
+    return others.filter((_, index) => isRunning[index]);
+  }
 }

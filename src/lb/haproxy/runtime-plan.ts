@@ -1,26 +1,19 @@
 import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type LiveServer, type ProxyPlan, receivesTraffic } from "../model.js";
-import {
-  buildServerSlots,
-  findUnsupportedAddServerOption,
-  getSlotDrainTimeout,
-  isSlotDraining,
-  type PoolPlanInput,
-  planNextSlotAction,
-  type ServerSlot,
-  type SlotAction,
-  shutdownRetryDelay,
-} from "./runtime-slot.js";
+import { type ProxyPlan, receivesTraffic } from "../model.js";
+import { getAddressKey, type HaproxyServer, type HaproxyStep } from "./haproxy-server.js";
+import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
+import { isSlotDraining, planNextSlotAction, type SlotAction } from "./slot-action.js";
 
 /**
- * The time at which each server started draining, keyed by pool, name and address. At most one
- * entry per server.
+ * The time at which each server started draining or was last told to close its sessions, keyed by
+ * pool, name and address. At most one entry per server.
  */
 export type DrainStartTimes = ReadonlyMap<string, Instant>;
 
 export interface RuntimePlan extends ProxyPlan {
+  readonly steps: readonly HaproxyStep[];
   /**
    * The drain start times to pass to the next `planRuntimeUpdates` call if this plan is applied.
    */
@@ -38,7 +31,7 @@ export interface RuntimePlan extends ProxyPlan {
 export function planRuntimeUpdates(
   now: Instant,
   pools: readonly PoolPlanInput[],
-  servers: readonly LiveServer[],
+  servers: readonly HaproxyServer[],
   drains: DrainStartTimes,
 ): RuntimePlan {
   const plans = pools.map((pool) => planPool(now, pool, servers, drains));
@@ -58,13 +51,14 @@ export function planRuntimeUpdates(
 function planPool(
   now: Instant,
   pool: PoolPlanInput,
-  servers: readonly LiveServer[],
+  servers: readonly HaproxyServer[],
   drains: DrainStartTimes,
 ) {
   const served = servers.filter((server) => server.pool === pool.pool);
   const slots = buildServerSlots(pool, served);
   const actions: SlotAction[] = [];
   const waits: string[] = [];
+  const reloadReasons: string[] = [];
   const drainStarts = new Map<string, Instant>();
   let recheckAfter = Number.POSITIVE_INFINITY;
   for (const slot of slots) {
@@ -73,12 +67,12 @@ function planPool(
     const since = startedAt ?? now;
     const decision = planNextSlotAction(pool, slot, now - since, startedAt !== undefined);
     if (isSlotDraining(slot)) drainStarts.set(key, since);
-    if (decision.kind === "delete") drainStarts.set(key, now);
-    if (decision.kind === "close-sessions")
-      drainStarts.set(key, now - getSlotDrainTimeout(pool, slot) + shutdownRetryDelay);
+    if (decision.kind === "delete" || decision.kind === "close-sessions") drainStarts.set(key, now);
     if (decision.kind === "wait") {
       waits.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
-      recheckAfter = Math.min(recheckAfter, drainPollDelay(now - since, pool.drainLimit));
+      recheckAfter = Math.min(recheckAfter, drainPollDelay(now - since));
+    } else if (decision.kind === "reload") {
+      reloadReasons.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
     } else if (decision.kind !== "done") actions.push(decision);
   }
   const deferred = pool.exclusive ? [] : findDeferredDrains(pool, slots, actions);
@@ -88,17 +82,27 @@ function planPool(
   const runnable = actions.filter((action) => !deferred.includes(action));
   for (const { slot } of runnable.filter(isRemoval)) drainStarts.set(drainKey(slot.live), now);
   const steps = orderActions(pool, slots, runnable).map(
-    ({ slot, description, urgent, commands }) => {
-      return { description: `${pool.pool}/${slot.live.name}: ${description}`, urgent, commands };
-    },
+    ({ kind, slot, description, urgent, commands }): HaproxyStep => ({
+      description: `${pool.pool}/${slot.live.name}: ${description}`,
+      urgent,
+      commands,
+      pool: pool.pool,
+      isRepeatable: kind === "close-sessions" || kind === "delete",
+      ...(pool.exclusive && kind === "remove" && { formerPrimary: slot.live }),
+    }),
   );
   const running = new Set(served.map((server) => server.name));
   const missing = pool.lines.filter((line) => !running.has(line.name));
+  const added = new Set(slots.map(({ live }) => live.name));
   const missingReason =
     pool.dynamic === undefined
       ? describeMissingSlots(pool, missing)
-      : describeUnsupportedOption(pool, missing);
-  const reload = missingReason ?? (deferred.length > 0 ? describeDeadlock(pool, slots) : undefined);
+      : describeMissingServer(
+          pool,
+          missing.find(({ name }) => !added.has(name)),
+        );
+  const deadlock = deferred.length > 0 ? describeDeadlock(pool, slots) : undefined;
+  const reload = missingReason ?? deadlock ?? reloadReasons[0];
   return { steps, reload, waits, recheckAfter, drains: [...drainStarts] };
 }
 
@@ -184,19 +188,16 @@ function describeMissingSlots(
   return `${pool}: the running HAProxy process is missing ${missing.length} of the ${pluralize(lines.length, "slot")} defined in the config file`;
 }
 
-/** Returns a reload reason if a server has an option that `add server` does not support. */
-function describeUnsupportedOption(
-  pool: PoolPlanInput,
-  missing: readonly ServerLine[],
+/** Returns the reload reason for a line that no `add server` command can express. */
+function describeMissingServer(
+  { pool }: PoolPlanInput,
+  line: ServerLine | undefined,
 ): string | undefined {
-  const defaults = pool.dynamic?.defaults ?? "";
-  const [option] = missing.flatMap((line) => findUnsupportedAddServerOption(line, defaults) ?? []);
-  if (option === undefined) return undefined;
-  return `${pool.pool}: server option "${option}" cannot be set through the runtime API`;
+  return line && `${pool}: server ${line.name} cannot be added through the runtime API`;
 }
 
 function addsCapacity({ kind, slot: { target } }: SlotAction): boolean {
-  return kind === "admit" && target.kind === "ready" && target.server.weight > 0;
+  return kind === "admit" && target.kind === "ready" && target.weight > 0;
 }
 
 function isRemoval({ kind }: SlotAction): boolean {
@@ -209,19 +210,15 @@ function hasServerAfter(removals: readonly SlotAction[], slots: readonly ServerS
   return slots.some((slot) => isServing(slot.live) && !removed.has(slot));
 }
 
-function isServing(server: LiveServer): boolean {
+function isServing(server: HaproxyServer): boolean {
   return server.state === "ready" && server.weight > 0;
 }
 
-/**
- * Returns the polling delay for a drain. It starts short, when most drains finish, grows with
- * `age`, and never overshoots `limit`.
- */
-function drainPollDelay(age: Millis, limit: Millis): Millis {
-  const delay = Math.min(Math.max(age / 20, 20), 250);
-  return age < limit ? Math.max(1, Math.min(delay, limit - age)) : delay;
+/** Returns the polling delay for a drain. It starts short, when most drains finish, and grows. */
+function drainPollDelay(age: Millis): Millis {
+  return Math.min(Math.max(age / 20, 20), 250);
 }
 
-function drainKey({ pool, name, ip, port }: LiveServer): string {
-  return `${pool}/${name} ${ip} ${port}`;
+function drainKey(server: HaproxyServer): string {
+  return `${getAddressKey(server)} ${server.name}`;
 }

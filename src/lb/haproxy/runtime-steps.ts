@@ -1,12 +1,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import type { RuntimeStep } from "../model.js";
+import type { HaproxyStep } from "./haproxy-server.js";
 import { classifyHaproxyReply, isNotFoundReply } from "./replies.js";
 import { getShowInfoField, parseHaproxyProcessId, parseServerAddresses } from "./responses.js";
-import type { RuntimeSocket } from "./sockets.js";
+import type { RuntimeApi } from "./sockets.js";
 
-type Socket = Pick<RuntimeSocket, "send" | "path">;
+/** A command that HAProxy has refused. */
+export interface Refusal {
+  readonly step: HaproxyStep;
+  readonly command: string;
+  /** The first line of HAProxy's response. */
+  readonly response: string;
+}
 
 /** Returns the command that changes the address of the server `name`, given as `BACKEND/NAME`. */
 export function formatSetAddressCommand(name: string, ip: string, port: number): string {
@@ -14,6 +20,8 @@ export function formatSetAddressCommand(name: string, ip: string, port: number):
 }
 
 const isSetAddress = (command: string): boolean => /^set server \S+ addr /.test(command);
+const isAddServer = (command: string): boolean => command.startsWith("add server ");
+const isCookieRefresh = (command: string): boolean => command.startsWith("enable dynamic-cookie ");
 
 /**
  * Maximum time to wait for an address change to take effect. After that, the server's remaining
@@ -22,20 +30,23 @@ const isSetAddress = (command: string): boolean => /^set server \S+ addr /.test(
 const addressChangeTimeout: Millis = 500;
 
 /**
- * Runs `steps` in one batch. `process` is the worker that they were planned for, because another
- * worker may have assigned the slots differently. Throws OperatorError if HAProxy rejects a
- * command. Later commands still run, and the next reconciliation observes the result.
+ * Runs `steps` and returns the commands that HAProxy refused. `process` is the worker that they were
+ * planned for, because another worker may have assigned the slots differently. Throws OperatorError
+ * if HAProxy is unreachable or the worker has changed.
+ *
+ * Servers are added first. If that fails, only the urgent steps of the pool's other servers run,
+ * because a drain may depend on the new server.
  *
  * Since 2.9, HAProxy applies an address change asynchronously, once all of its threads have paused.
  * A server that is enabled immediately can therefore receive requests at its old address. On those
- * versions, addresses are set first and a server's other commands wait until its new address is
- * visible.
+ * versions, addresses are also set first, and a server's other commands wait until its new address
+ * is visible.
  */
 export async function applyRuntimeSteps(
-  socket: Socket,
-  steps: readonly RuntimeStep[],
+  socket: RuntimeApi,
+  steps: readonly HaproxyStep[],
   process?: string,
-): Promise<void> {
+): Promise<readonly Refusal[]> {
   const [info = ""] = await socket.send(["show info"]);
   const current = parseHaproxyProcessId(info);
   if (process !== undefined && current !== process) {
@@ -43,24 +54,41 @@ export async function applyRuntimeSteps(
       `HAProxy was restarted or reloaded externally during the update (process ${current}, previously ${process})`,
     );
   }
-  const all = steps.flatMap(({ commands }) => commands);
-  const addressCommands = setsAddressAsync(info) ? all.filter(isSetAddress) : [];
-  const { refused, waiting } = await applyAddressChanges(socket, addressCommands);
-  const rest = steps
-    .filter(({ commands }) => !commands.some((command) => waiting.includes(command)))
-    .flatMap(({ commands }) => commands.filter((command) => !addressCommands.includes(command)));
-  refused.push(...collectRejections(rest, await socket.send(rest)));
-  if (refused.length === 0) return;
-  const suffix = refused.length === 1 ? "" : ` (and ${refused.length - 1} more)`;
-  throw new OperatorError(`runtime socket ${socket.path} rejected ${refused[0]}${suffix}`);
+  const isAsync = setsAddressAsync(info);
+  const isPreparation = (command: string): boolean =>
+    isAddServer(command) || (isAsync && isSetAddress(command));
+  const all = steps.flatMap((step) => step.commands.map((command) => ({ step, command })));
+  const preparations = all.filter(({ command }) => isPreparation(command));
+  const refusals = await sendCommands(socket, preparations);
+  const refusedSteps = new Set(refusals.map(({ step }) => step));
+  const refusedPools = new Set(refusals.map(({ step }) => step.pool));
+  const accepted = preparations.filter(({ step }) => !refusedSteps.has(step));
+  const waiting = await awaitAddressChanges(
+    socket,
+    accepted.map(({ command }) => command).filter(isSetAddress),
+  );
+  const canRun = (step: HaproxyStep): boolean =>
+    !refusedSteps.has(step) &&
+    (step.urgent || !refusedPools.has(step.pool)) &&
+    !step.commands.some((command) => waiting.includes(command));
+  const rest = all.filter(({ step, command }) => !isPreparation(command) && canRun(step));
+  // One refresh covers all servers of a backend, and its cost is quadratic in their number.
+  const isRepeatedRefresh = (command: string, index: number): boolean =>
+    isCookieRefresh(command) && rest.findIndex((other) => other.command === command) < index;
+  const remaining = rest.filter(({ command }, index) => !isRepeatedRefresh(command, index));
+  return [...refusals, ...(await sendCommands(socket, remaining))];
 }
 
-/** Returns the rejected commands, each with the first line of HAProxy's response. */
-function collectRejections(commands: readonly string[], responses: readonly string[]): string[] {
-  return commands.flatMap((command, index) => {
+async function sendCommands(
+  socket: RuntimeApi,
+  commands: readonly Omit<Refusal, "response">[],
+): Promise<readonly Refusal[]> {
+  const responses = await socket.send(commands.map(({ command }) => command));
+  return commands.flatMap(({ step, command }, index) => {
     const response = responses[index] ?? "";
+    if (isRuntimeSuccessReply(command, response)) return [];
     const [line = ""] = response.split("\n", 1);
-    return isRuntimeSuccessReply(command, response) ? [] : [`"${command}": ${line.slice(0, 200)}`];
+    return { step, command, response: line.slice(0, 200) };
   });
 }
 
@@ -72,30 +100,28 @@ function setsAddressAsync(info: string): boolean {
 }
 
 /**
- * Sets server addresses and polls until they take effect. `waiting` lists the commands that have
- * not taken effect by the timeout.
+ * Polls until the `set server addr` commands have taken effect. Returns those that have not done so
+ * by the timeout.
  */
-async function applyAddressChanges(
-  socket: Socket,
+async function awaitAddressChanges(
+  socket: RuntimeApi,
   commands: readonly string[],
-): Promise<{ readonly refused: string[]; readonly waiting: readonly string[] }> {
+): Promise<readonly string[]> {
   const backends = new Set(commands.map((command) => /^set server ([^/]+)/.exec(command)?.[1]));
   const stateCommands = [...backends].map((backend) => `show servers state ${backend}`);
   const deadline = performance.now() + addressChangeTimeout;
-  let responses = await socket.send([...commands, ...stateCommands]);
-  const refused = collectRejections(commands, responses);
-  responses = responses.slice(commands.length);
   for (;;) {
-    const servers = responses
+    const servers = (await socket.send(stateCommands))
       .filter((response) => !isNotFoundReply(response))
       .flatMap(parseServerAddresses);
     const applied = new Set(
-      servers.map(({ ip, name, port }) => formatSetAddressCommand(name, ip, port)),
+      servers.map(({ backend, name, ip, port }) =>
+        formatSetAddressCommand(`${backend}/${name}`, ip, port),
+      ),
     );
     const waiting = commands.filter((command) => !applied.has(command));
-    if (waiting.length === 0 || performance.now() > deadline) return { refused, waiting };
+    if (waiting.length === 0 || performance.now() > deadline) return waiting;
     await sleep(1);
-    responses = await socket.send(stateCommands);
   }
 }
 
@@ -107,7 +133,7 @@ export function isRuntimeSuccessReply(command: string, response: string): boolea
   if (response === "") return true;
   if (isSetAddress(command))
     return response.split(", ").every((clause) => addressReplyPattern.test(clause));
-  if (command.startsWith("add server ")) return classifyHaproxyReply(response) === "server-added";
+  if (isAddServer(command)) return classifyHaproxyReply(response) === "server-added";
   // A `del server` that fails because the server still has connections is not treated as an error.
   // It is retried for as long as the server exists.
   if (command.startsWith("del server ")) {

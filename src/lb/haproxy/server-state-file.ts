@@ -9,7 +9,7 @@ import {
 import { type AdminState, getServerKey } from "../model.js";
 import { type DeclaredServer, listDeclaredServers } from "./config-servers.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
-import { drainStateMask, maintenanceStateMask } from "./responses.js";
+import { adminStateBits, agentStateBits, maintenanceStateMask } from "./responses.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
@@ -21,9 +21,6 @@ export interface ServerWithDesiredAdminState extends DeclaredServer {
   readonly admission: AdminState | undefined;
 }
 
-/** The `srv_admin_state` bit for `disabled` in the config that the old process loaded. */
-const disabledInConfigBit = 0x04;
-
 /**
  * Filters a `show servers state` dump down to the rows that the new process can safely load.
  * Returns undefined if none remain.
@@ -32,7 +29,7 @@ const disabledInConfigBit = 0x04;
  * config. Without filtering, a server whose address changed would keep the old one, a newly
  * `disabled` server would come back if it was enabled at run time, and an unchecked server that was
  * in maintenance would stay DOWN forever. A row is therefore kept only if its address and port
- * match the new file, and managed servers get their desired admin state.
+ * match the new file, and never overrides the admin state that the file gives a managed server.
  */
 export function filterServerStates(
   dump: string,
@@ -83,18 +80,20 @@ function computeOverrides(
     case undefined:
       return isDown && !isInMaintenance && !target.checked ? undefined : {};
     case "ready":
-      if (target.disabled || isInMaintenance || (isDown && !target.checked)) return undefined;
+      if (target.disabled) return undefined;
+      if (target.agentChecked) {
+        // The state and the weight are the agent's as long as its check is enabled.
+        const isAgentInControl = (Number(cell("srv_agent_state")) & agentStateBits.enabled) !== 0;
+        const wasLoadedDisabled = (admin & adminStateBits.disabledInConfig) !== 0;
+        if (!isAgentInControl || (isInMaintenance && wasLoadedDisabled)) return undefined;
+        return { srv_admin_state: String(admin & ~adminStateBits.disabledInConfig) };
+      }
+      if (isInMaintenance || (isDown && !target.checked)) return undefined;
       return { srv_admin_state: "0", ...weight };
     case "drain":
-      if (isInMaintenance) return undefined;
-      // Setting `disabledInConfigBit` tells HAProxy that a runtime command has overridden the
-      // `disabled` keyword in the config.
-      return {
-        srv_admin_state: String(
-          (admin & drainStateMask) | 0x08 | (target.disabled ? disabledInConfigBit : 0),
-        ),
-        ...weight,
-      };
+      // The new process has no requests to finish, and `drain` would let sticky clients back in.
+      if (isInMaintenance || target.disabled) return undefined;
+      return { srv_admin_state: String(adminStateBits.forcedDrain), ...weight };
     case "out":
       return undefined;
   }

@@ -57,14 +57,17 @@ function connect(kind: SocketKind, path: string, timeout: Millis, describeMissin
 
 /**
  * The delimiter that follows every response in interactive mode. No response line starts with it.
+ * The master's prompt shows its state, as in `master[ReloadFailed]> `.
  */
-const prompt = "\n> ";
+const prompts = { runtime: /\n> /g, master: /\nmaster(?:\[\w{1,32}\])?> /g };
+const maxPromptLength = 48;
 
 /** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
 const maxBatchResponseBytes = 64 * 1024 * 1024;
 
 /**
- * Client for HAProxy's runtime API on the `stats socket`.
+ * Client for HAProxy's runtime API on the `stats socket`, or on the master socket, which forwards
+ * commands to a worker.
  *
  * Each batch uses a new connection. A connection that is kept across a reload stays with the old
  * worker, where its commands are silently lost.
@@ -77,11 +80,16 @@ const maxBatchResponseBytes = 64 * 1024 * 1024;
 export class RuntimeSocket {
   readonly path: string;
   readonly #timeout: Millis;
+  readonly #workerPrefix: string | undefined;
 
-  /** `timeout` applies to a whole batch. */
-  constructor(path: string, timeout: Millis) {
+  /**
+   * `timeout` applies to a whole batch. If `path` is a master socket, `workerPrefix` selects the
+   * worker: `@1` for the current one, or `@!PID`.
+   */
+  constructor(path: string, timeout: Millis, workerPrefix?: string) {
     this.path = path;
     this.#timeout = timeout;
+    this.#workerPrefix = workerPrefix;
   }
 
   /**
@@ -91,20 +99,27 @@ export class RuntimeSocket {
   async send(commands: readonly string[]): Promise<readonly string[]> {
     if (commands.length === 0) return [];
     for (const command of commands) assertSafeCommand(command);
-    let received = "";
-    let prompts = 0;
-    let tail = "";
+    const prefix = this.#workerPrefix;
+    const kind = prefix === undefined ? "runtime" : "master";
+    const prompt = prompts[kind];
+    const lines =
+      prefix === undefined ? commands : commands.map((command) => `${prefix} ${command}`);
+    const countPrompts = (text: string): number => text.match(prompt)?.length ?? 0;
+    // The master's first prompt is not preceded by a newline.
+    let received = "\n";
+    let promptCount = 0;
+    let tail = received;
     const progress = (): string =>
-      `${Math.max(0, prompts - 1)} of ${pluralize(commands.length, "response")}`;
+      `${Math.max(0, promptCount - 1)} of ${pluralize(commands.length, "response")}`;
     const describeMissing = (): string =>
       socket.connecting ? "no connection" : `only ${progress()}`;
     const { socket, outcome, succeed, fail } = connect(
-      "runtime",
+      kind,
       this.path,
       this.#timeout,
       describeMissing,
     );
-    socket.once("connect", () => socket.write(`prompt\n${commands.join("\n")}\n`));
+    socket.once("connect", () => socket.write(`prompt\n${lines.join("\n")}\n`));
     socket.once("close", () =>
       fail(`connection closed after ${progress()}; HAProxy may have stopped or reloaded`),
     );
@@ -112,18 +127,25 @@ export class RuntimeSocket {
       received += chunk;
       if (received.length > maxBatchResponseBytes)
         fail(`responses exceed ${maxBatchResponseBytes} bytes`);
-      prompts += (tail + chunk).split(prompt).length - 1;
-      tail = (tail + chunk).slice(-(prompt.length - 1));
-      if (prompts > commands.length) succeed();
+      promptCount += countPrompts(tail + chunk) - countPrompts(tail);
+      tail = (tail + chunk).slice(-maxPromptLength);
+      if (promptCount > commands.length) succeed();
     });
     await outcome;
-    const responses = received.split(prompt).slice(1, -1);
-    if (responses.length !== commands.length || !received.endsWith(prompt)) {
+    const [, ...responses] = received.split(prompt);
+    if (responses.pop() !== "" || responses.length !== commands.length) {
       const detail = `got ${pluralize(responses.length, "response")} to ${pluralize(commands.length, "command")}`;
-      throw new OperatorError(`runtime socket ${this.path}: ${detail}`);
+      throw new OperatorError(`${kind} socket ${this.path}: ${detail}`);
     }
     return responses.map((response) => response.trim());
   }
+}
+
+export type RuntimeApi = Pick<RuntimeSocket, "path" | "send">;
+
+/** Returns true if `text` can be part of a command. */
+export function isSafeInCommand(text: string): boolean {
+  return /^[\x20-\x7e]+$/.test(text) && !/[;\\#]|<</.test(text);
 }
 
 /**
@@ -131,10 +153,7 @@ export class RuntimeSocket {
  * values are validated on input.
  */
 function assertSafeCommand(command: string): void {
-  assert(
-    /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),
-    `invalid socket command: ${JSON.stringify(command)}`,
-  );
+  assert(isSafeInCommand(command), `invalid socket command: ${JSON.stringify(command)}`);
 }
 
 /** The process state that HAProxy's master reports. */
@@ -167,6 +186,11 @@ export class MasterSocket {
   constructor(path: string, timeout: Millis) {
     this.path = path;
     this.#timeout = timeout;
+  }
+
+  /** Returns the runtime API of the worker with the PID `pid`, or else of the current worker. */
+  worker(pid?: number): RuntimeSocket {
+    return new RuntimeSocket(this.path, this.#timeout, pid === undefined ? "@1" : `@!${pid}`);
   }
 
   /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */

@@ -1,0 +1,54 @@
+// With HAProxy's `agent-check`, a service sets its own server's state, weight and connection limit.
+// HAProxy does not record whether the agent or a command made a change, so the two take turns. A
+// server in rotation has its agent check enabled, and whatever state it has is the agent's choice.
+// A server out of rotation has its agent check disabled, so that the agent cannot bring it back.
+import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
+
+/** Reports the servers that are under the control of their agent as ready. */
+export class AgentCheckTracker {
+  #process = "";
+  /**
+   * The `disabled` servers of the current process that have been seen in another state than the one
+   * that they were loaded in. At most one entry per line of the config.
+   */
+  readonly #changed = new Set<string>();
+
+  apply(observation: HaproxyObservation): HaproxyObservation {
+    if (observation.process !== this.#process) this.#changed.clear();
+    this.#process = observation.process;
+    return { ...observation, servers: observation.servers.map((server) => this.#apply(server)) };
+  }
+
+  #apply(server: HaproxyServer): HaproxyServer {
+    const { agent, state, up } = server;
+    if (agent === undefined) return server;
+    if (agent.wasLoadedDisabled) {
+      // A `disabled` line starts in maintenance with its agent check enabled, which looks the same
+      // as maintenance that the agent has requested.
+      const key = `${server.pool}/${server.name}`;
+      if (agent.isEnabled && state === "maint" && !this.#changed.has(key)) return server;
+      this.#changed.add(key);
+    }
+    if (!agent.isEnabled) return server;
+    return {
+      ...server,
+      state: "ready",
+      up: up && state === "ready",
+      weight: agent.initialWeight,
+      agent: { ...agent, isInControl: true },
+    };
+  }
+}
+
+/**
+ * Returns the commands that hand the server `name` over to its agent. They also undo what the agent
+ * of the slot's previous owner has set. `options` are the server's options in the config file.
+ */
+export function buildAgentHandoverCommands(name: string, options: string): readonly string[] {
+  const maxconn = [...options.matchAll(/(?:^|\s)maxconn\s+(\d+)/g)].at(-1)?.[1] ?? "0";
+  return [
+    `set maxconn server ${name} ${maxconn}`,
+    `enable agent ${name}`,
+    `set server ${name} agent up`,
+  ];
+}

@@ -1,0 +1,78 @@
+import { weakMemoize } from "../../base/collections.js";
+import { getPoolServerDefaults } from "./config-servers.js";
+import {
+  findDirectives,
+  findEffectiveDirective,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "./parsed-config.js";
+import type { ServerLine } from "./server-lines.js";
+
+/** The settings of a backend that affect a drain, and that the runtime API does not report. */
+export interface BackendBehavior {
+  /** Whether clients can be bound to a server, which then receives them in the `drain` state. */
+  readonly isSticky: boolean;
+  /** The directive that sends sticky clients even to a server in maintenance, if there is one. */
+  readonly forcedPersistence: string | undefined;
+  /** Whether `on-marked-down shutdown-sessions` is set, which also applies to maintenance. */
+  readonly closesSessionsInMaintenance: boolean;
+  readonly hasDynamicCookies: boolean;
+  /** Whether the server with the lowest ID is preferred, as with `balance first`. */
+  readonly prefersLowIds: boolean;
+}
+
+/** Returns the behaviour of the backend that contains a pool. */
+export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendBehavior => {
+  const { section, lines } = location;
+  const find = (keyword: string) => findEffectiveDirective(section, keyword)?.words;
+  const options = [getPoolServerDefaults(location), ...lines.map((line) => line.options)];
+  const forced = find("force-persist") && "force-persist";
+  return {
+    isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
+    forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
+    // Without any line, the options of a server that is being removed are unknown.
+    closesSessionsInMaintenance:
+      lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
+    hasDynamicCookies: find("cookie")?.includes("dynamic") === true,
+    prefersLowIds: find("balance")?.[1] === "first",
+  };
+});
+
+/**
+ * Returns true if `disabled` is enough to keep all requests away from a server. It is not if
+ * persistence is forced, or if the server has an agent check, which can enable it.
+ */
+export function honoursDisabled(location: PoolLocation, { options }: ServerLine): boolean {
+  const words = `${getPoolServerDefaults(location)} ${options}`.split(/\s+/);
+  return (
+    getBackendBehavior(location).forcedPersistence === undefined &&
+    words.lastIndexOf("agent-check") <= words.lastIndexOf("no-agent-check")
+  );
+}
+
+/** Returns false only if the config shows that `frontend` never sends a request to `backend`. */
+export function canRouteTo(
+  config: ParsedHaproxyConfig | undefined,
+  frontend: string,
+  backend: string,
+): boolean {
+  const section = config?.sections.find(
+    ({ keyword, name }) => name === frontend && (keyword === "frontend" || keyword === "listen"),
+  );
+  if (section === undefined || frontend === backend) return true;
+  const rules = [
+    ...findDirectives(section, "use_backend"),
+    findEffectiveDirective(section, "default_backend"),
+  ];
+  return rules.some((rule) => rule?.words[1] === backend || rule?.words[1]?.includes("%"));
+}
+
+function hasPersistOption({ section }: PoolLocation): boolean {
+  for (let scope = section; ; scope = scope.defaults) {
+    const last = scope.directives.findLast(({ words }) =>
+      /^(no )?option persist$/.test(words.join(" ")),
+    );
+    if (last !== undefined) return last.words[0] !== "no";
+    if (scope.defaults === undefined) return false;
+  }
+}

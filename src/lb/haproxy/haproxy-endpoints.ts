@@ -1,0 +1,84 @@
+import { OperatorError } from "../../base/errors.js";
+import { getErrnoCode } from "../../base/system-errors.js";
+import type { HaproxyConfig } from "../config/config.js";
+import type { HaproxyLaunchWatcher } from "./launch-info.js";
+import type { ParsedHaproxyConfig } from "./parsed-config.js";
+import { readMasterPid, requireHaproxyMaster } from "./process-table.js";
+import { MasterSocket, type RuntimeApi, RuntimeSocket } from "./sockets.js";
+
+/** The errors that show that no command has reached HAProxy through a socket. */
+const connectErrors: readonly unknown[] = ["ENOENT", "ECONNREFUSED", "EACCES", "EPERM"];
+
+/**
+ * Finds the ways to reach a running HAProxy. The master CLI stands in for a stats socket that is
+ * missing, inaccessible or not at the `admin` level.
+ */
+export class HaproxyEndpoints {
+  readonly #settings: HaproxyConfig;
+  readonly #launchWatcher: HaproxyLaunchWatcher;
+
+  constructor(settings: HaproxyConfig, launchWatcher: HaproxyLaunchWatcher) {
+    this.#settings = settings;
+    this.#launchWatcher = launchWatcher;
+  }
+
+  /** The master socket, or undefined if none is known. */
+  get master(): MasterSocket | undefined {
+    const { masterSocket, pidFile } = this.#settings;
+    const detected = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
+    const path = masterSocket ?? detected;
+    return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
+  }
+
+  /** Returns the current worker's runtime API for queries, or undefined if there is none. */
+  querySocket(config: ParsedHaproxyConfig | undefined): RuntimeApi | undefined {
+    const path = this.#settings.socket ?? config?.statsSocket;
+    const stats =
+      path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
+    const viaMaster = this.master?.worker();
+    if (stats === undefined || viaMaster === undefined) return stats ?? viaMaster;
+    return {
+      path: stats.path,
+      send: (commands) =>
+        stats.send(commands).catch((error: OperatorError) => {
+          if (!connectErrors.includes(getErrnoCode(error.cause))) throw error;
+          // If both fail, the error of the stats socket is the one that the operator expects.
+          return viaMaster.send(commands).catch(() => Promise.reject(error));
+        }),
+    };
+  }
+
+  /** Returns the runtime API that is most likely to accept changes. Throws OperatorError. */
+  async findAdminSocket(config: ParsedHaproxyConfig | undefined): Promise<RuntimeApi> {
+    const socket = this.querySocket(config);
+    if (socket === undefined) throw createNoRuntimeSocketError(this.#launchWatcher.file);
+    const { master } = this;
+    if (master === undefined || master.path === socket.path) return socket;
+    const [level] = await socket.send(["show cli level"]);
+    if (level === "admin") return socket;
+    const isMasterUsable = await master.state().then(
+      () => true,
+      () => false,
+    );
+    return isMasterUsable ? master.worker() : socket;
+  }
+
+  /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
+  async findMasterPid(config: ParsedHaproxyConfig | undefined): Promise<number> {
+    const { pidFile, process } = this.#launchWatcher.launch;
+    const named = this.#settings.pidFile;
+    if (named === undefined && process !== undefined)
+      return await requireHaproxyMaster(process.pid);
+    const path = named ?? config?.pidFile ?? pidFile;
+    if (path !== undefined) return await readMasterPid(path);
+    throw new OperatorError(
+      `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to the path passed to -p`,
+    );
+  }
+}
+
+export function createNoRuntimeSocketError(file: string): OperatorError {
+  return new OperatorError(
+    `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
+  );
+}

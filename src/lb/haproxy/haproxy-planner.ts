@@ -1,0 +1,47 @@
+import type { Instant, Millis } from "../../base/units.js";
+import type { ProxyPlan } from "../model.js";
+import { type HaproxyServer, listManagedServers } from "./haproxy-server.js";
+import { planReloadOnlyUpdate } from "./reload-plan.js";
+import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
+import type { PoolPlanInput } from "./runtime-slot.js";
+import { describeInFlight } from "./slot-action.js";
+
+/** Polling interval while old workers use a server that is out of rotation. */
+const oldWorkerPollInterval: Millis = 100;
+
+/** A balancer's pools, by how they are updated. */
+export interface PoolsByUpdateMethod {
+  readonly runtime: readonly PoolPlanInput[];
+  readonly reload: readonly PoolPlanInput[];
+}
+
+/** Combines the plans for the pools that use the runtime API and those that use reloads. */
+export class HaproxyPlanner {
+  #drains: DrainStartTimes = new Map();
+
+  plan(now: Instant, pools: PoolsByUpdateMethod, servers: readonly HaproxyServer[]): ProxyPlan {
+    const current = listManagedServers(servers);
+    const runtime = planRuntimeUpdates(now, pools.runtime, current, this.#drains);
+    this.#drains = runtime.drains;
+    const reloads = planReloadOnlyUpdate(pools.reload, current);
+    const oldWorkerWaits = servers.flatMap(describeOldWorkerWait);
+    const delays = [runtime, reloads].flatMap(({ recheckAfter }) => recheckAfter ?? []);
+    if (oldWorkerWaits.length > 0) delays.push(oldWorkerPollInterval);
+    return {
+      steps: runtime.steps,
+      reload: runtime.reload ?? reloads.reload,
+      waits: [...new Set([...runtime.waits, ...reloads.waits, ...oldWorkerWaits])],
+      recheckAfter: delays.length === 0 ? undefined : Math.min(...delays),
+    };
+  }
+}
+
+function describeOldWorkerWait(server: HaproxyServer): readonly string[] {
+  const { pool, name, oldWorkers } = server;
+  if (oldWorkers === undefined) return [];
+  const reason =
+    oldWorkers.sessions === 0 && oldWorkers.canSend
+      ? "an old worker has clients that can still send a request"
+      : describeInFlight(server);
+  return [`${pool}/${name}: ${reason}`];
+}

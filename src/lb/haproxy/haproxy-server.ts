@@ -1,0 +1,79 @@
+import type { Millis } from "../../base/units.js";
+import type { LiveServer, ProxyObservation, RuntimeStep } from "../model.js";
+
+/** A live server, with the details that only the HAProxy driver uses. */
+export interface HaproxyServer extends LiveServer {
+  /** Time since the server last received a request, or undefined if that is unknown. */
+  readonly unusedFor?: Millis;
+  /** Set if the operator wrote the server's line inside the managed block. */
+  readonly isStatic?: boolean;
+  /** Set if the server has HAProxy's `agent-check` option. */
+  readonly agent?: AgentCheckState;
+  /** Set if old workers still use the server. The other fields then describe all workers. */
+  readonly oldWorkers?: OldWorkerUsage;
+}
+
+export interface AgentCheckState {
+  readonly isEnabled: boolean;
+  /** Whether the server's line was `disabled` when HAProxy loaded it. */
+  readonly wasLoadedDisabled: boolean;
+  /** The configured weight, to which the agent's percentages refer. */
+  readonly initialWeight: number;
+  /** Whether the agent determines the server's state and weight; see agent-check.ts. */
+  readonly isInControl?: boolean;
+}
+
+export interface OldWorkerUsage {
+  readonly sessions: number;
+  /** Whether an old worker has a client whose next request may go to the server. */
+  readonly canSend: boolean;
+  /** The server as the current worker reports it, or undefined if only old workers have it. */
+  readonly current: HaproxyServer | undefined;
+}
+
+export interface HaproxyObservation extends ProxyObservation {
+  readonly servers: readonly HaproxyServer[];
+  /** HAProxy's version, or undefined if it cannot be queried. */
+  readonly version?: string | undefined;
+}
+
+/** A runtime step, with the details that only the HAProxy driver uses. */
+export interface HaproxyStep extends RuntimeStep {
+  readonly pool?: string;
+  /** Whether the step may have to be repeated although HAProxy has applied it. */
+  readonly isRepeatable?: boolean;
+  /** The former primary that the step removes, whose connections in old workers must close too. */
+  readonly formerPrimary?: HaproxyServer;
+}
+
+/** Returns the servers that commands may change, as the current worker reports them. */
+export function listManagedServers(servers: readonly HaproxyServer[]): readonly HaproxyServer[] {
+  return servers.flatMap(toCurrentWorkerServer).filter(({ isStatic }) => !isStatic);
+}
+
+/** Returns the servers for the slot assignment, in which an unknown load keeps a slot occupied. */
+export function listSlotUsers(servers: readonly HaproxyServer[]): readonly LiveServer[] {
+  return servers
+    .filter(({ isStatic }) => !isStatic)
+    .map((server) => (isIdle(server) ? server : { ...server, inUse: Math.max(server.inUse, 1) }));
+}
+
+/** Returns the server as the current worker reports it, or nothing if only old workers have it. */
+export function toCurrentWorkerServer(server: HaproxyServer): readonly HaproxyServer[] {
+  if (server.oldWorkers === undefined) return [server];
+  return server.oldWorkers.current === undefined ? [] : [server.oldWorkers.current];
+}
+
+/** Returns true if the server is known to have no requests in flight. */
+export function isIdle({ inUse, hasUncountedConnections }: LiveServer): boolean {
+  return inUse === 0 && hasUncountedConnections !== true;
+}
+
+/** Returns a key for the address of a pool's server. Names can differ between workers. */
+export function getAddressKey({
+  pool,
+  ip,
+  port,
+}: Pick<LiveServer, "pool" | "ip" | "port">): string {
+  return `${pool} ${ip} ${port}`;
+}

@@ -1,0 +1,147 @@
+import { OperatorError } from "../../base/errors.js";
+import { listTcpConnections } from "../../system/tcp-connections.js";
+import { destroyTcpConnections } from "../destroy-connections.js";
+import type { OldWorker, OldWorkerActivity, OldWorkerServer } from "./old-worker.js";
+import { findProcessTree } from "./process-table.js";
+import { getShowInfoField, parseServerAddresses, parseStatRows } from "./responses.js";
+import type { MasterSocket, RuntimeApi } from "./sockets.js";
+
+/** A line of `show sess`. */
+interface Session {
+  readonly id: string;
+  readonly frontend: string;
+  /** Undefined until the request has been routed to a backend. */
+  readonly backend: string | undefined;
+  readonly server: string | undefined;
+  /** The client's file descriptor, which the streams of an HTTP/2 connection share. */
+  readonly client: string;
+}
+
+/** Returns false if a frontend is known to send no requests to a backend. */
+export type RouteTest = (frontend: string, backend: string) => boolean;
+
+const activityCommands = ["show info", "show stat -1 1 -1", "show sess"];
+
+/** An old worker that is reached through the master CLI. */
+export class CliOldWorker implements OldWorker {
+  readonly pid: number;
+  readonly #master: Pick<MasterSocket, "state">;
+  readonly #socket: RuntimeApi;
+  readonly #canRouteTo: RouteTest;
+  /** The worker's servers, which no longer change once it is stopping. */
+  #servers: readonly OldWorkerServer[] | undefined;
+
+  constructor(pid: number, master: Pick<MasterSocket, "state" | "worker">, canRouteTo: RouteTest) {
+    this.pid = pid;
+    this.#master = master;
+    this.#socket = master.worker(pid);
+    this.#canRouteTo = canRouteTo;
+  }
+
+  async listServers(): Promise<readonly OldWorkerServer[]> {
+    if (this.#servers !== undefined) return this.#servers;
+    const responses = await this.#socket.send([...activityCommands, "show servers state"]);
+    const activity = this.#parseActivity(responses);
+    const servers = parseServerAddresses(responses.at(-1) ?? "");
+    if (!isStopping(responses[0])) return servers;
+    this.#servers = servers.filter(
+      (server) => !server.isInMaintenance || activity.countSessions(server) > 0,
+    );
+    return this.#servers;
+  }
+
+  async readActivity(): Promise<OldWorkerActivity> {
+    return this.#parseActivity(await this.#socket.send(activityCommands));
+  }
+
+  async closeSessions({ backend, name }: OldWorkerServer): Promise<void> {
+    const [response = ""] = await this.#socket.send(["show sess"]);
+    const sessions = parseSessions(response).filter(
+      (session) => session.backend === backend && session.server === name,
+    );
+    // Unlike `shutdown sessions server`, this command works on a stopped backend.
+    await this.#socket.send(sessions.map(({ id }) => `shutdown session ${id}`));
+  }
+
+  /** HAProxy has no command that closes a connection without a session, so the kernel is asked. */
+  async closeWaitingClients(backend: string): Promise<void> {
+    if (!(await this.isLocal())) return;
+    const connections = (await listTcpConnections([this.pid])) ?? [];
+    const [files = "", sessions = ""] = await this.#socket.send(["show fd", "show sess"]);
+    const busy = listBusyClients(parseSessions(sessions), backend);
+    const clients = files.matchAll(/^\s*(\d+) :.* back=0 .* lport=(\d+) rport=(\d+) fe=(\S+)/gm);
+    const waiting = new Set(
+      [...clients]
+        .filter(
+          ([, fd = "", , , frontend = ""]) => !busy.has(fd) && this.#canRouteTo(frontend, backend),
+        )
+        .map(([, , localPort, remotePort]) => `${localPort} ${remotePort}`),
+    );
+    await destroyTcpConnections(
+      connections.filter(({ local, remote }) => waiting.has(`${local.port} ${remote.port}`)),
+    );
+  }
+
+  async isLocal(): Promise<boolean> {
+    const { master } = await this.#master.state();
+    return (await findProcessTree(this.pid))?.master === master;
+  }
+
+  #parseActivity([info = "", stat = "", response = ""]: readonly string[]): OldWorkerActivity {
+    if (info.startsWith("Can't find the target")) {
+      return { countSessions: () => 0, hasWaitingClients: () => false, sessionCount: 0 };
+    }
+    const sessions = parseSessions(response);
+    // The list always includes the session of the command itself.
+    if (sessions.length === 0 || !stat.startsWith("# "))
+      throw new OperatorError(`old HAProxy worker ${this.pid} did not list its sessions`);
+    const frontends = parseStatRows(stat, ["pxname", "scur"]);
+    const counts = new Map<string, number>();
+    for (const { backend, server } of sessions) {
+      const key = `${backend}/${server}`;
+      counts.set(key, (counts.get(key) ?? 0) + 1);
+    }
+    const hasWaitingClients = (backend: string): boolean => {
+      const busy = [...listBusyClients(sessions, backend).values()];
+      return frontends.some(
+        ({ pxname, scur }) =>
+          Number(scur) > busy.filter((frontend) => frontend === pxname).length &&
+          this.#canRouteTo(pxname, backend),
+      );
+    };
+    return {
+      countSessions: ({ backend, name }) => counts.get(`${backend}/${name}`) ?? 0,
+      // A worker that is not stopping yet still accepts connections.
+      hasWaitingClients: (backend) => !isStopping(info) || hasWaitingClients(backend),
+      sessionCount: sessions.filter(({ frontend }) => frontend !== "GLOBAL").length,
+    };
+  }
+}
+
+function isStopping(info = ""): boolean {
+  return getShowInfoField(info, "Stopping") === "1";
+}
+
+function parseSessions(response: string): readonly Session[] {
+  const lines = response.matchAll(/^(0x[0-9a-f]+): .*? fe=(\S+) be=(\S+) srv=(\S+) (.*)$/gm);
+  return [...lines].map(([, id = "", frontend = "", backend, server, rest = ""]) => ({
+    id,
+    frontend,
+    backend: backend === "<NONE>" ? undefined : backend,
+    server: server === "<none>" ? undefined : server,
+    client: /\bfd=(\d+)/.exec(rest)?.[1] ?? id,
+  }));
+}
+
+/**
+ * Returns the frontend of each client connection whose request has a server or has gone to another
+ * backend than `backend`.
+ */
+function listBusyClients(
+  sessions: readonly Session[],
+  backend: string,
+): ReadonlyMap<string, string> {
+  const isRouted = (session: Session): boolean =>
+    session.server !== undefined || (session.backend ?? backend) !== backend;
+  return new Map(sessions.filter(isRouted).map(({ client, frontend }) => [client, frontend]));
+}

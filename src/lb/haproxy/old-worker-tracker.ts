@@ -1,0 +1,189 @@
+import { ignoreOperatorError } from "../../base/errors.js";
+import { compareByPoolAndName, type LiveServer } from "../model.js";
+import { getAddressKey, type HaproxyServer } from "./haproxy-server.js";
+import type { HaproxyPoolLayout } from "./observe.js";
+import {
+  type CloseScope,
+  closeOldWorkerConnections,
+  type OldWorker,
+  type OldWorkerServer,
+} from "./old-worker.js";
+import { freeSlotAddress } from "./server-lines.js";
+
+/**
+ * Maximum number of old workers to query, newest first. The reload throttle normally keeps their
+ * number far below this. The connections of any others count as unknown.
+ */
+const maxQueriedWorkers = 64;
+
+/** A server of one of our pools in an old worker. */
+interface PoolServer extends OldWorkerServer {
+  readonly pool: string;
+}
+
+/** What old workers do with one address. */
+interface Usage {
+  sessions: number;
+  canSend: boolean;
+  isUnknown: boolean;
+  /** The server in the newest worker that uses it, with that worker's PID. */
+  readonly server: PoolServer;
+  readonly pid: number;
+}
+
+/** Adds the connections of old workers to the servers that are out of rotation, and closes them. */
+export class OldWorkerTracker {
+  /** The last known servers of each worker, for one that cannot list them. Pruned as they exit. */
+  readonly #lastServers = new Map<number, readonly HaproxyServer[]>();
+  /** The old workers at the last inspection, each with the servers that it may use. */
+  #inspected: readonly { readonly worker: OldWorker; readonly servers: readonly PoolServer[] }[] =
+    [];
+
+  /**
+   * Returns `servers`, those of the current worker `pid`, combined with what the old `workers` do.
+   * A server that only old workers have is listed as well.
+   */
+  async inspect(
+    pid: number,
+    servers: readonly HaproxyServer[],
+    workers: readonly OldWorker[],
+    pools: readonly HaproxyPoolLayout[],
+  ): Promise<readonly HaproxyServer[]> {
+    const pids = new Set(workers.map((worker) => worker.pid));
+    for (const known of this.#lastServers.keys())
+      if (!pids.has(known)) this.#lastServers.delete(known);
+    this.#lastServers.set(pid, servers);
+    const usage = new Map<string, Usage>();
+    const inspected = [];
+    const ready = new Set(
+      workers.length === 0
+        ? []
+        : servers.filter(({ state }) => state === "ready").map(getAddressKey),
+    );
+    for (const [index, worker] of workers.entries()) {
+      const isQueried = index < maxQueriedWorkers;
+      const listed = isQueried ? await worker.listServers().catch(ignoreOperatorError) : undefined;
+      const candidates = listed
+        ? selectPoolServers(listed, pools)
+        : guessServers(servers, this.#lastServers.get(worker.pid) ?? [], pools);
+      inspected.push({ worker, servers: candidates });
+      const leaving = candidates.filter((server) => !ready.has(getAddressKey(server)));
+      if (leaving.length > 0) await addUsage(usage, worker, leaving, isQueried);
+    }
+    this.#inspected = inspected;
+    return usage.size === 0 ? servers : mergeUsage(servers, usage);
+  }
+
+  /**
+   * Closes the old workers' connections to a server. Throws OperatorError if any remain, after trying
+   * every worker.
+   */
+  async close(server: LiveServer, scope: CloseScope): Promise<void> {
+    const errors: unknown[] = [];
+    const key = getAddressKey(server);
+    for (const { worker, servers } of this.#inspected) {
+      for (const match of servers.filter((candidate) => getAddressKey(candidate) === key)) {
+        await closeOldWorkerConnections(worker, match, scope).catch((error: unknown) =>
+          errors.push(error),
+        );
+      }
+    }
+    if (errors.length > 0) throw errors[0];
+  }
+}
+
+/** Returns the servers that belong to `pools`, which excludes free slots and unmanaged servers. */
+function selectPoolServers(
+  servers: readonly OldWorkerServer[],
+  pools: readonly HaproxyPoolLayout[],
+): readonly PoolServer[] {
+  return servers.flatMap((server) => {
+    const { backend, name, ip, port } = server;
+    if (ip === freeSlotAddress.ip && port === freeSlotAddress.port) return [];
+    const siblings = pools.filter((pool) => pool.backend === backend);
+    const hasLine = ({ lines }: HaproxyPoolLayout): boolean =>
+      lines.some((line) => line.ip === ip && line.port === port);
+    const owner = siblings.length > 1 ? siblings.find(hasLine) : undefined;
+    return (owner === undefined ? siblings : [owner])
+      .filter(({ statics, unmanaged }) => !unmanaged?.has(name) && !statics?.has(name))
+      .map(({ pool }) => ({ ...server, pool }));
+  });
+}
+
+/**
+ * Returns the servers that a worker may have if it cannot list them: those that were `observed` in
+ * it while it was serving, and the `current` worker's, whose state in it is unknown.
+ */
+function guessServers(
+  current: readonly HaproxyServer[],
+  observed: readonly HaproxyServer[],
+  pools: readonly HaproxyPoolLayout[],
+): readonly PoolServer[] {
+  const byAddress = new Map<string, PoolServer>();
+  for (const [index, { pool, name, node, ip, port, state }] of [
+    ...current,
+    ...observed,
+  ].entries()) {
+    const backend = pools.find((layout) => layout.pool === pool)?.backend;
+    if (node === undefined || backend === undefined) continue;
+    const isInMaintenance = index >= current.length && state === "maint";
+    const server = { pool, backend, name, ip, port, isInMaintenance };
+    byAddress.set(getAddressKey(server), server);
+  }
+  return [...byAddress.values()];
+}
+
+async function addUsage(
+  usage: Map<string, Usage>,
+  worker: OldWorker,
+  servers: readonly PoolServer[],
+  isQueried: boolean,
+): Promise<void> {
+  const activity = isQueried ? await worker.readActivity().catch(ignoreOperatorError) : undefined;
+  const backends = [...new Set(servers.map(({ backend }) => backend))];
+  const reachable = backends.filter((backend) => activity?.hasWaitingClients(backend));
+  for (const server of servers) {
+    const sessions = activity?.countSessions(server) ?? 0;
+    const canSend = !server.isInMaintenance && reachable.includes(server.backend);
+    if (activity !== undefined && sessions === 0 && !canSend) continue;
+    const key = getAddressKey(server);
+    const total = usage.get(key) ?? {
+      sessions: 0,
+      canSend: false,
+      isUnknown: false,
+      server,
+      pid: worker.pid,
+    };
+    total.sessions += sessions;
+    total.canSend ||= canSend;
+    total.isUnknown ||= activity === undefined;
+    usage.set(key, total);
+  }
+}
+
+function mergeUsage(
+  servers: readonly HaproxyServer[],
+  usage: ReadonlyMap<string, Usage>,
+): readonly HaproxyServer[] {
+  const unmatched = new Map(usage);
+  const combine = (server: HaproxyServer, used: Usage, current?: HaproxyServer): HaproxyServer => ({
+    ...server,
+    state: used.canSend ? "drain" : server.state,
+    inUse: server.inUse + used.sessions,
+    ...(used.isUnknown && { hasUncountedConnections: true }),
+    oldWorkers: { sessions: used.sessions, canSend: used.canSend, current },
+  });
+  const merged = servers.map((server) => {
+    const key = getAddressKey(server);
+    const used = unmatched.get(key);
+    unmatched.delete(key);
+    return used === undefined ? server : combine(server, used, server);
+  });
+  for (const used of unmatched.values()) {
+    const { pool, ip, port } = used.server;
+    const name = `${used.server.name}@${used.pid}`;
+    const server = { pool, name, node: undefined, ip, port, weight: 0, up: true, inUse: 0 };
+    merged.push(combine({ ...server, state: "drain" }, used));
+  }
+  return merged.sort(compareByPoolAndName);
+}

@@ -1,0 +1,89 @@
+// After a reload, the previous worker finishes its connections with the servers and states that it
+// had. It refuses every command that changes a server ("Proxy is disabled."), and its sessions are
+// invisible to the current worker.
+//
+// An old worker can also start new requests. Clients that are queued, that have not sent their first
+// request, or that `option idle-close-on-response` keeps connected can each send one more. These
+// are called waiting clients here.
+import { setTimeout as sleep } from "node:timers/promises";
+import { OperatorError } from "../../base/errors.js";
+import type { Millis } from "../../base/units.js";
+import { isRunningHaproxy } from "./process-table.js";
+
+/** A server as an old worker has it. */
+export interface OldWorkerServer {
+  readonly backend: string;
+  readonly name: string;
+  readonly ip: string;
+  readonly port: number;
+  readonly isInMaintenance: boolean;
+}
+
+/** A snapshot of an old worker's connections. */
+export interface OldWorkerActivity {
+  countSessions(server: OldWorkerServer): number;
+  /** Returns true if the worker has a waiting client whose request may go to `backend`. */
+  hasWaitingClients(backend: string): boolean;
+  /** Number of sessions on all servers. */
+  readonly sessionCount: number;
+}
+
+/** Access to one old worker. Every method throws OperatorError if it cannot be inspected. */
+export interface OldWorker {
+  readonly pid: number;
+  /** Returns the servers that the worker may still use, or undefined if it cannot list them. */
+  listServers(): Promise<readonly OldWorkerServer[] | undefined>;
+  readActivity(): Promise<OldWorkerActivity>;
+  closeSessions(server: OldWorkerServer): Promise<void>;
+  closeWaitingClients(backend: string): Promise<void>;
+  /** Returns true if {@link pid} identifies the worker in our own PID namespace. */
+  isLocal(): Promise<boolean>;
+}
+
+/**
+ * What to close besides a server's sessions. "clients" also closes the waiting clients. "worker"
+ * does the same, and as a last resort stops the worker even if it has sessions on other servers.
+ */
+export type CloseScope = "sessions" | "clients" | "worker";
+
+/** A closed session disappears once the worker's thread has run it, which is polled for. */
+const closePollInterval: Millis = 10;
+const maxClosePolls = 10;
+
+/** Closes an old worker's connections to a server. Throws OperatorError if any remain. */
+export async function closeOldWorkerConnections(
+  worker: OldWorker,
+  server: OldWorkerServer,
+  scope: CloseScope,
+): Promise<void> {
+  const mustCloseClients = scope !== "sessions" && !server.isInMaintenance;
+  const isClosed = (activity: OldWorkerActivity): boolean =>
+    activity.countSessions(server) === 0 &&
+    !(mustCloseClients && activity.hasWaitingClients(server.backend));
+  let activity = await worker.readActivity();
+  if (isClosed(activity)) return;
+  // Close the waiting clients first, so that none of them starts a session in the meantime.
+  if (mustCloseClients) await worker.closeWaitingClients(server.backend);
+  await worker.closeSessions(server);
+  activity = await worker.readActivity();
+  for (let poll = 0; poll < maxClosePolls && !isClosed(activity); poll += 1) {
+    await sleep(closePollInterval);
+    activity = await worker.readActivity();
+  }
+  if (isClosed(activity)) return;
+  const hasOtherSessions = activity.sessionCount > activity.countSessions(server);
+  const mayStop = scope === "worker" || (scope === "clients" && !hasOtherSessions);
+  if (mayStop && (await stopWorker(worker))) return;
+  throw new OperatorError(
+    `cannot close the connections of old HAProxy worker ${worker.pid} that use ${server.backend}/${server.name}; set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"`,
+  );
+}
+
+async function stopWorker(worker: OldWorker): Promise<boolean> {
+  if (!(await worker.isLocal()) || !(await isRunningHaproxy(worker.pid))) return false;
+  try {
+    return process.kill(worker.pid, "SIGTERM");
+  } catch {
+    return false;
+  }
+}

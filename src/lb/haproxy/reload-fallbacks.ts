@@ -1,0 +1,91 @@
+import { weakMemoize } from "../../base/collections.js";
+import { isObject } from "../../base/json-object.js";
+import type { BalancerConfig } from "../config/config.js";
+import type { StateStore } from "../proxy.js";
+import { hashText } from "../text-hash.js";
+import type { ConfigSection, ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
+
+/** Why a pool is updated by reloads, and the circumstances in which the runtime API failed. */
+interface Fallback {
+  readonly reason: string;
+  /** Hash of the settings that can make HAProxy refuse a command. */
+  readonly settings: string;
+  readonly version: string;
+}
+
+/**
+ * Remembers the pools that the runtime API has failed to update, also across restarts. A pool tries
+ * the runtime API again when HAProxy's version or the relevant settings change.
+ */
+export class ReloadFallbacks {
+  readonly #config: BalancerConfig;
+  readonly #store: StateStore;
+  /** The stored records, with one entry per pool that has been looked up. */
+  readonly #records = new Map<string, Fallback | undefined>();
+  readonly #getHashes = weakMemoize((_: ParsedHaproxyConfig) => new Map<string, string>());
+
+  constructor(config: BalancerConfig, store: StateStore) {
+    this.#config = config;
+    this.#store = store;
+  }
+
+  /** Returns why the runtime API has failed for a pool, or undefined if it has not. */
+  getReason(config: ParsedHaproxyConfig, location: PoolLocation): string | undefined {
+    const record = this.#read(location.pool);
+    if (record === undefined) return undefined;
+    return record.settings === this.#hashSettings(config, location) ? record.reason : undefined;
+  }
+
+  add(config: ParsedHaproxyConfig, location: PoolLocation, version: string, reason: string): void {
+    this.#write(location.pool, { reason, settings: this.#hashSettings(config, location), version });
+  }
+
+  /** Forgets the failures of other versions than the running one. */
+  forgetOtherVersions(version: string): void {
+    for (const { name } of this.#config.pools) {
+      if ((this.#read(name)?.version ?? version) !== version) this.#write(name, undefined);
+    }
+  }
+
+  #read(pool: string): Fallback | undefined {
+    if (!this.#records.has(pool))
+      this.#records.set(pool, parseFallback(this.#store.read(getKey(pool))));
+    return this.#records.get(pool);
+  }
+
+  #write(pool: string, fallback: Fallback | undefined): void {
+    this.#records.set(pool, fallback);
+    this.#store.write(getKey(pool), fallback ?? null);
+  }
+
+  /**
+   * Hashes the balancer's settings, the `global` sections, and the backend with its defaults. Server
+   * lines are left out, because they change with the members.
+   */
+  #hashSettings(config: ParsedHaproxyConfig, { pool, section }: PoolLocation): string {
+    const hashes = this.#getHashes(config);
+    const cached = hashes.get(pool);
+    if (cached !== undefined) return cached;
+    const sections = config.sections.filter(({ keyword }) => keyword === "global");
+    for (let scope: ConfigSection | undefined = section; scope; scope = scope.defaults)
+      sections.push(scope);
+    const directives = sections
+      .flatMap((scope) => scope.directives.map(({ words }) => words))
+      .filter(([keyword]) => keyword !== "server");
+    const options = this.#config.pools.find(({ name }) => name === pool)?.serverOptions;
+    const hash = hashText(JSON.stringify([this.#config.proxy, options, directives]));
+    hashes.set(pool, hash);
+    return hash;
+  }
+}
+
+function getKey(pool: string): string {
+  return `reload fallback of ${pool}`;
+}
+
+function parseFallback(value: unknown): Fallback | undefined {
+  const { reason, settings, version } = isObject(value) ? value : {};
+  if (typeof reason !== "string" || typeof settings !== "string" || typeof version !== "string")
+    return undefined;
+  return { reason, settings, version };
+}

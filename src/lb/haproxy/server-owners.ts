@@ -1,0 +1,42 @@
+import type { DesiredState } from "../model.js";
+import { getAddressKey, type HaproxyServer, isIdle } from "./haproxy-server.js";
+
+/**
+ * Attributes servers to members when the config file no longer does. A server's line can be removed
+ * long before the last worker stops using it, and its member's drain is not over until then.
+ */
+export class ServerOwners {
+  /** The latest desired state, which still lists the members that are draining. */
+  desired: DesiredState | undefined;
+  #previous: readonly HaproxyServer[] = [];
+
+  /** Returns `servers` with the member of each one that is in use and has none. */
+  attribute(servers: readonly HaproxyServer[]): readonly HaproxyServer[] {
+    const lacksOwner = (server: HaproxyServer): boolean =>
+      server.node === undefined &&
+      !server.isStatic &&
+      (server.state !== "maint" || !isIdle(server));
+    if (!servers.some(lacksOwner)) return servers;
+    const members = (this.desired?.pools ?? []).flatMap(({ name: pool, servers: wanted }) =>
+      wanted.map(({ node, ip, port }) => ({ pool, node, ip, port })),
+    );
+    const known = [...members, ...this.#previous].filter(({ node }) => node !== undefined);
+    const owners = new Map(known.map((server) => [getAddressKey(server), server.node]));
+    return servers.map((server) =>
+      lacksOwner(server) ? { ...server, node: owners.get(getAddressKey(server)) } : server,
+    );
+  }
+
+  /** Returns true if the desired state has the server's address as `out`. */
+  isOut({ pool, ip, port }: HaproxyServer): boolean {
+    const servers = this.desired?.pools.find(({ name }) => name === pool)?.servers ?? [];
+    return servers.some(
+      (other) => other.ip === ip && other.port === port && other.admission === "out",
+    );
+  }
+
+  /** Records the result of an observation, whose owners carry over to the next one. */
+  remember(servers: readonly HaproxyServer[]): void {
+    this.#previous = servers;
+  }
+}
