@@ -70,11 +70,8 @@ export interface ProxyDriver {
     observed: ProxyObservation,
   ): Promise<string>;
 
-  /**
-   * Returns the pools whose managed block in `text` contains enabled servers, regardless of who
-   * wrote them. Returns an empty set in template mode. Throws OperatorError if a pool has no block.
-   */
-  populatedPools(text: string): ReadonlySet<string>;
+  /** Unused. Returns the pools whose managed block in `text` contains enabled servers. */
+  populatedPools?(text: string): ReadonlySet<string>;
 
   /**
    * Returns, by pool, the enabled server lines in the managed blocks of `text` that gossipd did not

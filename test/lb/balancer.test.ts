@@ -139,22 +139,6 @@ describe("Balancer: membership changes", () => {
   });
 });
 
-test("keeps existing static servers until the first member is ready", async () => {
-  const harness = new VirtualBalancer();
-  const old = "global one\nserver web old 10.9.9.9 80 100 ready\n";
-  harness.file.text = old;
-  harness.proxy.restart(old);
-  harness.setMember("web1", { tag: ["state", "starting"] });
-  await harness.host.advance(60_000);
-  expect(harness.proxy.ready).toEqual(["old"]);
-  expect(harness.file.text).toBe(old);
-  expect(harness.status).toMatchObject({ condition: "waiting", holds: [{ kind: "takeover" }] });
-  harness.setMember("web1", { tag: ["state", "ready"] });
-  await harness.host.advance(immediateDelay);
-  expect(harness.proxy.ready).toEqual(["web1"]);
-  expect(harness.status.holds).toEqual([]);
-});
-
 describe("Balancer: drain status", () => {
   test('reports a draining node as "serving", then "draining" with its in-flight count, then "out"', async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);

@@ -101,7 +101,7 @@ describe("minimal configuration", () => {
               onSuspect: "drain",
               maxSuspects: 0.25,
               probe: { path: "/", timeout: 200, tries: 2 },
-              drainLimit: 10_000,
+              drainLimit: undefined,
             },
           ],
         },

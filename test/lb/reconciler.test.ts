@@ -211,38 +211,6 @@ describe("Reconciler", () => {
   });
 });
 
-describe("Reconciler: replacing hand-written servers", () => {
-  const awaited = (servers: Parameters<typeof sampleDesiredState>[0]): DesiredState => {
-    const state = sampleDesiredState(servers);
-    return { ...state, pools: state.pools.map((pool) => ({ ...pool, awaited: true })) };
-  };
-
-  test("preserves hand-written servers until a member is ready, and reports that it is doing so", async () => {
-    const harness = new ReconcilerHarness();
-    for (const state of [awaited({}), awaited({ web2: "drain" })]) {
-      expect(await harness.reconcile(state)).toMatchObject({ kind: "confirmed" });
-      expect(harness.file.history).toEqual([]);
-      expect(harness.proxy.ready).toEqual(["web1"]);
-      expect(harness.reconciler.holds).toMatchObject([{ pool: "web", kind: "takeover" }]);
-    }
-    expect(await harness.reconcile(sampleDesiredState({ web2: "ready" }))).toMatchObject({
-      kind: "confirmed",
-    });
-    expect(harness.proxy.ready).toEqual(["web2"]);
-    expect(harness.reconciler.holds).toEqual([]);
-  });
-
-  test("writes the pool immediately if its managed block has no hand-written servers", async () => {
-    const harness = new ReconcilerHarness();
-    harness.file.text = "global one\n";
-    await harness.reconcile(awaited({ web2: "ready" }));
-    expect(harness.proxy.ready).toContain("web2");
-    expect(harness.reconciler.holds).toEqual([]);
-    await harness.reconcile(awaited({}));
-    expect(harness.file.text).toBe("global one\n");
-  });
-});
-
 describe("Reconciler: failure recovery", () => {
   test.for([
     { step: "render", reason: "template: unknown filter" },

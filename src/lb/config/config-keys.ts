@@ -126,8 +126,11 @@ export const poolConfigSchema = {
   ).describe(
     "Health check used to confirm that a suspected or failed member is down. The server is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
   ),
-  drainLimit: keyWithDefault(durationDecoder(0, minutes(60)), seconds(10)).describe(
-    "Maximum time to wait for in-flight requests on a draining server before closing its sessions.",
+  drainLimit: optionalKey(
+    durationDecoder(0, minutes(60)),
+    "the drain's own deadline, or 10s if it has none",
+  ).describe(
+    "Maximum time to wait for in-flight requests on a draining server before closing its connections. A drain normally has its own deadline, from `gossipd drain -timeout` or the member's `drain_timeout`. This key can shorten that deadline but cannot extend it.",
   ),
 };
 
@@ -243,11 +246,15 @@ const haproxyKeys = {
   socket: optionalKey(
     filePathDecoder("the path of a socket"),
     "the `stats socket` in the config file",
-  ).describe("Path of the runtime API socket, which must have `level admin`."),
+  ).describe(
+    "Path of the runtime API socket. Unless it has `level admin`, changes are made through the master socket or by reloads.",
+  ),
   masterSocket: optionalKey(
     filePathDecoder("the path of a socket"),
     "taken from HAProxy's command line, unless `pid_file` is set",
-  ).describe("Path of the master socket (HAProxy's `-S` argument), used for reloads."),
+  ).describe(
+    "Path of the master socket (HAProxy's `-S` argument). It is used for reloads, to count and close the connections of old workers, and in place of a missing runtime API socket.",
+  ),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
     "detected from the running HAProxy process that uses the config file, or else taken from `pidfile` in the config file",
@@ -255,7 +262,7 @@ const haproxyKeys = {
     "Path to the PID file of the HAProxy master process. If there is no master socket, HAProxy is reloaded by sending SIGUSR2 to this process.",
   ),
   mode: keyWithDefault(enumDecoder("auto", "slots", "dynamic", "reload"), "auto").describe(
-    "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` adds servers with the `add server` runtime command. `reload` reloads HAProxy for every change. `auto` selects the best mode for the HAProxy version.",
+    "How server changes are applied. `slots` fills pre-declared server lines through the runtime API. `dynamic` adds servers with the `add server` runtime command. `reload` reloads HAProxy for every change. `auto` selects `slots` if HAProxy has a stats socket or a master socket, and `reload` otherwise. A pool falls back to reloads if HAProxy refuses a runtime command.",
   ),
   slots: keyWithDefault(integerDecoder("an integer", 1, serverLimit), 8).describe(
     "Number of free server slots to allocate for each pool. When all slots are in use, the balancer adds another batch of this size.",

@@ -128,7 +128,10 @@ export class Balancer {
         this.#loop.setDrainDeadline(execute.node, execute.deadline);
         return `${name}: drain deadline set`;
       default: {
-        const message = this.#policy.execute(this.#shared.host.now(), execute);
+        const { adopter } = this.#loop.reconciler.file;
+        const removals = execute.kind === "accept" ? adopter.accept(execute.pool) : [];
+        const message = this.#policy.execute(this.#shared.host.now(), execute, removals);
+        if (removals.length > 0) this.#loop.requestReconcile(operatorCause);
         this.#decide(operatorCause);
         return `${name}: ${message}`;
       }

@@ -294,7 +294,7 @@ export class ReconcileLoop {
  * Returns a key that is equal for two desired states if switching between them requires no work.
  */
 function getReconcileKey({ frozen, pools, version }: DesiredState): string {
-  return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
+  return [version, frozen, ...pools.map(({ isUnverified }) => isUnverified)].join();
 }
 
 /**

@@ -14,7 +14,7 @@ export interface ReconcilerContext {
   /** The driver's methods that do no I/O. `perform` is only tested for presence. */
   readonly proxy: Pick<
     ProxyDriver,
-    "checkTransport" | "listStaticServers" | "perform" | "plan" | "populatedPools" | "shape"
+    "checkTransport" | "listStaticServers" | "perform" | "plan" | "shape"
   >;
   readonly deadlines: DrainDeadlines;
   readonly throttle: ReloadThrottle;

@@ -154,11 +154,6 @@ export class FakeProxy implements ProxyDriver {
     return [...unmanaged, ...managed, ""].join("\n");
   }
 
-  populatedPools(text: string): ReadonlySet<string> {
-    const lines = text.split("\n").filter((line) => isServer(line) && line.endsWith(" ready"));
-    return new Set(lines.map((line) => line.split(" ")[1] ?? ""));
-  }
-
   copyManagedBlocks(text: string, source: string): string {
     return [extractUnmanagedLines(text), ...source.split("\n").filter(isServer), ""].join("\n");
   }
@@ -184,8 +179,9 @@ export class FakeProxy implements ProxyDriver {
       const reload = text === this.#loaded ? undefined : "the file is another";
       return { steps, reload, waits, recheckAfter: undefined };
     }
-    const known = observed.servers.filter(({ pool }) =>
-      desired.pools.some(({ name }) => name === pool),
+    const known = observed.servers.filter(
+      (server) =>
+        !server.name.startsWith("old ") && desired.pools.some(({ name }) => name === server.pool),
     );
     const served = new Map(known.map((server) => [serverId(server), server]));
     for (const { name: pool, servers } of desired.pools) {
