@@ -29,6 +29,8 @@ export interface LocalTagStoreDeps {
   readonly defaults: Tags;
   /** The initial persistent tags. */
   readonly initial: Tags;
+  /** Called with the persistent and the configured tags after {@link LocalTagStore.update}. */
+  readonly onUpdate?: (persistent: Tags, configured: Tags) => void;
 }
 
 /** Manages the local member's tags at runtime and keeps the tags file in sync. */
@@ -61,6 +63,7 @@ export class LocalTagStore {
     for (const [key, value] of set) persistent.set(key, value);
     const layers = { defaults, persistent: omitManagedState(persistent, defaults), transient };
     await this.#apply(layers, this.#deps.file);
+    this.#deps.onUpdate?.(this.#layers.persistent, this.#configured);
   }
 
   /**
