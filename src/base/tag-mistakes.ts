@@ -10,7 +10,13 @@ interface TagFormat {
 
 /** The tags that have a built-in meaning by default. */
 const wellKnownTags: ReadonlyMap<string, TagFormat> = new Map<string, TagFormat>([
-  ["role", { isValid: (value) => value !== "", expected: "a name such as web" }],
+  [
+    "role",
+    {
+      isValid: (value) => /^[^,;]+$/.test(value) && !/\s\w+:/.test(value),
+      expected: "a single name such as web",
+    },
+  ],
   ["port", integerFormat(1, 65_535)],
   ["weight", integerFormat(0, 256)],
   ["lb_addr", { isValid: isIpAddress, expected: "an IP address without a port" }],
@@ -25,7 +31,7 @@ const wellKnownTags: ReadonlyMap<string, TagFormat> = new Map<string, TagFormat>
 
 const tagNameRules: readonly MistakeRule[] = [
   ...textRules,
-  [/[\s,;="'{}]/, "contains a separator or a quote; write a single tag name"],
+  [/[\s,;="'{}]|^\[/, "contains a separator or a quote; write a single tag name"],
 ];
 
 const tagValueRules: readonly MistakeRule[] = [

@@ -14,30 +14,40 @@ const addressRules: readonly MistakeRule[] = [
   [/^[1-9]\d*:\d+$/, "has a number in place of the host; write HOST:PORT"],
 ];
 
-/** Describes a likely mistake in an address whose port is mandatory or may stand alone. */
+/** Describes a likely mistake in an address of the form `[host:]port`. */
 export function findListenAddressMistake(text: string): string | undefined {
   if (text.startsWith("unix:")) return undefined;
   return findMistake(addressRules, text) ?? findIpMistake(text);
 }
 
-/** Describes a likely mistake in a gossip address, in which the port is optional. */
-export function findGossipAddressMistake(text: string): string | undefined {
+/** Describes a likely mistake in an address that needs both a host and a port. */
+export function findHostPortMistake(text: string): string | undefined {
   if (/^[1-9]\d{0,4}$/.test(text))
     return `is read as a host, not as a port; write HOST:${text}, such as 127.0.0.1:${text}`;
+  return findListenAddressMistake(text);
+}
+
+/** Describes a likely mistake in a gossip address, in which the port is optional. */
+export function findGossipAddressMistake(text: string): string | undefined {
+  if (/^(lo|eth\d+|en[ops]\d\w*)(:\d+)?$/.test(text))
+    return "is read as a host name, not as an interface; write an address, or use -iface";
   // A final group that resembles the default port is far more likely to be a port.
   const [, ip = "", port] = /^(.*):(79\d\d|\d{5})$/.exec(text) ?? [];
   if (ip.includes(":") && parseIp(ip) !== undefined)
     return `is read as an IPv6 address without a port; to specify a port, write [${ip}]:${port}`;
-  return findListenAddressMistake(text);
+  return findHostPortMistake(text);
 }
+
+const seedRules: readonly MistakeRule[] = [
+  [/=/, "is read as a host name; to discover seeds with a command, write exec=COMMAND"],
+  [/:7373$/, "has the default RPC port; use the member's gossip port (7946 by default)"],
+  [/\*|^0\.0\.0\.0(:|$)/, "is a wildcard; write the address of a member"],
+  ...addressRules,
+];
 
 /** Describes a likely mistake in a seed address of the form `[name/]host[:port]`. */
 export function findSeedMistake(text: string): string | undefined {
-  if (text.includes("="))
-    return "is read as a host name; to discover seeds with a command, write exec=COMMAND";
-  if (text.endsWith(":7373"))
-    return "has the default RPC port; use the member's gossip port (7946 by default)";
-  return findMistake(addressRules, text) ?? findGossipAddressMistake(text.replace(/^[^/]*\//, ""));
+  return findMistake(seedRules, text) ?? findGossipAddressMistake(text.replace(/^[^/]*\//, ""));
 }
 
 const httpHostRules: readonly MistakeRule[] = [

@@ -8,9 +8,9 @@ import {
   textRules,
 } from "../../base/input-mistakes.js";
 import { describeTagMistake, findSelectorMistake } from "../../base/tag-mistakes.js";
-import { findKeyringModeWarning } from "../disk/keyring-file.js";
 import {
   findGossipAddressMistake,
+  findHostPortMistake,
   findHttpCheckMistake,
   findHttpHostMistake,
   findListenAddressMistake,
@@ -25,11 +25,33 @@ import {
   type Settings,
   settingDefinitions,
 } from "./settings.js";
+import { findUnusableSettings } from "./unusable-settings.js";
 
 type MistakeFinder = (text: string) => string | undefined;
 
 /** The description of a mistake in one value, if there is one, and the value's source. */
 type CheckedValue = readonly [mistake: string | undefined, source: ConfigSource | undefined];
+
+const secretRules: readonly MistakeRule[] = [
+  ...invisibleCharacterRules,
+  [/^\$[{(]?[A-Z_]+[})]?$/, "is a variable, which is not expanded; write the secret itself"],
+  [/^\/(run|etc|var)\//, "is used literally, not as the path of a file; write the secret itself"],
+];
+
+/** Rules for the commands of readiness checks and seed discovery. */
+const commandRules: readonly MistakeRule[] = [
+  [/\r/, "contains a carriage return; remove it"],
+  [/^(exec=)?\s*\["/, "is a JSON array, but it is run by a shell; write a command line"],
+];
+
+const sizeLimitFields: readonly (keyof Settings)[] = [
+  "userEventSizeLimit",
+  "querySizeLimit",
+  "queryResponseSizeLimit",
+];
+
+/** A smaller size limit leaves almost no room for a payload, so it was probably meant in kilobytes. */
+const minPlausibleSizeBytes = 33;
 
 const httpTokenRules: readonly MistakeRule[] = [
   [/[^!-~]/, "cannot be sent in an HTTP header; use printable ASCII characters without spaces"],
@@ -41,11 +63,11 @@ const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
   advertise: findGossipAddressMistake,
   startJoin: findSeedMistake,
   retryJoin: findSeedMistake,
-  rpcAddr: findListenAddressMistake,
+  rpcAddr: findHostPortMistake,
   httpAddr: findListenAddressMistake,
   dnsAddr: findListenAddressMistake,
-  statsdAddr: findListenAddressMistake,
-  statsiteAddr: findListenAddressMistake,
+  statsdAddr: findHostPortMistake,
+  statsiteAddr: findHostPortMistake,
   checkTcp: findListenAddressMistake,
   checkHttp: findHttpCheckMistake,
   httpHosts: findHttpHostMistake,
@@ -54,10 +76,9 @@ const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
 
 /**
  * Returns a warning for each value that is accepted but probably misread, with its source, and for
- * a keyring file that other users can access.
+ * each setting that cannot work on this host.
  */
 export function findSettingMistakes(merged: MergedSettings): string[] {
-  const keyringWarning = findKeyringModeWarning(merged.settings.keyringFile);
   const warnings = settingDefinitions.flatMap((option) =>
     checkValues(option, merged).flatMap(([mistake, source]) => {
       if (mistake === undefined) return [];
@@ -65,7 +86,7 @@ export function findSettingMistakes(merged: MergedSettings): string[] {
       return `Warning: ${formatOptionName(option)}: ${mistake}${from}`;
     }),
   );
-  return keyringWarning === undefined ? warnings : [...warnings, keyringWarning];
+  return [...warnings, ...findUnusableSettings(merged.settings)];
 }
 
 function checkValues(option: SettingDefinition, merged: MergedSettings): CheckedValue[] {
@@ -84,6 +105,13 @@ function checkValues(option: SettingDefinition, merged: MergedSettings): Checked
       origins.tags.get(name),
     ]);
   }
+  if (option.kind === "integer" && sizeLimitFields.includes(option.field)) {
+    const bytes = settings[option.field];
+    if (bytes < 0 || bytes >= minPlausibleSizeBytes) return [];
+    return [
+      [`${bytes} is too small for most messages; write the size in bytes`, origins[option.field]],
+    ];
+  }
   if (option.field !== "dnsServices") return [];
   return Object.values(settings.dnsServices ?? {}).map((selector) => [
     typeof selector === "string" ? describe(selector, findSelectorMistake(selector)) : undefined,
@@ -98,11 +126,13 @@ function describeTextMistake(option: SettingDefinition, text: string): string | 
   if (flag !== undefined && secret !== true && findSettingByFlag(flag) !== undefined)
     return `the value is missing, so the flag ${flag} is read as the value; add the value`;
   if (field === "eventHandlers") return describeHandlerMistake(text);
-  if (field === "checkExec" || (field === "retryJoin" && text.startsWith("exec=")))
-    return text.includes("\r") ? "the command contains a carriage return; remove it" : undefined;
+  if (field === "checkExec" || (field === "retryJoin" && text.startsWith("exec="))) {
+    const mistake = findMistake(commandRules, text);
+    return mistake && `the command ${mistake}`;
+  }
   const findSpecific = findersByField[field];
   if (secret === true) {
-    const mistake = findMistake(invisibleCharacterRules, text) ?? findSpecific?.(text);
+    const mistake = findMistake(secretRules, text) ?? findSpecific?.(text);
     return mistake && `the value ${mistake}`;
   }
   const mistake = findMistake(value === "path" ? pathRules : textRules, text);

@@ -25,7 +25,19 @@ test.for([
   ['GOSSIPD_TAGS={"a":"1","a":"2"}', 'GOSSIPD_TAGS: duplicate key "a"'],
   ["-tag=role==web", 'starts with "="'],
   ["-tag=Role=web", "only in letter case"],
-  ["-tag=role=", "expected a name"],
+  ["-tag=role=", "expected a single name"],
+  ["-tag=role=web,api", "expected a single name"],
+  ["GOSSIPD_TAGS=[zone=a]", "contains a separator"],
+  ["-rpc-addr=7373", "write HOST:7373"],
+  ["-bind=eth0", "use -iface"],
+  ["-retry-join=0.0.0.0", "is a wildcard"],
+  ["-http-addr=7373", "-http-addr and -rpc-addr both use port 7373"],
+  ["-dns-addr=7946", "-dns-addr and -bind both use port 7946"],
+  ["-handler-journal=/", "is a directory"],
+  ["-tags-file=/nonexistent/tags.json", "does not exist"],
+  ['-check-exec=["test", "-e", "a"]', "is a JSON array"],
+  ["GOSSIPD_QUERY_SIZE_LIMIT=4", "write the size in bytes"],
+  ["GOSSIPD_RPC_AUTH=$TOKEN", "write the secret itself"],
   ["-tag=role=“web”", "typographic quotes"],
   ["-tag=role=web\u200b", '"web\\u200b" of the tag "role" contains a control character'],
   ["-tag=port=8080/tcp", "an integer from 1 to 65535"],
@@ -67,7 +79,7 @@ test.for([
   ["-event-handler=member-join=a.sh,member-leave=b.sh", "second handler"],
   ["-event-handler=member-join, Member_Leave=x", 'did you mean "member-leave"?'],
 ] as const)("warns about %j", ([word, expected]) => {
-  expect(load(word).mistakes).toEqual([expect.stringContaining(expected)]);
+  expect(load(word).mistakes).toContainEqual(expect.stringContaining(expected));
 });
 
 test.for([

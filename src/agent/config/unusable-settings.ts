@@ -1,0 +1,82 @@
+import { dirname } from "node:path";
+import { runIgnoringOperatorError } from "../../base/errors.js";
+import { quoteValue } from "../../base/input-mistakes.js";
+import { getPathKind } from "../../system/paths.js";
+import { findKeyringModeWarning } from "../disk/keyring-file.js";
+import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/addresses.js";
+import type { Settings } from "./settings.js";
+
+/** A TCP listener and the flag that configures it. */
+interface Listener {
+  readonly flag: string;
+  readonly host: string;
+  readonly port: number;
+}
+
+const wildcardHosts: readonly string[] = ["", "0.0.0.0", "::"];
+
+/** Maximum number of listeners that are compared with each other. */
+const maxComparedListeners = 64;
+
+/** Returns warnings for well-formed settings that conflict with each other or with the file system. */
+export function findUnusableSettings(settings: Settings): string[] {
+  const problems = [...describeUnusablePaths(settings), ...describePortConflicts(settings)];
+  const keyringWarning = findKeyringModeWarning(settings.keyringFile);
+  const warnings = problems.map((problem) => `Warning: ${problem}`);
+  return keyringWarning === undefined ? warnings : [...warnings, keyringWarning];
+}
+
+/** Checks the files that the agent creates later, so that their absence is not an error. */
+function describeUnusablePaths({ handlerJournal, httpAddr, tagsFile }: Settings): string[] {
+  const sockets = httpAddr.filter((address) => address.startsWith("unix:/"));
+  const paths = [
+    { flag: "-tags-file", path: tagsFile },
+    { flag: "-handler-journal", path: handlerJournal },
+    ...sockets.map((address) => ({ flag: "-http-addr", path: address.slice("unix:".length) })),
+  ].filter(({ path }) => path !== "");
+  return paths.flatMap(({ flag, path }) => {
+    if (getPathKind(path) === "folder")
+      return `${flag}: ${quoteValue(path)} is a directory; write the path of a file`;
+    if (getPathKind(dirname(path)) === "folder") return [];
+    return `${flag}: the directory of ${quoteValue(path)} does not exist; create it or correct the path`;
+  });
+}
+
+function describePortConflicts(settings: Settings): string[] {
+  const listeners = listListeners(settings).slice(0, maxComparedListeners);
+  return listeners.flatMap((listener, index) => {
+    const other = listeners.slice(0, index).find((earlier) => conflicts(earlier, listener));
+    if (other === undefined) return [];
+    return `${listener.flag} and ${other.flag} both use port ${listener.port}; give each listener its own port`;
+  });
+}
+
+/** Omits invalid addresses, which are reported as errors. */
+function listListeners({
+  bind,
+  dnsAddr,
+  httpAddr,
+  interface: name,
+  rpcAddr,
+}: Settings): Listener[] {
+  const parse = (flag: string, text: string): Listener[] => {
+    const address = runIgnoringOperatorError(() => parseListenAddress(flag, text, ""));
+    return address === undefined ? [] : [{ flag, ...address }];
+  };
+  // With -iface, the gossip address is not known until the interface has been looked up.
+  const gossip = name === "" ? runIgnoringOperatorError(() => splitHostPort(bind)) : undefined;
+  return [
+    ...(gossip
+      ? [{ flag: "-bind", host: gossip.host, port: gossip.port ?? defaultGossipPort }]
+      : []),
+    ...parse("-rpc-addr", rpcAddr),
+    ...httpAddr.flatMap((text) => parse("-http-addr", text)),
+    ...dnsAddr.flatMap((text) => parse("-dns-addr", text)),
+  ];
+}
+
+function conflicts(a: Listener, b: Listener): boolean {
+  if (a.port !== b.port || a.port === 0) return false;
+  if (a.host.includes(":") !== b.host.includes(":")) return false;
+  return a.host === b.host || wildcardHosts.includes(a.host) || wildcardHosts.includes(b.host);
+}
