@@ -1,4 +1,7 @@
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer, get, type IncomingMessage } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
@@ -113,7 +116,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   async function waitForServed(
     proxy: Haproxy,
-    { ip: address, port }: WebProcess,
+    { ip: address, port }: Pick<WebProcess, "ip" | "port">,
     isServed: boolean,
   ) {
     await eventually(
@@ -194,6 +197,37 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     expect(ready.stdout).toContain("web4 is receiving requests\n");
     expect(ready.code).toBe(0);
     for (const proxy of proxies) await waitForServed(proxy, restarted, true);
+  });
+
+  test("closes an endless response at the requested deadline and reports it", async () => {
+    hostCount += 1;
+    const service = createServer(({ url }, response) =>
+      url === "/events" ? response.write("open\n") : response.end(),
+    ).listen(0, ip(hostCount));
+    onTestFinished(() => void service.close().closeAllConnections());
+    await once(service, "listening");
+    const server = { ip: ip(hostCount), port: (service.address() as AddressInfo).port };
+    const tags = ["-tag=role=web", `-tag=port=${server.port}`];
+    await start("gossipd", "stream1", hostCount, [...tags, `-join=${builtIn.gossip}`]);
+    await waitForServed(proxies[0], server, true);
+    const { ip: host, port } = proxies[0].target;
+    const [stream] = (await once(get({ host, port, path: "/events" }), "response")) as [
+      IncomingMessage,
+    ];
+    stream.on("error", () => {}).resume();
+    const setDeadline = (timeout: string) =>
+      builtIn.cli(["drain", "-no-wait", `-timeout=${timeout}`, "stream1"]);
+    // The shell handlers do not support deadlines.
+    expect((await setDeadline("1h")).stderr).toContain("balancers on lb2 did not accept");
+    await waitForServed(proxies[0], server, false);
+    expect(stream.destroyed).toBe(false);
+    await setDeadline("1ms");
+    await eventually("the response is cut off", () => stream.destroyed);
+    expect(await changeState("drain", "stream1")).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("edge on lb1: out, 1 connection closed\n"),
+      stderr: expect.stringContaining("pool web of edge on lb1 is empty"),
+    });
   });
 
   test("a Serf agent drains itself with a tag and the lb-drained query", async () => {

@@ -140,8 +140,14 @@ export class Balancer {
 
   drainStatus(node: string): DrainResponse {
     const { drainTracker: tracker, observed } = this.#loop.reconciler.updater;
-    const desired = this.#loop.reconciler.file.effectiveDesired();
-    return buildDrainResponse(node, { ...this.#ctx, view: this.#view, desired, observed, tracker });
+    const effective = this.#loop.reconciler.file.effectiveDesired();
+    return buildDrainResponse(node, {
+      ...this.#ctx,
+      view: this.#view,
+      effective,
+      observed,
+      tracker,
+    });
   }
 
   /**

@@ -19,7 +19,10 @@ const maxEmptiedPools = 3;
 export interface DrainResponseInputs {
   readonly config: BalancerConfig;
   readonly view: MembershipView | undefined;
+  /** The desired state of all members, including those that a static server still stands in for. */
   readonly desired: DesiredState;
+  /** The same state combined with the static servers. */
+  readonly effective: DesiredState;
   readonly observed: ProxyObservation | undefined;
   readonly tracker: Pick<DrainTracker, "drainStatus">;
   readonly deadlines: Pick<DrainDeadlines, "countClosed" | "hasDeadline">;
@@ -27,14 +30,18 @@ export interface DrainResponseInputs {
 
 /** Builds a balancer's response to `lb-drained`. Fields that do not apply are omitted. */
 export function buildDrainResponse(node: string, inputs: DrainResponseInputs): DrainResponse {
-  const { config, deadlines, desired, observed, tracker } = inputs;
+  const { config, deadlines, desired, effective, observed, tracker } = inputs;
   const { state, inUse } = tracker.drainStatus(node, desired);
   const removedFrom = desired.pools.filter(({ servers }) =>
     servers.some((server) => server.node === node && server.admission !== "ready"),
   );
   const isDraining = removedFrom.length > 0 && (state === "serving" || state === "draining");
   const closed = deadlines.countClosed(node);
-  const emptied = removedFrom.filter((pool) => isEmptied(pool, node, observed?.servers ?? []));
+  const emptied = effective.pools.filter(
+    (pool) =>
+      removedFrom.some(({ name }) => name === pool.name) &&
+      isEmptied(pool, node, observed?.servers ?? []),
+  );
   return {
     balancer: config.name,
     node,
