@@ -18,6 +18,7 @@ import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import type { LogRouter } from "./log/log-router.js";
 import { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
+import { MaintenanceMarker } from "./member/maintenance-marker.js";
 import type { MetricsAggregator } from "./metrics/metrics.js";
 import { AddressMonitor } from "./net/address-monitor.js";
 import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
@@ -114,6 +115,9 @@ interface MemberStage
   readonly bound: Address;
   /** The default tags, which the configured tags override. */
   readonly defaultTags: ReadonlyMap<string, string>;
+  /** The configured or stored tags at start-up. */
+  readonly initialTags: ReadonlyMap<string, string>;
+  readonly maintenance: MaintenanceMarker;
 }
 
 /** The second stage of construction: the state machine is attached to the sockets and the event consumers. */
@@ -189,9 +193,11 @@ function createMember(
   const defaultTags = new Map<string, string>(
     app === undefined ? [] : [[stateTagName, "starting"]],
   );
+  const maintenance = new MaintenanceMarker(settings, plan.lb?.stateDir, log);
+  const initialTags = maintenance.restore(files.tags);
   const tags = mergeTagLayers({
     defaults: defaultTags,
-    persistent: files.tags,
+    persistent: initialTags,
     transient: new Map(),
   });
   const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
@@ -220,7 +226,8 @@ function createMember(
     monotonicNow,
   );
   const coordinates = !settings.disableCoordinates;
-  return { ...introspection, log, serf, joinState, bound, defaultTags, idleGc, coordinates };
+  const tagSources = { defaultTags, initialTags, maintenance };
+  return { ...introspection, ...tagSources, log, serf, joinState, bound, idleGc, coordinates };
 }
 
 type UnwiredMember = AgentEmbeddingOptions & AgentResources & MemberStage;
@@ -230,7 +237,7 @@ type UnwiredMember = AgentEmbeddingOptions & AgentResources & MemberStage;
  * and all remaining events go to the event handlers.
  */
 function wireMember(member: UnwiredMember): ConnectedStage {
-  const { joinState, defaultTags, history, files, log, logs, metrics, plan, serf } = member;
+  const { joinState, defaultTags, history, log, logs, maintenance, metrics, plan, serf } = member;
   const { handlers, settings } = plan.config;
   /** Addresses of the client listeners. Empty until they are listening. */
   const listeners: ListenAddresses = { rpc: "", http: [] };
@@ -269,7 +276,6 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     },
   });
   const { nodeName: self, protocol, tags: configured, tagsFile: file } = settings;
-  const initial = files.tags;
   const tags = new LocalTagStore({
     serf,
     driver,
@@ -277,7 +283,8 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     file,
     configured,
     defaults: defaultTags,
-    initial,
+    initial: member.initialTags,
+    onUpdate: (persistent, configuredNow) => maintenance.update(persistent, configuredNow),
   });
   const view = {
     now: monotonicNow,
@@ -297,6 +304,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     self,
     tags,
     respond,
+    isMaintenanceStored: () => maintenance.isStored,
     lbComponent,
     peerQueries: member.peerQueries,
   });
