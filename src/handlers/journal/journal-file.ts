@@ -5,13 +5,13 @@ import {
   copyFileSync,
   existsSync,
   openSync,
-  readFileSync,
   statSync,
 } from "node:fs";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { findCorruptFileBackupPath } from "../../system/quarantine.js";
+import { readFileBytes } from "../../system/read-text.js";
 import { replaceFile } from "../../system/replace-file.js";
 import {
   DiskErrorTracker,
@@ -26,6 +26,9 @@ import { isNewerJournalFormat, type JournalLine, parseJournalLine } from "./jour
  * after the last compaction, that size is the threshold instead.
  */
 const minCompactionBytes = 1_048_576;
+
+/** Maximum size of a journal that is read. Compaction keeps a real journal far smaller. */
+const maxJournalBytes = 64 * 1_048_576;
 
 /** Delay before retrying a failed write. */
 const retryInterval: Millis = seconds(5);
@@ -117,7 +120,7 @@ export function readJournal(
 ): readonly JournalLine[] | undefined {
   const text = wrapSystemError(`-handler-journal ${path}`, () => {
     const exists = statSync(path, { throwIfNoEntry: false }) !== undefined;
-    return exists ? stripBom(readFileSync(path)).toString("utf8") : "";
+    return exists ? stripBom(readFileBytes(path, maxJournalBytes)).toString("utf8") : "";
   });
   const lines = text.split("\n").filter((line) => line !== "");
   if (isNewerJournalFormat(lines[0] ?? "")) return backUpJournal(path, log) ? [] : undefined;
