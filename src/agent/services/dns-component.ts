@@ -38,6 +38,8 @@ export interface DnsComponentDeps {
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
+  /** Defaults to the addresses of the network interfaces. */
+  readonly listHostAddresses?: () => readonly Bytes[];
   /** The DNS configuration, or undefined if DNS is disabled. */
   readonly plan: DnsServerConfig | undefined;
 }
@@ -139,7 +141,7 @@ export class DnsComponent implements AgentComponent {
   #isHostAddress(ip: Bytes): boolean {
     const now = this.#deps.now();
     if (this.#hostAddresses === undefined || now >= this.#hostAddresses.until) {
-      const ips = catchOperatorError(getHostAddresses);
+      const ips = catchOperatorError(this.#deps.listHostAddresses ?? getHostAddresses);
       this.#hostAddresses = { ips: ips instanceof Error ? [] : ips, until: now + hostAddressesTtl };
     }
     return this.#hostAddresses.ips.some((address) => isSameIp(address, ip));

@@ -1,3 +1,5 @@
+import type { Socket } from "node:dgram";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test } from "vitest";
 import { parseDnsServerConfig } from "../../../src/agent/config/dns-server-config.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
@@ -38,6 +40,7 @@ async function startDns(overrides: Partial<Settings> = {}) {
       health: () => ({ isolated: cluster.isIsolated, awareness: 0 }),
     },
     isJoined: () => true,
+    listHostAddresses: () => [Uint8Array.of(203, 0, 113, 1)],
     plan: await parseDnsServerConfig(settings),
   });
   await dns.listen();
@@ -71,6 +74,24 @@ test("applies new DNS settings on reload and keeps the old ones if they are inva
     "invalid DNS configuration; keeping the previous configuration",
   ]);
 });
+
+test.for([
+  { client: "203.0.113.1", dnsAllow: [], dropped: 0 },
+  { client: "203.0.113.2", dnsAllow: [], dropped: 1 },
+  { client: "203.0.113.1", dnsAllow: ["10.0.0.0/8"], dropped: 1 },
+])(
+  "on the host 203.0.113.1 with dns_allow $dnsAllow, drops $dropped packets from $client",
+  async ({ client, dnsAllow, dropped }) => {
+    const sockets: Socket[] = [];
+    const onSocket = (message: unknown) =>
+      void sockets.push((message as { socket: Socket }).socket);
+    subscribe("udp.socket", onSocket);
+    const { dns } = await startDns({ dnsAllow }).finally(() => unsubscribe("udp.socket", onSocket));
+    // An empty packet passes through the access check but gets no reply.
+    expect(sockets[0]?.emit("message", Buffer.alloc(0), { address: client, port: 53 })).toBe(true);
+    expect(dns.stats?.dropped.stranger).toBe(dropped);
+  },
+);
 
 test("caps a TTL of 200 years at 2^31 - 1 seconds", async () => {
   const { dns } = await startDns({ dnsTtl: 200 * 365 * 86_400_000 });
