@@ -1,14 +1,11 @@
-import { readFile } from "node:fs/promises";
 import { ignoreOperatorError } from "../base/errors.js";
 import { findManagedBlocks } from "../lb/file/marker.js";
 import { validateNginxConfig } from "../lb/nginx/config-validation.js";
-import {
-  findNginxInstallation,
-  findNginxLaunchInfo,
-  findNginxProcesses,
-  type NginxInstallation,
-} from "../lb/nginx/installation.js";
+import { findNginxInstallation, type NginxInstallation } from "../lb/nginx/installation.js";
+import { findNginxLaunchInfo } from "../lb/nginx/launch-info.js";
+import { findNginxProcesses } from "../lb/nginx/processes.js";
 import { parseUpstreams } from "../lb/nginx/upstreams.js";
+import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
@@ -24,8 +21,8 @@ export async function createNginxInspector(
   return {
     program: start.program,
     validateConfig: async (binary) => {
-      const { mainFile } = await locateInstallation(binary);
-      await validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
+      const installation = await locateInstallation(binary);
+      await validateNginxConfig({ ...installation, file, staged: file, timeout });
     },
     validateMarkers: () => void findManagedBlocks(text, pools, { file }),
     checkProcess: async (binary) => {
@@ -46,7 +43,7 @@ async function checkNginxProcess({
 }: NginxInstallation): Promise<readonly Finding[]> {
   const findings = new FindingCollector("proxy-process", "nginx process");
   const text =
-    typeof master === "number" ? `${master}` : await readFile(master, "utf8").catch(() => "");
+    typeof master === "number" ? `${master}` : await readTextAnyEncoding(master).catch(() => "");
   const pid = Number(text.trim());
   const processes = pid > 0 ? await findNginxProcesses(pid) : undefined;
   if (processes !== undefined) return findings.ok(`running (PID ${pid})`);

@@ -33,6 +33,11 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
     return this.#cached;
   }
 
+  /** Drops the cached result, so that the next call searches again. */
+  forget(): void {
+    this.#cached = undefined;
+  }
+
   /** Allows an immediate search. Call this when there is evidence that the process has started. */
   resetBackoff(): void {
     this.#backoff = minBackoff;

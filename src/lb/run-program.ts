@@ -13,12 +13,14 @@ import { sanitizeLine } from "./validation.js";
 export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */
   readonly timeout: Millis;
-  readonly cwd?: string;
+  readonly cwd?: string | undefined;
   /**
    * The program's complete environment. PATH is set separately (see {@link buildSearchPath}).
    * Defaults to the environment of this process.
    */
   readonly env?: Environment;
+  /** Receives all of stdout. If set, {@link ProgramResult.output} contains only stderr. */
+  readonly onStdout?: (chunk: Bytes) => void;
 }
 
 export interface ProgramResult {
@@ -52,13 +54,14 @@ const pipeGrace: Millis = 250;
  */
 export async function runProgram(
   argv: readonly string[],
-  { cwd, env = process.env, timeout }: RunProgramOptions,
+  { cwd, env = process.env, onStdout, timeout }: RunProgramOptions,
 ): Promise<ProgramResult> {
   const output = new CappedOutput();
   const child = new Subprocess(argv, {
     cwd,
     env: { ...env, PATH: buildSearchPath() },
-    onOutput: (chunk) => output.write(chunk),
+    onOutput: onStdout ?? ((chunk) => output.write(chunk)),
+    onStderr: (chunk) => output.write(chunk),
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
   const exit = await raceTimeout(timeout, child.closed);

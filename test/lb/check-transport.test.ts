@@ -3,11 +3,11 @@ import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseCheckTransport } from "../../src/lb/haproxy/config-servers.js";
 import {
+  connectOnlyTransport,
   type HealthCheckTransport,
   plainTcpTransport,
   runHealthCheck,
 } from "../../src/lb/health-check.js";
-import { detectNginxCheckTransport } from "../../src/lb/nginx/upstreams.js";
 
 const tls = (name?: string): HealthCheckTransport => ({ ...plainTcpTransport, tls: { name } });
 
@@ -27,22 +27,24 @@ test.for([
   },
 );
 
-const upstream = "upstream app {\n  # gossipd begin web\n  # gossipd end web\n}\n";
-
-test.for([
-  { rest: "location / { proxy_pass http://app; }", manner: plainTcpTransport },
-  { rest: "location / {\n  proxy_pass https://app/x;\n}", manner: tls() },
-  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainTcpTransport },
-  { rest: "server {\n proxy_pass app;\n proxy_ssl on;\n}", manner: tls() },
-  {
-    rest: "server {\n proxy_protocol on;\n proxy_pass app;\n}",
-    manner: { ...plainTcpTransport, proxyHeader: 1 },
-  },
-] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
-  expect(detectNginxCheckTransport(upstream + rest, "web")).toEqual(manner);
-});
-
 describe("runHealthCheck", () => {
+  test("only connects to a service of another protocol, unless a probe path is configured", async () => {
+    const listener = createTcp((socket) => socket.once("data", () => socket.destroy()));
+    await new Promise<void>((resolve) => {
+      listener.listen(0, "127.0.0.1", resolve);
+    });
+    onTestFinished(() => void listener.close());
+    const { port } = listener.address() as { port: number };
+    const target = (path: string) => ({
+      ip: "127.0.0.1",
+      port,
+      probe: { path, timeout: 2_000, tries: 1 },
+    });
+    expect(await runHealthCheck(target("/"))).toBeUndefined();
+    expect(await runHealthCheck(target("/"), connectOnlyTransport)).toBe("");
+    expect(await runHealthCheck(target("/health"), connectOnlyTransport)).toBeUndefined();
+  });
+
   test.for([
     { proxyHeader: 1, header: "PROXY UNKNOWN\r\n" },
     { proxyHeader: 2, header: "\r\n\r\n\0\r\nQUIT\n \0\0\0" },

@@ -8,7 +8,7 @@ import { findManagedBlocks } from "../../src/lb/file/marker.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 import { openProxyDriver } from "../../src/lb/load-balancer.js";
 import type { DesiredState, LbMember } from "../../src/lb/model.js";
-import { parseUpstreamServers } from "../../src/lb/nginx/upstreams.js";
+import { parseUpstreamServers } from "../../src/lb/nginx/server-lines.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { hostileMembers, unrelatedMembers } from "../bundled-handlers/hostile.js";
@@ -208,7 +208,9 @@ describe("rendering with malicious member names and tags", () => {
   );
 
   test("renders exactly the accepted servers between nginx markers", async () => {
-    const config = createConfig("nginx", tempDir(), {});
+    // An explicit default weight is written as it is.
+    const pools = [{ name: "web", members: "role=web", required_tags: ["zone"], weight: 100 }];
+    const config = createConfig("nginx", tempDir(), { pools });
     await fc.assert(
       fc.asyncProperty(anyMembers, async (view) => {
         const desired = decideDesiredState(config, view);

@@ -1,10 +1,12 @@
 import { expect, test } from "vitest";
 import type { DesiredServer } from "../../src/lb/model.js";
+import { computeConfigGeneration } from "../../src/lb/nginx/managed-blocks.js";
+import { renderUpstreamLines } from "../../src/lb/nginx/pool-lines.js";
 import {
-  computeConfigGeneration,
+  isMemberLine,
+  parseServerLines,
   parseUpstreamServers,
-  renderUpstreamLines,
-} from "../../src/lb/nginx/upstreams.js";
+} from "../../src/lb/nginx/server-lines.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {
@@ -25,11 +27,11 @@ test("renders a server line with weight, options and owner", () => {
     server("web2", { ip: "2001:db8::1", port: 8080, weight: 3 }),
   );
   expect(renderUpstreamLines(servers, "")).toEqual([
-    "server 10.0.0.1:80 max_fails=1 fail_timeout=2s; # web1",
-    "server [2001:db8::1]:8080 weight=3 max_fails=1 fail_timeout=2s; # web2",
+    "server 10.0.0.1:80; # web1 (gossipd)",
+    "server [2001:db8::1]:8080 weight=3; # web2 (gossipd)",
   ]);
   expect(renderUpstreamLines(servers, "max_conns=5")).toContain(
-    "server 10.0.0.1:80 max_conns=5; # web1",
+    "server 10.0.0.1:80 max_conns=5; # web1 (gossipd)",
   );
 });
 
@@ -62,7 +64,7 @@ test("parses rendered lines back into the same servers", () => {
 
 test.for([
   ["    server 10.0.0.1:80;", { node: undefined, weight: 1 }],
-  ["server 10.0.0.1:80 backup; # two words", undefined],
+  ["server 10.0.0.1:80 backup; # two words", { node: undefined }],
   ["server backup.example.com:80;", undefined],
   ["server unix:/run/app.sock;", undefined],
   ["server 10.0.0.1:80 down;", undefined],
@@ -73,6 +75,95 @@ test.for([
   const [found] = parseUpstreamServers("web", [line]);
   if (expected === undefined) expect(found).toBeUndefined();
   else expect(found).toMatchObject(expected);
+});
+
+test.for([
+  ["server 10.0.0.1:80; # web1 (gossipd)", "", true],
+  ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # web1", "", true],
+  ["server [::1]:80 max_fails=1 fail_timeout=2s; # web1", "max_conns=5", true],
+  ["server 10.0.0.1:80 weight=7 max_conns=5; # web1", "max_conns=5", true],
+  ["server 10.0.0.1:80 weight=100 max_conns=9; # web1", "max_conns=5", true],
+  ["server 10.0.0.1:80;", "", false],
+  ["server 10.0.0.1:80; # rack1", "", false],
+  ["server 10.0.0.1:80 weight=100; # rack1", "", false],
+  ["server 10.0.0.1:80 weight=2 max_conns=5; # rack1", "", false],
+  ["server app1:80 max_fails=1 fail_timeout=2s; # rack1", "", false],
+] as const)("tells who wrote %s with the server options %j", ([text, options, expected]) => {
+  expect(parseServerLines([text]).map((line) => isMemberLine(line, options))).toEqual([expected]);
+});
+
+test("parses servers that share a line or span several lines", () => {
+  const lines = [
+    "server a; server 'unix:/run/b' backup;",
+    "server [::0:1]:81 # first",
+    "  weight=2; # c",
+  ];
+  expect(parseServerLines(lines)).toMatchObject([
+    { line: "server a;", host: "a", port: 80 },
+    { line: "server 'unix:/run/b' backup;", host: undefined, options: ["backup"] },
+    { line: "server [::0:1]:81 weight=2; # c", host: "::1", port: 81, options: ["weight=2"] },
+  ]);
+});
+
+/** Returns the static server for a hand-written line. */
+function toStatic(text: string) {
+  const [{ line, host, port, options }] = parseServerLines([text]);
+  return { line, host, port, options: options.join(" ") };
+}
+
+/** Returns a member that has replaced a hand-written line. */
+function heir(node: string, ip: string, text: string): DesiredServer {
+  return server(node, { ip, inheritedLine: text, inheritedOptions: toStatic(text).options });
+}
+
+test("keeps the order, address and options of hand-written lines as members replace them", () => {
+  const current = [
+    "server app3:80 resolve max_conns=5 backup;",
+    "server 10.0.0.2:80 max_conns=5; # rack1",
+    "server 10.0.0.1 max_fails=3 max_conns=5;",
+    "keepalive 8;",
+  ];
+  const desired = {
+    ...pool(
+      server("a", { ip: "10.0.0.9" }),
+      heir("b", "10.0.0.1", current[2]),
+      heir("c", "10.0.0.3", current[0]),
+    ),
+    staticServers: [toStatic(current[1])],
+  };
+  const rendered = renderUpstreamLines(desired, "", current);
+  expect(rendered).toEqual([
+    "keepalive 8;",
+    "server 10.0.0.3:80 max_conns=5 backup; # c (gossipd)",
+    "server 10.0.0.2:80 max_conns=5; # rack1",
+    "server 10.0.0.1 max_fails=3 max_conns=5; # b (gossipd)",
+    "server 10.0.0.9:80 max_conns=5; # a (gossipd)",
+  ]);
+  expect(renderUpstreamLines(desired, "", rendered)).toEqual(rendered);
+});
+
+test("prefers inherited options to the pool's options of the same name", () => {
+  const servers = pool(heir("a", "10.0.0.1", "server 10.0.0.1:80 max_fails=3;"));
+  expect(renderUpstreamLines(servers, "max_fails=1 fail_timeout=2s")).toEqual([
+    "server 10.0.0.1:80 max_fails=3 fail_timeout=2s; # a (gossipd)",
+  ]);
+});
+
+test("adds the placeholder if only backup servers remain, and does not make a new member a backup", () => {
+  const backup = heir("a", "10.0.0.1", "server 10.0.0.1:80 backup;");
+  const lines = renderUpstreamLines(pool(backup), "");
+  expect(lines).toEqual(["server 127.0.0.1:1 down;", "server 10.0.0.1:80 backup; # a (gossipd)"]);
+  expect(renderUpstreamLines(pool(backup, server("b", { ip: "10.0.0.2" })), "", lines)).toEqual([
+    "server 10.0.0.1:80 backup; # a (gossipd)",
+    "server 10.0.0.2:80; # b (gossipd)",
+  ]);
+});
+
+test("drops the default options of version 0.1.0", () => {
+  const current = ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # a"];
+  expect(renderUpstreamLines(pool(server("a")), "", current)).toEqual([
+    "server 10.0.0.1:80; # a (gossipd)",
+  ]);
 });
 
 test("the config generation depends only on the server lines, not on the order of the pools", () => {

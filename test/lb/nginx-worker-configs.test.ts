@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { LiveServer } from "../../src/lb/model.js";
-import type { NginxWorker } from "../../src/lb/nginx/installation.js";
+import type { NginxWorker } from "../../src/lb/nginx/processes.js";
 import { WorkerConfigTracker } from "../../src/lb/nginx/worker-config-tracker.js";
 import type { StateStore } from "../../src/lb/proxy.js";
 
@@ -40,33 +40,54 @@ test("identifies the config that nginx has loaded after a gossipd restart if a p
   expect(restarted.find([{ ...worker(1), id: "1-99" }])).toBeUndefined();
 });
 
-test("reports servers of old workers as draining until those workers exit", () => {
+/** Returns each removed server's member and the PIDs of the workers that have it. */
+function listRemoved(tracker: WorkerConfigTracker, ...pids: number[]): string[] {
+  const workers = pids.map((pid) => worker(pid, true));
+  return tracker
+    .listRemovedServers(workers, tracker.last?.servers ?? [])
+    .map((item) => `${item.server.node} ${item.workers.map(({ pid }) => pid)}`);
+}
+
+test("lists the servers that only old workers have until those workers exit", async () => {
   const stateStore = createJsonStore();
   const tracker = new WorkerConfigTracker(stateStore);
   tracker.record(loadedConfig("one", [worker(1), worker(2)], "web1", "web2"));
   tracker.record(loadedConfig("two", [worker(3)], "web2", "web3"));
   tracker.record(loadedConfig("three", [worker(4)], "web3"));
-  const current = [liveServer("web3")];
-  const draining = (...workers: NginxWorker[]) =>
-    new WorkerConfigTracker(stateStore)
-      .drainingServers(workers, current)
-      .map(({ node, state, inUse }) => `${node} ${state} ${inUse}`);
-  expect(draining(worker(1, true), worker(2, true), worker(3, true), worker(4))).toEqual([
-    "web1 drain 2",
-    "web2 drain 3",
-  ]);
-  expect(draining(worker(3, true), worker(4))).toEqual(["web2 drain 1"]);
-  expect(draining(worker(4))).toEqual([]);
+  const restarted = new WorkerConfigTracker(stateStore);
+  expect(listRemoved(restarted, 1, 2, 3)).toEqual(["web1 1,2", "web2 1,2,3"]);
+  expect(listRemoved(restarted, 3)).toEqual(["web2 3"]);
+  await restarted.prune(async (id) => id === worker(3).id);
   expect(JSON.stringify(stateStore.read("nginx"))).not.toContain("web1");
+  expect(listRemoved(restarted, 3)).toEqual(["web2 3"]);
 });
 
-test("tracks at most 32 old worker generations", () => {
+test("assumes that an old worker without a record has the servers that nginx served until then", () => {
+  const tracker = new WorkerConfigTracker(createJsonStore());
+  const workers = [worker(1, true), worker(2)];
+  tracker.record(loadedConfig("two", [worker(2)], "web2"), workers, [liveServer("web1")]);
+  expect(listRemoved(tracker, 1)).toEqual(["web1 1"]);
+});
+
+test("lists a forgotten server again only for the workers of a later generation", () => {
+  const tracker = new WorkerConfigTracker(createJsonStore());
+  tracker.record(loadedConfig("one", [worker(1)], "web1"));
+  tracker.record(loadedConfig("two", [worker(2)]));
+  tracker.forget(tracker.listRemovedServers([worker(1, true)], []));
+  expect(listRemoved(tracker, 1)).toEqual([]);
+  tracker.record(loadedConfig("three", [worker(3)], "web1"));
+  tracker.record(loadedConfig("four", [worker(4)]));
+  expect(listRemoved(tracker, 1, 2, 3)).toEqual(["web1 3"]);
+});
+
+test("merges the oldest worker generations beyond 32 without losing their servers", () => {
   const stateStore = createJsonStore();
   const tracker = new WorkerConfigTracker(stateStore);
   for (let pid = 1; pid <= 100; pid += 1)
-    tracker.record(loadedConfig("one", [worker(pid)], "web1"));
+    tracker.record(loadedConfig("one", [worker(pid)], pid === 1 ? "web1" : "web2"));
   const { earlier } = stateStore.read("nginx") as { earlier: unknown[] };
   expect(earlier).toHaveLength(32);
+  expect(listRemoved(tracker, 1)).toEqual(["web1 1"]);
 });
 
 test.for([
@@ -78,5 +99,5 @@ test.for([
 ])("ignores the corrupt stored state %j", (stored) => {
   const tracker = new WorkerConfigTracker({ read: () => stored, write: () => {} });
   expect(tracker.find([worker(1)])?.servers ?? []).toEqual([]);
-  expect(tracker.drainingServers([worker(1, true)], [])).toEqual([]);
+  expect(tracker.listRemovedServers([worker(1, true)], [])).toEqual([]);
 });

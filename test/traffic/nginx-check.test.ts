@@ -87,6 +87,14 @@ const layouts: [string, string, (directory: string) => Record<string, string>][]
     }),
   ],
   [
+    "a file whose quoted name has a space, in an include that spans lines",
+    "my sites/web.conf",
+    (directory) => ({
+      "nginx.conf": renderMainConfig(directory, "include # the pools\n 'my sites/web.conf'\n;"),
+      "my sites/web.conf": good,
+    }),
+  ],
+  [
     "a file in a nested include",
     "sites/b/web.conf",
     (directory) => ({

@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import type { DesiredServer } from "../../src/lb/model.js";
-import { findNginxProcesses } from "../../src/lb/nginx/installation.js";
+import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-driver-harness.js";

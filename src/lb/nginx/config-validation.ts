@@ -1,6 +1,6 @@
-import { mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import {
@@ -11,19 +11,21 @@ import {
 } from "../file/disk.js";
 import { runProgram } from "../run-program.js";
 import { rewriteIncludes } from "./includes.js";
+import { createNginxEnvironment, type NginxCommand } from "./installation.js";
 
-export interface NginxValidationOptions {
-  readonly binary: string;
+/** Maximum number of entries in a parent of the config directory that are mirrored. */
+const maxMirroredEntries = 500;
+
+export interface NginxValidationOptions extends NginxCommand {
   /** The live file. `staged` is its proposed replacement. */
   readonly file: string;
   readonly staged: string;
-  readonly mainFile: string;
   readonly timeout: Millis;
 }
 
 /**
  * Runs `nginx -t` on the whole configuration with the staged file substituted for the live one,
- * which is not modified.
+ * which is not modified. nginx runs with the options and working directory of its master.
  *
  * If the staged file is the main config file and is in the same directory as the live one, it is
  * tested directly. Otherwise the main file is copied to a temporary directory with its includes
@@ -43,15 +45,36 @@ export async function validateNginxConfig(options: NginxValidationOptions): Prom
 async function testStaged(options: NginxValidationOptions): Promise<void> {
   const file = await resolveSymlinks(nodeFileSystem, options.file);
   const mainFile = await resolveSymlinks(nodeFileSystem, options.mainFile);
-  if (file === mainFile && dirname(options.staged) === dirname(mainFile)) {
+  // nginx resolves relative paths against the directory in the path that it was given, even if the
+  // main file is a symlink to another directory.
+  const root = await resolveSymlinks(nodeFileSystem, dirname(options.mainFile));
+  const stagedDirectory = await resolveSymlinks(nodeFileSystem, dirname(options.staged));
+  if (file === mainFile && stagedDirectory === root) {
     return await runConfigTest(options, options.staged);
   }
   const directory = await mkdtemp(join(tmpdir(), "gossipd-nginx-check-"));
   try {
-    await runConfigTest(options, await createTestMainFile(options, directory, file, mainFile));
+    const mirror = await mirrorDirectory(root, directory);
+    await runConfigTest(options, await createTestMainFile(options, mirror, file, mainFile));
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
+}
+
+/**
+ * Creates a directory in `target` from which relative paths lead to the same files as from `root`,
+ * including paths that start with `../`. Returns its path.
+ */
+async function mirrorDirectory(root: string, target: string): Promise<string> {
+  const name = basename(root);
+  const mirror = join(target, name);
+  await mkdir(mirror, { recursive: true });
+  for (const entry of await readdir(root)) await symlink(join(root, entry), join(mirror, entry));
+  const siblings = name === "" ? [] : await readdir(dirname(root)).catch(() => []);
+  for (const entry of siblings.slice(0, maxMirroredEntries)) {
+    if (entry !== name) await symlink(resolve(root, "..", entry), join(target, entry));
+  }
+  return mirror;
 }
 
 async function createTestMainFile(
@@ -60,15 +83,12 @@ async function createTestMainFile(
   file: string,
   mainFile: string,
 ): Promise<string> {
-  const root = dirname(mainFile);
-  for (const name of await readdir(root)) {
-    if (name !== basename(mainFile)) await symlink(join(root, name), join(directory, name));
-  }
+  const root = dirname(configuredMainFile);
   let copies = 0;
   const copy = async (text: string): Promise<string> => {
     copies += 1;
     const path = join(directory, `.gossipd-copy-${copies}`);
-    await writeFile(path, text, { mode: 0o600 });
+    await writeFile(path, text, { mode: 0o600, flag: "wx" });
     return path;
   };
   const bytes = await readFileIfExists(nodeFileSystem, file === mainFile ? staged : mainFile);
@@ -85,9 +105,9 @@ async function createTestMainFile(
 }
 
 async function runConfigTest(options: NginxValidationOptions, mainFile: string): Promise<void> {
-  const { binary, timeout, staged, file } = options;
-  const argv = [binary, "-t", "-q", "-c", mainFile];
-  const { failure } = await runProgram(argv, { timeout });
+  const { args = [], binary, cwd, timeout, staged, file } = options;
+  const argv = [binary, "-t", "-q", ...args, "-c", mainFile];
+  const { failure } = await runProgram(argv, { timeout, cwd, env: createNginxEnvironment() });
   if (failure === undefined) return;
   // Report the real file name, because the staged file is deleted before the operator sees the
   // error.

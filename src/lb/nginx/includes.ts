@@ -2,9 +2,14 @@ import { readdir } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { nodeFileSystem, readFileIfExists, resolveSymlinks } from "../file/disk.js";
+import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
+
+// nginx has no option that substitutes one file for another, and `nginx -T` lists nothing while any
+// file is invalid. Validating a replacement for an included file, and telling which of several
+// masters loads it, therefore follow the `include` directives on disk.
 
 /** Maximum include depth. Also breaks include cycles. */
-const maxDepth = 10;
+export const maxIncludeDepth = 10;
 
 /** The file to substitute in an nginx include tree, and its replacement. */
 interface IncludeSubstitution {
@@ -28,20 +33,22 @@ export async function rewriteIncludes(
   substitution: IncludeSubstitution,
   depth = 0,
 ): Promise<string | undefined> {
-  if (depth > maxDepth)
+  if (depth > maxIncludeDepth)
     throw new OperatorError("include directives are nested more than 10 levels deep");
   const parts: string[] = [];
   let offset = 0;
-  for (const match of text.matchAll(/^([ \t]*(?:[^#\n]*[{};])?[ \t]*)include\s+([^\s;]+)\s*;/gm)) {
-    const [whole, before = "", pattern = ""] = match;
-    const files = await expandGlob(resolve(substitution.root, pattern.replace(/^["']|["']$/g, "")));
+  for (const { name, args, start, end } of flattenDirectives(parseNginxConfig(text))) {
+    if (name !== "include" || args[0] === undefined) continue;
+    const files = await expandGlob(resolve(substitution.root, args[0]));
     const replaced = await Promise.all(
       files.map((path) => substitutePath(path, substitution, depth)),
     );
     if (replaced.every((path) => path === undefined)) continue;
-    const includes = files.map((path, index) => `include "${replaced[index] ?? path}";`);
-    parts.push(text.slice(offset, match.index), before, includes.join(" "));
-    offset = match.index + whole.length;
+    const includes = files.map(
+      (path, index) => `include ${JSON.stringify(replaced[index] ?? path)};`,
+    );
+    parts.push(text.slice(offset, start), includes.join(" "));
+    offset = end;
   }
   return parts.length > 0 ? [...parts, text.slice(offset)].join("") : undefined;
 }
@@ -70,7 +77,8 @@ async function expandGlob(pattern: string): Promise<readonly string[]> {
   return paths.flat().sort();
 }
 
-function globToRegExp(glob: string): RegExp {
+/** Converts a glob(7) pattern for a file name or a path. */
+export function globToRegExp(glob: string): RegExp {
   const body = glob.replace(/\[!?[^\]]+\]|[\s\S]/g, (part) => {
     if (part === "*") return "[^/]*";
     if (part === "?") return "[^/]";
@@ -87,7 +95,11 @@ export async function isFileLoadedBy(mainFile: string, target: string): Promise<
   const text = (await readFileIfExists(nodeFileSystem, main))?.toString("utf8") ?? "";
   const copy = async () => "";
   return (
-    (await rewriteIncludes(text, { file: target, replacement: "", copy, root: dirname(main) })) !==
-    undefined
+    (await rewriteIncludes(text, {
+      file: target,
+      replacement: "",
+      copy,
+      root: dirname(mainFile),
+    })) !== undefined
   );
 }

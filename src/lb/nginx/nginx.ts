@@ -1,110 +1,87 @@
 import { stat } from "node:fs/promises";
-import { redactUrl } from "../../base/address.js";
-import {
-  asOperatorErrorOrRethrow,
-  OperatorError,
-  runIgnoringOperatorError,
-} from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
-import {
-  copyManagedBlocks,
-  findManagedBlocks,
-  formatMarkers,
-  replaceManagedBlocks,
-} from "../file/marker.js";
-import { renderTemplate } from "../file/template.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
-  type DesiredPool,
   type DesiredState,
   type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
+  type StaticServer,
 } from "../model.js";
-import { ProcessLocator } from "../process-locator.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
+import { describeDrainingServers, drainPollInterval } from "../removed-servers.js";
 import { computeShortHash } from "../text-hash.js";
+import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
-import {
-  filterActiveWorkers,
-  findNginxInstallation,
-  findNginxLaunchInfo,
-  findNginxProcesses,
-  type NginxInstallation,
-  type NginxLaunchInfo,
-  type NginxProcesses,
-} from "./installation.js";
+import { NginxDrainMonitor } from "./drain-monitor.js";
+import { NginxInstanceLocator } from "./instance-locator.js";
+import { NginxManagedBlocks } from "./managed-blocks.js";
+import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, waitForConfigGeneration } from "./reload.js";
-import {
-  computeConfigGeneration,
-  detectNginxCheckTransport,
-  extractUpstreamLines,
-  parseUpstreamServers,
-  renderUpstreamLines,
-} from "./upstreams.js";
+import { createMemberAssigner } from "./server-lines.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
-
-/** Name of the managed block in the location that reports the live config generation. */
-const generationBlock = "generation";
 
 /** Tolerance when comparing file timestamps with process start times. */
 const clockSlack: Millis = 100;
-
-/** Polling interval while old workers finish their connections. */
-const oldWorkerPollInterval: Millis = 200;
 
 /** Proxy driver for nginx, where every change needs a file write and a reload. */
 export class NginxDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #nginx: NginxConfig;
-  readonly #pools: readonly string[];
+  readonly #file: CachedFile;
+  readonly #blocks: NginxManagedBlocks;
+  readonly #reader: NginxConfigReader;
+  readonly #locator: NginxInstanceLocator;
   readonly #workerConfigs: WorkerConfigTracker;
+  readonly #drains: NginxDrainMonitor;
   /**
    * The config that nginx had loaded at the time of each observation. It is stored here because
    * `ProxyObservation` is shared by all drivers and has no field for it.
    */
   readonly #loadedAtObservation = new WeakMap<ProxyObservation, NginxLoadedConfig>();
-  readonly #locator: ProcessLocator<NginxLaunchInfo>;
-  readonly #file: CachedFile;
-  /** The config file as last read from disk. */
-  #text = "";
-  /**
-   * Transports by pool, derived from {@link #text}. Cached, because every health check of every
-   * member needs one.
-   */
-  readonly #transports = new Map<string, HealthCheckTransport>();
+  /** The servers of the active workers, as last observed or loaded. */
+  #served: readonly LiveServer[] = [];
+  /** The desired state of the latest plan. */
+  #desired: DesiredState | undefined;
+  #isReloading = false;
 
   constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
     this.#config = config;
     this.#nginx = nginx;
-    this.#pools = config.pools.map(({ name }) => name);
+    this.#file = new CachedFile(config.file);
+    this.#blocks = new NginxManagedBlocks(config, nginx.generation);
+    this.#reader = new NginxConfigReader(config, deps.log);
+    this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
-    const { checkTimeout, file } = config;
-    this.#locator = new ProcessLocator(() => findNginxLaunchInfo(file, checkTimeout), deps.now);
-    this.#file = new CachedFile(file);
+    this.#drains = new NginxDrainMonitor(this.#workerConfigs, config.pools);
   }
 
   async observe(): Promise<ProxyObservation> {
     try {
-      const text = await readOrEmpty(this.#file);
-      if (text !== this.#text) this.#transports.clear();
-      this.#text = text;
-      const { master } = await this.#findInstallation(text);
-      const processes = await this.#findProcesses(master);
-      const loaded =
-        this.#workerConfigs.find(processes.workers) ?? (await this.#inferLoaded(processes, text));
-      const draining = this.#workerConfigs.drainingServers(processes.workers, loaded.servers);
+      const text = await this.#readFile();
+      this.#reader.setManagedText(text);
+      const { installation, processes } = await this.#locator.findInstance(text);
+      const { workers } = processes;
+      const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
+      this.#served = loaded.servers;
+      const process = computeProcessId(processes, loaded);
+      const removed = await this.#drains.observe(workers, loaded.servers, this.#desired);
+      // The workers of gossipd's own reload are unknown until that reload has been recorded.
+      if (!this.#isReloading) await this.#reader.refreshFor(process, installation);
       const observation: ProxyObservation = {
         error: undefined,
-        process: computeProcessId(processes, loaded),
+        process,
         isOutdated: loaded.isOutdated === true,
-        servers: [...loaded.servers, ...draining].sort(compareByPoolAndName),
-        oldWorkers: processes.workers.filter(({ isShuttingDown }) => isShuttingDown).length,
+        servers: [...loaded.servers, ...removed]
+          .map((server) => this.#blocks.withNominalWeight(server))
+          .sort(compareByPoolAndName),
+        oldWorkers: workers.filter((worker) => !isActiveWorker(worker)).length,
       };
       this.#loadedAtObservation.set(observation, loaded);
       return observation;
@@ -114,89 +91,65 @@ export class NginxDriver implements ProxyDriver {
   }
 
   checkTransport(pool: string): HealthCheckTransport {
-    const transport = this.#transports.get(pool) ?? detectNginxCheckTransport(this.#text, pool);
-    this.#transports.set(pool, transport);
-    return transport;
+    return this.#reader.checkTransport(pool);
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
-    const { file, template, pools } = this.#config;
-    const serverOptionsFor = ({ name }: DesiredPool) =>
-      pools.find((poolConfig) => poolConfig.name === name)?.serverOptions ?? "";
-    const lines = new Map(
-      desired.pools.map((pool) => [pool.name, renderUpstreamLines(pool, serverOptionsFor(pool))]),
-    );
-    if (template !== undefined) {
-      return renderTemplate({
-        template,
-        desired,
-        lines,
-        generation: computeConfigGeneration(lines),
-      });
-    }
-    if (current === undefined) {
-      throw new OperatorError(
-        `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
-      );
-    }
-    this.#requireGeneration(current);
-    const generation = computeConfigGeneration(new Map([...this.#readBlocks(current), ...lines]));
-    const blocks = new Map([...lines, [generationBlock, [`return 200 "${generation}\\n";`]]]);
-    return replaceManagedBlocks(current, blocks, { file, optional: [generationBlock] });
+    if (current !== undefined) this.#reader.setManagedText(current);
+    return this.#blocks.render(current, desired, (pool) => this.#reader.neighbours(pool));
   }
 
   populatedPools(text: string): ReadonlySet<string> {
-    if (this.#config.template !== undefined) return new Set();
-    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
-    const isServer = (line: string): boolean => /^\s*server\s(?![^;#]*\bdown\b)/.test(line);
-    return new Set(blocks.flatMap(({ name, lines }) => (lines.some(isServer) ? [name] : [])));
+    return this.#blocks.populatedPools(text);
+  }
+
+  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#blocks.listStaticServers(text);
   }
 
   copyManagedBlocks(text: string, source: string): string {
-    const { file } = this.#config;
-    return copyManagedBlocks(text, source, this.#pools, { file, optional: [generationBlock] });
+    return this.#blocks.copy(text, source);
   }
 
   shape(text: string): string {
-    if (this.#config.template !== undefined) return text;
-    const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
-    // Without valid markers there are no managed blocks to strip, so return the text unchanged.
-    return (
-      runIgnoringOperatorError(() =>
-        replaceManagedBlocks(text, blocks, { optional: [generationBlock] }),
-      ) ?? text
-    );
+    return this.#blocks.shape(text);
   }
 
   async check(staged: string, text: string): Promise<void> {
     const { file, checkTimeout: timeout } = this.#config;
-    const { binary, mainFile } = await this.#findInstallation(text);
-    await validateNginxConfig({ binary, file, staged, mainFile, timeout });
+    const installation = await this.#locator.findInstallation(text);
+    await validateNginxConfig({ ...installation, file, staged, timeout });
   }
 
-  plan(_now: Instant, _desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
-    const waits = observed.servers
-      .filter(({ inUse }) => inUse > 0)
-      .map(({ pool, name, node, inUse }) => {
-        const workers = inUse === 1 ? "an old worker" : `${inUse} old workers`;
-        return `${pool}/${node ?? name}: ${workers} may have requests in flight`;
-      });
+  plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    this.#desired = desired;
+    const waits = [...describeDrainingServers(observed.servers), ...this.#listOverlap(observed)];
     const reload = this.#reloadReason(text, observed);
-    return {
-      steps: [],
-      reload,
-      waits,
-      recheckAfter: waits.length === 0 ? undefined : oldWorkerPollInterval,
-    };
+    const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
+    return { steps: [], reload, waits, recheckAfter };
   }
 
-  async reload(_desired: DesiredState, text: string): Promise<void> {
+  async closeConnections(server: LiveServer): Promise<number> {
+    const { processes } = await this.#locator.findInstance(await this.#readFile());
+    const wanted = this.#desired?.pools.find(({ name }) => name === server.pool)?.servers ?? [];
+    const isDown = wanted.some(
+      ({ admission, ip, port }) => admission === "out" && ip === server.ip && port === server.port,
+    );
+    return this.#drains.closeConnections(server, isDown, processes.workers, this.#served);
+  }
+
+  async reload(desired: DesiredState, text: string): Promise<void> {
     const { reloadTimeout } = this.#config;
     const deadline = performance.now() + reloadTimeout;
-    const { master, errorLog } = await this.#findInstallation(text);
-    const before = await this.#findProcesses(master);
-    const after = await reloadNginx(before, errorLog, reloadTimeout);
-    this.#recordLoaded(after, text);
+    const { installation, processes: before } = await this.#locator.findInstance(text);
+    this.#isReloading = true;
+    try {
+      const after = await reloadNginx(before, installation.errorLog, reloadTimeout);
+      const loaded = this.#recordLoaded(after, text, desired);
+      await this.#reader.keepIfUnchanged(computeProcessId(after, loaded));
+    } finally {
+      this.#isReloading = false;
+    }
     const url = this.#nginx.generation;
     if (url === undefined) return;
     await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
@@ -205,57 +158,38 @@ export class NginxDriver implements ProxyDriver {
   #reloadReason(text: string, observed: ProxyObservation): string | undefined {
     if (observed.error !== undefined) return undefined;
     const loaded = this.#loadedAtObservation.get(observed)?.generation;
-    if (loaded === this.#hashConfig(text)) return undefined;
+    if (loaded === this.#blocks.hash(text)) return undefined;
     return loaded === undefined
       ? "nginx was reloaded externally, so its running config is unknown"
       : "nginx is running an older version of the config file";
   }
 
-  #requireGeneration(text: string): void {
-    const { file } = this.#config;
-    const url = this.#nginx.generation;
-    if (url === undefined) return;
-    const blocks = findManagedBlocks(text, this.#pools, { file, optional: [generationBlock] });
-    if (blocks.some(({ name }) => name === generationBlock)) return;
-    const [begin, end] = formatMarkers(generationBlock);
-    throw new OperatorError(
-      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
-    );
-  }
-
-  /**
-   * Returns a hash that identifies a configuration. In marker mode, it covers only the managed
-   * blocks.
-   */
-  #hashConfig(text: string): string {
-    if (this.#config.template !== undefined) return computeShortHash(text);
-    return computeConfigGeneration(this.#readBlocks(text));
-  }
-
-  #readBlocks(text: string): ReadonlyMap<string, readonly string[]> {
-    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
-    return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
-  }
-
-  #parseServers(text: string): readonly LiveServer[] {
-    // A template can also output markers.
-    const isMarked = this.#config.template === undefined || text.includes("# gossipd begin ");
-    if (isMarked)
-      return [...this.#readBlocks(text)].flatMap(([pool, poolLines]) =>
-        parseUpstreamServers(pool, poolLines),
+  /** Describes the removed servers that a second master still sends requests to. */
+  #listOverlap(observed: ProxyObservation): readonly string[] {
+    if (observed.oldWorkers === 0) return [];
+    const loaded = this.#loadedAtObservation.get(observed)?.servers ?? [];
+    const served = new Set(loaded.map(({ pool, name }) => `${pool} ${name}`));
+    return observed.servers
+      .filter(({ pool, name, state }) => state === "ready" && !served.has(`${pool} ${name}`))
+      .map(
+        ({ pool, name, node }) =>
+          `${pool}/${node ?? name}: a second nginx master still uses this server; finish the binary upgrade by sending SIGQUIT to that master`,
       );
-    return this.#pools.flatMap((pool) =>
-      parseUpstreamServers(pool, extractUpstreamLines(text, pool)),
-    );
   }
 
-  #recordLoaded(processes: NginxProcesses, text: string): NginxLoadedConfig {
+  #recordLoaded(
+    { workers }: NginxProcesses,
+    text: string,
+    desired = this.#desired,
+  ): NginxLoadedConfig {
     const loaded = {
-      generation: this.#hashConfig(text),
-      workers: filterActiveWorkers(processes.workers).map(({ id }) => id),
-      servers: this.#parseServers(text),
+      generation: this.#blocks.hash(text),
+      workers: workers.filter(isActiveWorker).map(({ id }) => id),
+      servers: this.#blocks.parseServers(text).map(createMemberAssigner(desired)),
     };
-    this.#workerConfigs.record(loaded);
+    const assumed = [...(this.#workerConfigs.last?.servers ?? loaded.servers), ...this.#served];
+    this.#workerConfigs.record(loaded, workers, assumed);
+    this.#served = loaded.servers;
     return loaded;
   }
 
@@ -263,9 +197,9 @@ export class NginxDriver implements ProxyDriver {
    * Infers which config the workers loaded when gossipd did not start them. They are assumed to
    * have the current file if it has not changed since they started.
    */
-  async #inferLoaded(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
+  async #infer(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
     const starts = await Promise.all(
-      filterActiveWorkers(processes.workers).map(({ pid }) => readProcessStartTime(pid)),
+      processes.workers.filter(isActiveWorker).map(({ pid }) => readProcessStartTime(pid)),
     );
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Use ctime, because a file that was renamed into place keeps its older mtime.
@@ -273,43 +207,22 @@ export class NginxDriver implements ProxyDriver {
     // Workers can start seconds after the master read the file, because of DNS lookups,
     // certificates or an occupied port. If the file differs from the last recorded config, require
     // a larger margin before assuming that they loaded it.
-    const isUnchanged = this.#workerConfigs.last?.generation === this.#hashConfig(text);
+    const { last } = this.#workerConfigs;
+    const isUnchanged = last?.generation === this.#blocks.hash(text);
     const slack = clockSlack + (isUnchanged ? 0 : this.#config.reloadTimeout);
     if (starts.length > 0 && first > ctimeMs + slack) return this.#recordLoaded(processes, text);
-    const servers = this.#workerConfigs.last?.servers ?? this.#parseServers(text);
+    // Without a record, the servers that were in the file when gossipd first read it are the best
+    // guess, because it may have written the file since.
+    const guess = this.#served.length > 0 ? this.#served : undefined;
+    const servers = last?.servers ?? guess ?? this.#blocks.parseServers(text);
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
     return { generation: undefined, workers: [], servers, isOutdated };
   }
 
-  async #findInstallation(text: string): Promise<NginxInstallation> {
-    const { checkTimeout, file } = this.#config;
-    const launch = await this.#locator.find();
-    return findNginxInstallation(this.#nginx, file, text, launch, checkTimeout);
+  /** Returns the managed file's contents, or an empty string if it does not exist. */
+  async #readFile(): Promise<string> {
+    return (await this.#file.read())?.text ?? "";
   }
-
-  async #findProcesses(master: number | string): Promise<NginxProcesses> {
-    const text =
-      typeof master === "number"
-        ? String(master)
-        : (await readOrEmpty(new CachedFile(master))).trim();
-    const processes = /^[1-9]\d{0,9}$/.test(text)
-      ? await findNginxProcesses(Number(text))
-      : undefined;
-    if (processes !== undefined) return processes;
-    if (process.platform !== "linux") {
-      throw new OperatorError('kind "nginx" requires Linux; use kind "command" on this platform');
-    }
-    throw new OperatorError(
-      text === ""
-        ? `nginx is not running: no PID found in ${master}`
-        : `nginx is not running: ${master} refers to process ${text.slice(0, 10)}, which is not nginx`,
-    );
-  }
-}
-
-/** Returns a file's contents, or an empty string if it does not exist. */
-async function readOrEmpty(file: CachedFile): Promise<string> {
-  return (await file.read())?.text ?? "";
 }
 
 /**
@@ -317,7 +230,7 @@ async function readOrEmpty(file: CachedFile): Promise<string> {
  * crashed worker is respawned.
  */
 function computeProcessId({ master, workers }: NginxProcesses, loaded: NginxLoadedConfig): string {
-  const present = filterActiveWorkers(workers).map(({ id }) => id);
+  const present = workers.filter(isActiveWorker).map(({ id }) => id);
   const ids = loaded.workers.length > 0 ? loaded.workers : present.sort();
   return `${master.pid}-${computeShortHash([master.id, ...ids].join())}`;
 }

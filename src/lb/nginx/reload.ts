@@ -8,7 +8,7 @@ import type { Millis } from "../../base/units.js";
 import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
 import { quoteUntrusted, sanitizeLine } from "../validation.js";
-import { filterActiveWorkers, findNginxProcesses, type NginxProcesses } from "./installation.js";
+import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
 /** Polling interval for the process table during a reload. */
 const pollInterval: Millis = 20;
@@ -38,10 +38,13 @@ const retryDelay: Millis = 20;
  */
 export async function reloadNginx(
   before: NginxProcesses,
-  errorLog: string | undefined,
+  configuredLog: string | undefined,
   timeout: Millis,
 ): Promise<NginxProcesses> {
   const { pid, id } = before.master;
+  // nginx redirects its stderr to the error log that it has open, wherever that is configured.
+  const stderr = `/proc/${pid}/fd/2`;
+  const errorLog = (await stat(stderr).catch(() => undefined))?.isFile() ? stderr : configuredLog;
   // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
   const readNewErrors = () => readEmergencyLines(errorLog, logged?.size).catch(() => []);
@@ -59,7 +62,7 @@ export async function reloadNginx(
     if (current === undefined || current.master.id !== id) {
       throw new OperatorError(`nginx exited during the reload${await errorSuffix()}`);
     }
-    const workers = filterActiveWorkers(current.workers);
+    const workers = current.workers.filter(isActiveWorker);
     if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
     const lines = await readNewErrors();
     // Bind failures are not final, because nginx retries them for a few seconds.

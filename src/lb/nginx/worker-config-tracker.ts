@@ -1,8 +1,8 @@
 import { isObject } from "../../base/json-object.js";
-import { getServerKey, type LiveServer } from "../model.js";
+import type { LiveServer } from "../model.js";
 import type { StateStore } from "../proxy.js";
-import { filterActiveWorkers, type NginxWorker } from "./installation.js";
-import { toLiveServer } from "./upstreams.js";
+import { isActiveWorker, type NginxWorker } from "./processes.js";
+import { toLiveServer } from "./server-lines.js";
 
 /** The configuration that one generation of workers has loaded. */
 export interface NginxLoadedConfig {
@@ -15,7 +15,13 @@ export interface NginxLoadedConfig {
   readonly isOutdated?: boolean;
 }
 
-/** Maximum number of old worker generations to track. The oldest are dropped first. */
+/** A server that only old workers have in their configuration. */
+export interface RemovedServer {
+  readonly server: LiveServer;
+  readonly workers: readonly NginxWorker[];
+}
+
+/** Maximum number of old worker generations to track. Beyond it, the oldest ones are merged. */
 const maxOldGenerations = 32;
 
 const stateKey = "nginx";
@@ -50,49 +56,81 @@ export class WorkerConfigTracker {
    * because a reload replaces all workers and a respawned worker gets the same configuration.
    */
   find(workers: readonly NginxWorker[]): NginxLoadedConfig | undefined {
-    const isRecorded = filterActiveWorkers(workers).some(({ id }) =>
-      this.last?.workers.includes(id),
-    );
+    const isRecorded = workers
+      .filter(isActiveWorker)
+      .some(({ id }) => this.last?.workers.includes(id));
     return isRecorded ? this.last : undefined;
   }
 
-  /** Records the configuration that the active workers have loaded. */
-  record(loaded: NginxLoadedConfig): void {
-    if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join()) {
-      this.#previous = [...this.#previous, this.last].slice(-maxOldGenerations);
-    }
+  /**
+   * Records the configuration that the active workers have loaded. `workers` are all of nginx's
+   * workers, and `assumed` are the servers that it is believed to have served until now.
+   *
+   * An old worker without a record was started by another program's reload or replaced a crashed
+   * worker. It is taken to have the assumed servers.
+   */
+  record(
+    loaded: NginxLoadedConfig,
+    workers: readonly NginxWorker[] = [],
+    assumed: readonly LiveServer[] = [],
+  ): void {
+    const previous = [...this.#previous];
+    if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join())
+      previous.push(this.last);
+    const known = new Set([...previous, loaded].flatMap((generation) => generation.workers));
+    const unknown = workers.map(({ id }) => id).filter((id) => !known.has(id));
+    if (unknown.length > 0)
+      previous.push({ generation: undefined, workers: unknown, servers: assumed });
+    if (previous.length > maxOldGenerations)
+      previous.unshift(
+        mergeGenerations(previous.splice(0, previous.length - maxOldGenerations + 1)),
+      );
+    this.#previous = previous;
     this.last = loaded;
     this.#save();
   }
 
-  /**
-   * Returns the servers that only old workers still use. nginx does not report their in-flight
-   * requests, so each old worker is counted as one request.
-   */
-  drainingServers(
+  /** Returns the servers that the old workers among `workers` have and that are not `served`. */
+  listRemovedServers(
     workers: readonly NginxWorker[],
     served: readonly LiveServer[],
-  ): readonly LiveServer[] {
-    const finishing = new Set(
-      workers.filter(({ isShuttingDown }) => isShuttingDown).map(({ id }) => id),
-    );
-    const earlier = this.#previous.filter((generation) =>
-      generation.workers.some((id) => finishing.has(id)),
-    );
-    if (earlier.length < this.#previous.length) {
-      this.#previous = earlier;
-      this.#save();
-    }
-    const byKey = new Map<string, LiveServer>();
-    const known = new Set(served.map(poolServerKey));
-    for (const { servers, workers: ids } of earlier) {
-      const inUse = ids.filter((id) => finishing.has(id)).length;
-      for (const server of servers.filter((candidate) => !known.has(poolServerKey(candidate)))) {
-        const before = byKey.get(poolServerKey(server))?.inUse ?? 0;
-        byKey.set(poolServerKey(server), { ...server, state: "drain", inUse: before + inUse });
+  ): readonly RemovedServer[] {
+    if (this.#previous.length === 0) return [];
+    const servedKeys = new Set(served.map(getAddressKey));
+    const removed = new Map<string, RemovedServer>();
+    for (const { servers, workers: ids } of this.#previous) {
+      const running = workers.filter(({ id }) => ids.includes(id));
+      if (running.length === 0) continue;
+      for (const server of servers.filter((item) => !servedKeys.has(getAddressKey(item)))) {
+        const others = removed.get(getAddressKey(server))?.workers ?? [];
+        removed.set(getAddressKey(server), { server, workers: [...others, ...running] });
       }
     }
-    return [...byKey.values()];
+    return [...removed.values()];
+  }
+
+  /** Drops the generations whose workers have all exited, according to `isRunning`. */
+  async prune(isRunning: (workerId: string) => Promise<boolean>): Promise<void> {
+    const exited = new Set<NginxLoadedConfig>();
+    for (const generation of this.#previous) {
+      const running = await Promise.all(generation.workers.map(isRunning));
+      if (!running.includes(true)) exited.add(generation);
+    }
+    if (exited.size === 0) return;
+    this.#previous = this.#previous.filter((generation) => !exited.has(generation));
+    this.#save();
+  }
+
+  /** Records that the given workers will not use their removed servers again. */
+  forget(removed: readonly RemovedServer[]): void {
+    if (removed.length === 0) return;
+    const workersByKey = new Map(removed.map((item) => [getAddressKey(item.server), item.workers]));
+    this.#previous = this.#previous.map((generation) => {
+      const isForgotten = (server: LiveServer): boolean | undefined =>
+        workersByKey.get(getAddressKey(server))?.some(({ id }) => generation.workers.includes(id));
+      return { ...generation, servers: generation.servers.filter((item) => !isForgotten(item)) };
+    });
+    this.#save();
   }
 
   #save(): void {
@@ -100,8 +138,18 @@ export class WorkerConfigTracker {
   }
 }
 
-function poolServerKey(server: LiveServer): string {
-  return `${server.pool} ${getServerKey(server)}`;
+/** Identifies a server by pool and address, because nginx knows nothing else about it. */
+function getAddressKey({ pool, name }: LiveServer): string {
+  return `${pool} ${name}`;
+}
+
+function mergeGenerations(generations: readonly NginxLoadedConfig[]): NginxLoadedConfig {
+  const servers = generations.flatMap((generation) => generation.servers);
+  return {
+    generation: undefined,
+    workers: generations.flatMap((generation) => generation.workers),
+    servers: [...new Map(servers.map((server) => [getAddressKey(server), server])).values()],
+  };
 }
 
 /**

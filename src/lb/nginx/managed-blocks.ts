@@ -1,0 +1,213 @@
+import { redactUrl } from "../../base/address.js";
+import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import type { BalancerConfig } from "../config/config.js";
+import {
+  copyManagedBlocks,
+  findManagedBlocks,
+  formatMarkers,
+  replaceManagedBlocks,
+} from "../file/marker.js";
+import { renderTemplate } from "../file/template.js";
+import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
+import { computeShortHash } from "../text-hash.js";
+import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
+import { renderUpstreamLines, splitOptions } from "./pool-lines.js";
+import {
+  isMemberLine,
+  listOtherDirectives,
+  ownLineSuffix,
+  parseServerLines,
+  parseUpstreamServers,
+  parseWeight,
+  type ServerLine,
+} from "./server-lines.js";
+import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
+
+/** Name of the managed block in the location that reports the live config generation. */
+const generationBlock = "generation";
+
+/** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
+const maxWeight = 1_000_000;
+
+type BlockLines = ReadonlyMap<string, readonly string[]>;
+
+/**
+ * Returns the config generation: a hash of all server lines as 12 hex digits. nginx serves this
+ * value at the generation URL, which shows what it has loaded.
+ */
+export function computeConfigGeneration(lines: BlockLines): string {
+  return computeShortHash(JSON.stringify(sortEntriesByKey(lines)));
+}
+
+/** Reads and renders the parts of an nginx config file that one balancer manages. */
+export class NginxManagedBlocks {
+  readonly #config: BalancerConfig;
+  readonly #generationUrl: string | undefined;
+  readonly #pools: readonly string[];
+  /** The weight scale with which each pool was last rendered. */
+  readonly #scales = new Map<string, ScaledPool>();
+
+  constructor(config: BalancerConfig, generationUrl: string | undefined) {
+    this.#config = config;
+    this.#generationUrl = generationUrl;
+    this.#pools = config.pools.map(({ name }) => name);
+  }
+
+  async render(
+    current: string | undefined,
+    desired: DesiredState,
+    getNeighbours: (pool: string) => UpstreamNeighbours,
+  ): Promise<string> {
+    const { file, template } = this.#config;
+    const renderPools = (blocks?: BlockLines): BlockLines =>
+      new Map(
+        desired.pools.map((pool) => {
+          const { name } = pool;
+          const scaled = this.#scaleWeights(pool, getNeighbours(name));
+          return [name, renderUpstreamLines(scaled, this.#serverOptions(name), blocks?.get(name))];
+        }),
+      );
+    if (template !== undefined) {
+      const lines = renderPools();
+      const generation = computeConfigGeneration(lines);
+      const text = await renderTemplate({ template, desired, lines, generation });
+      // A template that formats its own server lines uses the nominal weights.
+      if (!text.includes(ownLineSuffix)) this.#scales.clear();
+      return text;
+    }
+    if (current === undefined) {
+      throw new OperatorError(
+        `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
+      );
+    }
+    this.#requireGeneration(current);
+    const currentBlocks = this.#readBlocks(current);
+    const lines = renderPools(currentBlocks);
+    const generation = computeConfigGeneration(new Map([...currentBlocks, ...lines]));
+    const blocks = new Map([...lines, [generationBlock, [`return 200 "${generation}\\n";`]]]);
+    return replaceManagedBlocks(current, blocks, { file, optional: [generationBlock] });
+  }
+
+  populatedPools(text: string): ReadonlySet<string> {
+    if (this.#config.template !== undefined) return new Set();
+    const blocks = [...this.#readBlocks(text)];
+    return new Set(blocks.flatMap(([pool, lines]) => (parseServerLines(lines)[0] ? [pool] : [])));
+  }
+
+  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
+    if (this.#config.template !== undefined) return new Map();
+    return new Map(
+      [...this.#readBlocks(text)].map(([pool, lines]) => [
+        pool,
+        parseServerLines(lines)
+          .filter((line) => !this.#isMemberLine(pool, line))
+          .map(({ line, host, port, options }) => ({
+            line,
+            host,
+            port,
+            options: options.join(" "),
+          })),
+      ]),
+    );
+  }
+
+  copy(text: string, source: string): string {
+    const { file } = this.#config;
+    return copyManagedBlocks(text, source, this.#pools, { file, optional: [generationBlock] });
+  }
+
+  /** Returns `text` with each block reduced to what nginx could reject: all but members' values. */
+  shape(text: string): string {
+    if (this.#config.template !== undefined) return text;
+    const reduceBlock = (pool: string, lines: readonly string[]): readonly string[] => {
+      const servers = parseServerLines(lines).map((line) =>
+        this.#isMemberLine(pool, line)
+          ? line.options.filter((option) => !option.startsWith("weight=")).join(" ")
+          : line.line,
+      );
+      return [...listOtherDirectives(lines), ...new Set(servers.filter(Boolean).sort())];
+    };
+    const reduceFile = (): string => {
+      const pools = [...this.#readBlocks(text)].map(
+        ([pool, lines]) => [pool, reduceBlock(pool, lines)] as const,
+      );
+      const blocks = new Map([...pools, [generationBlock, []]]);
+      return replaceManagedBlocks(text, blocks, { optional: [generationBlock] });
+    };
+    // Without valid markers there are no managed blocks to strip, so return the text unchanged.
+    return runIgnoringOperatorError(reduceFile) ?? text;
+  }
+
+  /**
+   * Returns a hash that identifies a configuration. In marker mode, it covers only the managed
+   * blocks.
+   */
+  hash(text: string): string {
+    if (this.#config.template !== undefined) return computeShortHash(text);
+    return computeConfigGeneration(this.#readBlocks(text));
+  }
+
+  /** Returns the servers in `text`, with their weights as written. */
+  parseServers(text: string): readonly LiveServer[] {
+    if (this.#config.template === undefined) {
+      return [...this.#readBlocks(text)].flatMap(([pool, lines]) =>
+        parseUpstreamServers(pool, lines, (line) => this.#isMemberLine(pool, line)),
+      );
+    }
+    // A template can also output markers.
+    const blocks = text.includes("# gossipd begin ") ? this.#readBlocks(text) : undefined;
+    return this.#pools.flatMap((pool) =>
+      parseUpstreamServers(pool, blocks?.get(pool) ?? extractUpstreamLines(text, pool)),
+    );
+  }
+
+  /** Adds the server's weight on the scale of the desired state. */
+  withNominalWeight(server: LiveServer): LiveServer {
+    const scale = this.#scales.get(server.pool);
+    return scale === undefined
+      ? server
+      : { ...server, nominalWeight: scale.toNominalWeight(server) };
+  }
+
+  #scaleWeights(pool: DesiredPool, neighbours: UpstreamNeighbours): DesiredPool {
+    const settings = this.#config.pools.find(({ name }) => name === pool.name);
+    if (settings === undefined) return pool;
+    // Scaling each of several pools in one upstream would change their shares of the traffic.
+    const weight = settings.weight ?? (neighbours.hasOtherPools ? defaultWeight : undefined);
+    const scale = scalePoolWeights(pool, {
+      settings: { ...settings, weight },
+      implicitWeight: 1,
+      neighbourWeights: neighbours.weights,
+      maxWeight,
+      parseWeight: (options) => parseWeight(splitOptions(options)),
+    });
+    this.#scales.set(pool.name, scale);
+    return scale.pool;
+  }
+
+  #isMemberLine(pool: string, line: ServerLine): boolean {
+    return isMemberLine(line, this.#serverOptions(pool));
+  }
+
+  #serverOptions(pool: string): string {
+    return this.#config.pools.find(({ name }) => name === pool)?.serverOptions ?? "";
+  }
+
+  #readBlocks(text: string): BlockLines {
+    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
+    return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
+  }
+
+  #requireGeneration(text: string): void {
+    const { file } = this.#config;
+    const url = this.#generationUrl;
+    if (url === undefined) return;
+    const blocks = findManagedBlocks(text, this.#pools, { file, optional: [generationBlock] });
+    if (blocks.some(({ name }) => name === generationBlock)) return;
+    const [begin, end] = formatMarkers(generationBlock);
+    throw new OperatorError(
+      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
+    );
+  }
+}

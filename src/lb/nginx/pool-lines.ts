@@ -1,0 +1,117 @@
+import { formatHostPort } from "../../base/address.js";
+import { type DesiredPool, type DesiredServer, receivesTraffic } from "../model.js";
+import {
+  isReleasedLine,
+  listOtherDirectives,
+  ownLineSuffix,
+  parseServerLines,
+  type ServerLine,
+} from "./server-lines.js";
+
+/**
+ * Placeholder for an empty pool, because nginx rejects the whole config if an upstream has no
+ * servers, or only backup servers.
+ */
+const placeholderLine = "server 127.0.0.1:1 down;";
+
+/**
+ * Options that a member does not inherit. Its weight is computed separately, and the others apply
+ * only to a host name.
+ */
+const uninheritedOptions = ["weight", "resolve", "service"];
+
+/** Options that describe one server, and are therefore never copied to another. */
+const individualOptions = [...uninheritedOptions, "backup", "drain", "route", "sid"];
+
+/** A line of the new block. */
+interface RenderedLine {
+  readonly text: string;
+  readonly isBackup: boolean;
+  /** Determines the order of the lines. Lines with the same position keep their order. */
+  readonly position: number;
+}
+
+/**
+ * Returns the unindented lines of a pool's managed block: its static servers, and one line for each
+ * member that receives traffic. The weights in `pool` must be on nginx's scale. `current` is the
+ * block's present contents.
+ *
+ * nginx has no drain state and rejects weight 0, but old workers finish their requests to removed
+ * servers after a reload. Draining servers are removed rather than marked `down`, because they are
+ * about to leave and every change costs a reload.
+ *
+ * `hash` and `ip_hash` select a server by its position. Hand-written lines, and the members that
+ * replace them, therefore keep their order. The other members follow in the order of their names.
+ */
+export function renderUpstreamLines(
+  pool: DesiredPool,
+  serverOptions: string,
+  current: readonly string[] = [],
+): readonly string[] {
+  const existing = parseServerLines(current);
+  const staticLines = parseServerLines((pool.staticServers ?? []).map(({ line }) => line));
+  const defaults =
+    serverOptions === "" ? findSharedOptions(pool, existing) : splitOptions(serverOptions);
+  const byLine = new Map(existing.map(({ line }, index) => [line, index]));
+  const byAddress = new Map(existing.map(({ host, port }, index) => [`${host} ${port}`, index]));
+  const getMemberPosition = ({ inheritedLine, ip, port }: DesiredServer): number | undefined =>
+    inheritedLine === undefined
+      ? undefined
+      : (byLine.get(inheritedLine) ?? byAddress.get(`${ip} ${port}`));
+  const lines: RenderedLine[] = [
+    ...staticLines.map(({ line, options }) => ({
+      text: line,
+      isBackup: options.includes("backup"),
+      position: byLine.get(line) ?? existing.length,
+    })),
+    ...pool.servers.filter(receivesTraffic).map((server) => ({
+      ...renderMember(server, defaults),
+      position: getMemberPosition(server) ?? existing.length,
+    })),
+  ].sort((a, b) => a.position - b.position);
+  const placeholder = lines.every(({ isBackup }) => isBackup) ? [placeholderLine] : [];
+  return [...listOtherDirectives(current), ...placeholder, ...lines.map(({ text }) => text)];
+}
+
+export function splitOptions(options: string): readonly string[] {
+  return options.split(/\s+/).filter((option) => option !== "");
+}
+
+function renderMember(
+  { inheritedLine, inheritedOptions = "", ip, node, port, weight }: DesiredServer,
+  defaults: readonly string[],
+): Omit<RenderedLine, "position"> {
+  const inherited = omitOptions(splitOptions(inheritedOptions), uninheritedOptions);
+  const options = [...inherited, ...omitOptions(defaults, inherited.map(getOptionName))];
+  const [previous] = inheritedLine === undefined ? [] : parseServerLines([inheritedLine]);
+  // Consistent hashing uses the address as it is written, which may be without the default port.
+  const address = previous?.host === ip ? previous.address : formatHostPort(ip, port);
+  const words = [address, ...(weight === 1 ? [] : [`weight=${weight}`]), ...options];
+  const text = `server ${words.join(" ")}; # ${node}${ownLineSuffix}`;
+  return { text, isBackup: options.includes("backup") };
+}
+
+/**
+ * Returns the options that all servers of the block have, so that a new member is treated like
+ * them. The defaults that version 0.1.0 wrote were not the operator's choice and do not count.
+ */
+function findSharedOptions(pool: DesiredPool, existing: readonly ServerLine[]): readonly string[] {
+  const adopted = [
+    ...(pool.staticServers ?? []).map(({ options }) => options),
+    ...pool.servers.flatMap(({ inheritedOptions }) => inheritedOptions ?? []),
+  ];
+  const [first = [], ...others] = [
+    ...adopted.map(splitOptions),
+    ...existing.filter((line) => !isReleasedLine(line, "")).map(({ options }) => options),
+  ];
+  const shared = first.filter((option) => others.every((options) => options.includes(option)));
+  return omitOptions(shared, individualOptions);
+}
+
+function omitOptions(options: readonly string[], names: readonly string[]): readonly string[] {
+  return options.filter((option) => !names.includes(getOptionName(option)));
+}
+
+function getOptionName(option: string): string {
+  return option.replace(/=.*/, "");
+}

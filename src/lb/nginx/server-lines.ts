@@ -1,0 +1,133 @@
+import { formatHostPort } from "../../base/address.js";
+import type { DesiredState, LiveServer, StaticServer } from "../model.js";
+import { validateIp, validateNodeName, validatePort } from "../validation.js";
+import { parseNginxConfig } from "./config-parser.js";
+
+/** A `server` directive in an upstream. */
+export interface ServerLine extends Pick<StaticServer, "line" | "host" | "port"> {
+  /** The address as written. */
+  readonly address: string;
+  readonly options: readonly string[];
+  /** The comment that follows the directive, without the `#`. */
+  readonly comment: string;
+}
+
+/**
+ * Ends the comment of every line that gossipd writes. A name alone would not identify such a line,
+ * because operators label their own lines in the same way.
+ */
+export const ownLineSuffix = " (gossipd)";
+
+/** The options that version 0.1.0 wrote if the pool had no `server_options`. */
+const releasedDefaultOptions = "max_fails=1 fail_timeout=2s";
+
+/** Parses the `server` directives in the lines of an upstream that are not marked `down`. */
+export function parseServerLines(lines: readonly string[]): readonly ServerLine[] {
+  const text = lines.join("\n");
+  const commentPattern = /[ \t]*#([^\n]*)/y;
+  return parseNginxConfig(text).flatMap(({ name, args, start, end }) => {
+    const [address, ...options] = args;
+    if (name !== "server" || address === undefined || options.includes("down")) return [];
+    commentPattern.lastIndex = end;
+    const [suffix = "", comment = ""] = commentPattern.exec(text) ?? [];
+    const line = `${joinLines(text.slice(start, end))}${suffix}`.trimEnd();
+    return [{ line, address, ...parseServerAddress(address), options, comment: comment.trim() }];
+  });
+}
+
+/** Returns the directives in the lines of an upstream that are not servers, one on each line. */
+export function listOtherDirectives(lines: readonly string[]): readonly string[] {
+  const text = lines.join("\n");
+  return parseNginxConfig(text)
+    .filter(({ name, end }) => /^(?!server$)\w+$/.test(name) && text[end - 1] === ";")
+    .map(({ start, end }) => joinLines(text.slice(start, end)));
+}
+
+/** Puts a directive that spans several lines on one line, which removes the comments in it. */
+function joinLines(directive: string): string {
+  return directive.replace(/(?:[ \t]+#[^\n]*)?\n\s*(?:#[^\n]*\n\s*)*/g, " ");
+}
+
+/** Splits a server's address. A Unix socket has no host and no port. */
+export function parseServerAddress(address: string): Pick<StaticServer, "host" | "port"> {
+  const [, ipv6, name, port = "80"] = /^(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?$/.exec(address) ?? [];
+  const host = ipv6 ?? name;
+  if (host === undefined) return { host, port: undefined };
+  return { host: validateIp(host).value ?? host, port: Number(port) };
+}
+
+/** Returns the weight that a server's options set, if any. nginx uses the last one. */
+export function parseWeight(options: readonly string[]): number | undefined {
+  const option = options.findLast((word) => word.startsWith("weight="));
+  return option === undefined ? undefined : Number(option.slice("weight=".length));
+}
+
+/** Whether this or an earlier version of gossipd wrote the line for a member. */
+export function isMemberLine(line: ServerLine, serverOptions: string): boolean {
+  return line.comment.endsWith(ownLineSuffix) || isReleasedLine(line, serverOptions);
+}
+
+/**
+ * Whether the line has the format of version 0.1.0: an IP address and port, a weight unless it was
+ * 1, the pool's options, and the member's name as a comment. The weight of 100 identifies a line
+ * whose `server_options` have changed since.
+ */
+export function isReleasedLine(line: ServerLine, serverOptions: string): boolean {
+  const { address, comment, host = "", options, port = 0 } = line;
+  if (validateNodeName(comment).error !== undefined) return false;
+  if (address !== formatHostPort(validateIp(host).value ?? "", port)) return false;
+  const rest = options.join(" ").replace(/^weight=\d+ ?/, "");
+  const expected = [releasedDefaultOptions, serverOptions.trim().replace(/\s+/g, " ")];
+  return rest !== "" && (expected.includes(rest) || options[0] === "weight=100");
+}
+
+/**
+ * Returns the servers in a pool's lines that have an IP address. The comment of a line names its
+ * member if `hasMember` accepts the line.
+ */
+export function parseUpstreamServers(
+  pool: string,
+  lines: readonly string[],
+  hasMember: (line: ServerLine) => boolean = () => true,
+): readonly LiveServer[] {
+  return parseServerLines(lines).flatMap((line) => {
+    const node = hasMember(line) ? line.comment.replace(ownLineSuffix, "") : undefined;
+    const weight = parseWeight(line.options) ?? 1;
+    return toLiveServer(pool, { ip: line.host, port: line.port, weight, node }) ?? [];
+  });
+}
+
+/**
+ * Returns a function that gives a server without a member to the member that has its address. A
+ * line from a template or from the operator does not have to name one.
+ */
+export function createMemberAssigner(
+  desired: DesiredState | undefined,
+): (server: LiveServer) => LiveServer {
+  const nodes = new Map(
+    desired?.pools.flatMap(({ name, servers }) =>
+      servers.map(({ ip, port, node }) => [`${name} ${ip} ${port}`, node] as const),
+    ),
+  );
+  return (server) => {
+    const { pool, ip, port, node = nodes.get(`${pool} ${ip} ${port}`) } = server;
+    return { ...server, node };
+  };
+}
+
+/**
+ * Builds a {@link LiveServer} whose name is its address, because nginx servers have no names.
+ * Returns undefined if any value is invalid.
+ */
+export function toLiveServer(
+  pool: string,
+  values: Readonly<Record<string, unknown>>,
+): LiveServer | undefined {
+  const ip = validateIp(String(values.ip)).value;
+  const port = validatePort(String(values.port)).value;
+  const weight = Number(values.weight);
+  if (ip === undefined || port === undefined || !Number.isSafeInteger(weight)) return undefined;
+  const node = validateNodeName(String(values.node)).value;
+  const name = formatHostPort(ip, port);
+  return { pool, name, ip, port, weight, node, state: "ready", up: true, inUse: 0 };
+}

@@ -1,0 +1,47 @@
+import type { Millis } from "../base/units.js";
+import type { PoolConfig } from "./config/config.js";
+import type { LiveServer } from "./model.js";
+
+/** Interval at which a removed server's connections are counted. */
+export const drainPollInterval: Millis = 200;
+
+/**
+ * Selects the removed servers whose connections a driver counts, for a proxy whose connections are
+ * known only by their address.
+ *
+ * An address that was removed from several pools is counted once, in an exclusive pool if there is
+ * one. An address that another pool still serves is not counted, because its member is not stopping
+ * and its connections may belong to that pool. Neither is a server without a member, for which
+ * nobody waits. The old primary of an exclusive pool is the exception, because it must receive no
+ * more writes.
+ */
+export function selectCountedServers<Removed extends { readonly server: LiveServer }>(
+  removed: readonly Removed[],
+  served: readonly LiveServer[],
+  pools: readonly PoolConfig[],
+): readonly Removed[] {
+  if (removed.length === 0) return [];
+  const servedAddresses = new Set(served.map(({ name }) => name));
+  const byAddress = new Map<string, Removed>();
+  for (const item of removed) {
+    const { name, node, pool } = item.server;
+    const isAwaited = node !== undefined && !servedAddresses.has(name);
+    if (isExclusivePool(pools, pool) || (isAwaited && !byAddress.has(name)))
+      byAddress.set(name, item);
+  }
+  return [...byAddress.values()];
+}
+
+export function isExclusivePool(pools: readonly PoolConfig[], pool: string): boolean {
+  return pools.some(({ name, exclusive }) => name === pool && exclusive !== undefined);
+}
+
+/** Returns the {@link ProxyPlan.waits} for the removed servers in an observation. */
+export function describeDrainingServers(servers: readonly LiveServer[]): readonly string[] {
+  return servers
+    .filter(({ state }) => state === "drain")
+    .map(({ pool, name, node, inUse }) => {
+      const open = inUse === 1 ? "1 connection is open" : `${inUse} connections are open`;
+      return `${pool}/${node ?? name}: ${inUse === 0 ? "requests may be in flight" : open}`;
+    });
+}

@@ -1,0 +1,107 @@
+import { expect, test } from "vitest";
+import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
+import { detectNginxCheckTransport } from "../../src/lb/nginx/check-transport.js";
+import { assembleConfig } from "../../src/lb/nginx/config-dump.js";
+import { flattenDirectives, parseNginxConfig } from "../../src/lb/nginx/config-parser.js";
+import { parseMasterTitle } from "../../src/lb/nginx/launch-info.js";
+import { hasUnforwardedRequest } from "../../src/lb/nginx/old-workers.js";
+import { findNeighbours } from "../../src/lb/nginx/upstreams.js";
+
+test.for([
+  ['a b; # c d;\ne{f \'g;}\' "h\\"#";}', ["a b", "e", 'f g;} h"#']],
+  ["a b#c $" + "{d}e;", ["a b#c $" + "{d}e"]],
+  ["a_by_lua_block { t = { '}' } -- }\n x = [[ } ]] # y } b;", ["a_by_lua_block", "b"]],
+  ["} a { b", ["a"]],
+] as const)("splits the config %j into directives", ([text, expected]) => {
+  const directives = flattenDirectives(parseNginxConfig(text));
+  expect(directives.map(({ name, args }) => [name, ...args].join(" "))).toEqual(expected);
+});
+
+test.for([
+  ["nginx", { program: "nginx" }],
+  ["/usr/sbin/nginx -g daemon on; master_process on;", { g: "daemon on; master_process on;" }],
+  [
+    "nginx -g daemon off; -c /a b/n.conf -p/srv/",
+    { g: "daemon off;", c: "/a b/n.conf", p: "/srv/" },
+  ],
+  ["/my bin/nginx -q -e stderr -qc n.conf", { program: "/my bin/nginx", e: "stderr", c: "n.conf" }],
+  ["nginx -c n.conf -g daemon off; pid /ru", { c: "n.conf", g: "daemon off;" }],
+] as const)("recovers the options from the master's command line %s", ([command, expected]) => {
+  expect(parseMasterTitle(`nginx: master process ${command}`)).toEqual({
+    program: expect.any(String),
+    ...expected,
+  });
+});
+
+const block = "# gossipd begin web\nserver 10.0.0.1 weight=9;\n# gossipd end web\n";
+const upstream = `upstream app {\n${block}}\n`;
+const http = (body: string): string => `http { ${upstream} server { ${body} } }`;
+const stream = (body: string): string => `stream { ${upstream} ${body} }`;
+const tls = (name?: string) => ({ ...plainTcpTransport, tls: { name } });
+
+test.for([
+  [http("location / { proxy_pass http://app$request_uri; }"), plainTcpTransport],
+  [http("location / { if ($a) { proxy_pass https://APP/x; } }"), tls()],
+  [http("proxy_ssl_server_name on; location / { proxy_pass https://app; }"), tls("app")],
+  [
+    http("proxy_ssl_name a.test; location / { proxy_ssl_server_name on; proxy_pass https://app; }"),
+    tls("a.test"),
+  ],
+  [http("location / { proxy_pass https://$pool; }"), tls()],
+  [http("location / { proxy_pass https://application; }"), connectOnlyTransport],
+  [
+    http("location / { proxy_pass http://app; } location /s { proxy_pass https://app; }"),
+    connectOnlyTransport,
+  ],
+  [http("location / { proxy_http_version 2; proxy_pass http://app; }"), connectOnlyTransport],
+  ...[
+    "fastcgi_pass app",
+    "uwsgi_pass suwsgi://app",
+    "scgi_pass app",
+    "grpc_pass grpcs://app",
+    "memcached_pass app",
+  ].map((pass) => [http(`location / { ${pass}; }`), connectOnlyTransport] as const),
+  [stream("proxy_ssl on; server { listen 1; proxy_pass app; }"), { ...tls(), protocol: "tcp" }],
+  [
+    stream("server { listen 1; proxy_protocol on; proxy_pass app; }"),
+    { ...connectOnlyTransport, proxyHeader: 1 },
+  ],
+  [stream("server { listen 53 udp; proxy_pass app; }"), { ...plainTcpTransport, protocol: "udp" }],
+  [stream("server { listen 53 udp; listen 53; proxy_pass app; }"), connectOnlyTransport],
+  [
+    `${http("location / { proxy_pass http://app; }")} stream { server { proxy_pass app; } }`,
+    plainTcpTransport,
+  ],
+] as const)("derives the check transport from the config %j", ([text, expected]) => {
+  expect(detectNginxCheckTransport(parseNginxConfig(text), "web")).toEqual(expected);
+});
+
+test("finds the upstream, its other servers and its users across the dumped files", () => {
+  const files = new Map([
+    ["/n/nginx.conf", parseNginxConfig("http { include sites/*.conf; }")],
+    ["/n/sites/a.conf", parseNginxConfig(`upstream other {\n${block}}`)],
+    [
+      "/n/sites/b.conf",
+      parseNginxConfig("upstream app { server a weight=3; server b backup; include ./pool; }"),
+    ],
+    ["/n/pool", undefined],
+    ["/n/sites/c.conf", parseNginxConfig("server { location / { proxy_pass https://app; } }")],
+  ]);
+  const config = assembleConfig({ mainFile: "/n/nginx.conf", files }, parseNginxConfig(block));
+  expect(detectNginxCheckTransport(config, "web")).toEqual(tls());
+  expect(findNeighbours(config, "web")).toEqual({ weights: [3], hasOtherPools: false });
+});
+
+const client = { local: { ip: "10.0.0.1", port: 80 }, unsentBytes: 0 };
+const download = { ...client, unsentBytes: 1 };
+const forwarded = { local: { ip: "10.0.0.1", port: 40_000 }, unsentBytes: 0 };
+
+test.for([
+  ["no connections", [], false],
+  ["a client without an upstream connection", [client], true],
+  ["a proxied request", [client, forwarded], false],
+  ["a download from its own files", [download], false],
+  ["a proxied download and another client", [download, forwarded, client], true],
+] as const)("tells whether an old worker with %s may forward a request", ([, held, expected]) => {
+  expect(hasUnforwardedRequest(held, new Set([80]))).toBe(expected);
+});

@@ -1,0 +1,147 @@
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { createServer, type ServerResponse } from "node:http";
+import { type AddressInfo, connect } from "node:net";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { freshIp } from "#harness/loopback.js";
+import { timeUntil } from "#harness/waiting.js";
+import type { LiveServer } from "../../src/lb/model.js";
+import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
+import { listTcpConnections } from "../../src/system/tcp-connections.js";
+import { tempDir } from "../agent/temp-dir.js";
+import { missingPrograms } from "../support/programs.js";
+import { makeServer, NginxDriverHarness } from "./nginx-driver-harness.js";
+import { recommendedNginxConfig } from "./support/nginx.js";
+
+const ip = freshIp();
+
+/** Starts a web server that answers a request only when the test ends it. */
+async function startBackend(node: string) {
+  const requests: ServerResponse[] = [];
+  const http = createServer((_, response) => requests.push(response)).listen(0, ip);
+  await once(http, "listening");
+  onTestFinished(() => void http.close().closeAllConnections());
+  return { requests, server: makeServer(node, ip, (http.address() as AddressInfo).port) };
+}
+
+/** Starts an nginx with one worker, so that all connections are in the same process. */
+async function startNginx(pool: Readonly<Record<string, unknown>> = {}) {
+  const [web1, other] = [await startBackend("web1"), await startBackend("other")];
+  const location = `location /other { proxy_pass http://${ip}:${other.server.port}; }`;
+  const harness = await NginxDriverHarness.start({
+    ip,
+    generation: false,
+    overrides: { pools: [{ name: "web", members: "role=web", ...pool }] },
+    renderConfig: (layout) =>
+      recommendedNginxConfig(layout)
+        .replace("worker_processes 2", "worker_processes 1")
+        .replace("worker_shutdown_timeout 30s;", "")
+        .replace("location / {", `${location}\nlocation / {`),
+  });
+  await harness.apply([web1.server]);
+  /** Starts a POST request with a body of one byte, and sends `body`. */
+  const send = (path: string, body = "x") => {
+    const socket = connect(harness.nginx.target).on("error", () => {});
+    onTestFinished(() => void socket.destroy());
+    socket.write(`POST ${path} HTTP/1.1\r\nHost: test\r\nContent-Length: 1\r\n\r\n${body}`);
+    return socket.resume();
+  };
+  const startUpload = async () => {
+    const socket = send("/", "");
+    await timeUntil("nginx has accepted the upload", async () => {
+      const { workers = [] } = (await findNginxProcesses(harness.nginx.child.pid)) ?? {};
+      const held = (await listTcpConnections(workers.map(({ pid }) => pid))) ?? [];
+      return held.some(({ remote }) => remote.port === socket.localPort);
+    });
+    return socket;
+  };
+  const listServers = async () => (await harness.proxy.observe()).servers;
+  const close = async () =>
+    harness.proxy.closeConnections?.((await listServers())[0] as LiveServer);
+  const waitForRequests = (backend: typeof web1, count: number) =>
+    timeUntil("the requests have arrived", () => backend.requests.length === count);
+  return { harness, web1, other, send, startUpload, listServers, close, waitForRequests };
+}
+
+/** Replaces `ss` with a program that closes nothing, as on a system that does not allow it. */
+function disableSocketDestruction(): void {
+  const directory = tempDir();
+  writeFileSync(join(directory, "ss"), "#!/bin/sh\n", { mode: 0o755 });
+  vi.stubEnv("PATH", `${directory}:${process.env.PATH}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx server", () => {
+  test("counts the old worker's connections to the server and no others", async () => {
+    const { harness, web1, other, send, listServers, waitForRequests } = await startNginx();
+    for (const path of ["/", "/", "/other"]) send(path);
+    await waitForRequests(web1, 2);
+    await waitForRequests(other, 1);
+    expect((await harness.apply([])).servers).toMatchObject([
+      { node: "web1", state: "drain", inUse: 2, hasUncountedConnections: false },
+    ]);
+    for (const response of web1.requests) response.end();
+    await timeUntil("the server is gone", async () => (await listServers()).length === 0);
+    expect((await harness.proxy.observe()).oldWorkers).toBe(1);
+  });
+
+  test("keeps listing the server while an old worker is still receiving a request for it", async () => {
+    const { harness, web1, startUpload, listServers, waitForRequests } = await startNginx();
+    const upload = await startUpload();
+    expect((await harness.apply([])).servers).toMatchObject([
+      { state: "drain", inUse: 0, hasUncountedConnections: true },
+    ]);
+    upload.write("x");
+    await waitForRequests(web1, 1);
+    expect(await listServers()).toMatchObject([{ inUse: 1 }]);
+  });
+
+  test("closes the connections to the server and leaves the worker's other connections open", async () => {
+    const { harness, web1, other, send, listServers, close, waitForRequests } = await startNginx();
+    send("/");
+    const bystander = send("/other");
+    await waitForRequests(web1, 1);
+    await waitForRequests(other, 1);
+    await harness.apply([]);
+    expect(await close()).toBe(1);
+    await timeUntil("the server sees the reset", () => web1.requests[0]?.closed === true);
+    expect(await listServers()).toEqual([]);
+    other.requests[0]?.end();
+    expect(String(await once(bystander, "data"))).toContain("200 OK");
+  });
+
+  test("terminates only the old worker that holds a connection if sockets cannot be reset", async () => {
+    disableSocketDestruction();
+    const { harness, web1, other, send, close, waitForRequests } = await startNginx();
+    const bystander = send("/other");
+    await waitForRequests(other, 1);
+    await harness.apply([{ ...web1.server, node: "renamed" }]);
+    send("/");
+    await waitForRequests(web1, 1);
+    await harness.apply([]);
+    expect(await close()).toBe(1);
+    await timeUntil("the server sees the close", () => web1.requests[0]?.closed === true);
+    other.requests[0]?.end();
+    expect(String(await once(bystander, "data"))).toContain("200 OK");
+  });
+
+  test("does not terminate a worker for its connections to a server that is down", async () => {
+    disableSocketDestruction();
+    const { harness, web1, send, close, waitForRequests } = await startNginx();
+    send("/");
+    await waitForRequests(web1, 1);
+    await harness.apply([{ ...web1.server, admission: "out", cause: "failed" }]);
+    expect(await close()).toBe(0);
+    expect((await harness.proxy.observe()).oldWorkers).toBe(1);
+  });
+
+  test("does not let a request that an old worker is still receiving reach an old primary", async () => {
+    const { harness, web1, startUpload, close } = await startNginx({ exclusive: true });
+    const upload = await startUpload();
+    await harness.apply([]);
+    await close();
+    await timeUntil("the upload is cut off", () => upload.closed);
+    expect(web1.requests).toEqual([]);
+  });
+});
