@@ -2,17 +2,19 @@ import { formatHostPort } from "../base/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
+import { CommandBlockLines } from "./command/block-lines.js";
+import { CommandDrainMonitor } from "./command/drain-monitor.js";
 import type { BalancerConfig, GenericProxyConfig } from "./config/config.js";
-import { findManagedBlocks, replaceManagedBlocks } from "./file/marker.js";
+import { replaceManagedBlocks } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
 import {
-  type DesiredServer,
   type DesiredState,
   type LiveServer,
   type ProxyObservation,
   receivesTraffic,
 } from "./model.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "./proxy.js";
+import { describeDrainingServers, drainPollInterval } from "./removed-servers.js";
 import { runProgram } from "./run-program.js";
 import { computeShortHash } from "./text-hash.js";
 
@@ -21,6 +23,9 @@ import { computeShortHash } from "./text-hash.js";
  * saved.
  */
 const lastLoadKey = "command";
+
+/** State store key under which the removed servers that may still be in use are saved. */
+const removedKey = "command-removed";
 
 interface LastLoad {
   readonly version?: string;
@@ -38,15 +43,32 @@ export function createGenericProxyDriver(
 ): ProxyDriver {
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
-  const names = config.pools.map(({ name }) => name);
+  const { stateStore } = deps;
+  const initial = parseLastLoad(stateStore.read(lastLoadKey));
+  const blockLines = new CommandBlockLines(
+    config,
+    command,
+    stateStore,
+    initial.version !== undefined,
+  );
+  const drains = new CommandDrainMonitor(config, command, deps.now);
+  const saved = stateStore.read(removedKey);
+  drains.recordReload(Array.isArray(saved) ? saved.filter(isLiveServer) : [], initial.servers);
+  const listStaticServers = (text: string) =>
+    template === undefined ? blockLines.listStaticServers(text) : new Map<string, never[]>();
   /**
    * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
    * record the same servers again.
    */
   let beforeFailure: LastLoad | undefined;
+  /** The servers of the last reload, if it failed. */
+  let attempted: readonly LiveServer[] = [];
   return {
     async observe(): Promise<ProxyObservation> {
-      const { version, servers } = parseLastLoad(deps.stateStore.read(lastLoadKey));
+      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const wasDraining = drains.servers.length > 0;
+      const servers = [...loaded, ...(await drains.observe())];
+      if (wasDraining && drains.servers.length === 0) stateStore.write(removedKey, []);
       const observation = { process: version ?? "", servers, oldWorkers: 0, error: undefined };
       if (confirm === undefined || version === undefined) return observation;
       const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorErrorOrRethrow);
@@ -58,9 +80,7 @@ export function createGenericProxyDriver(
     },
 
     async render(current: string | undefined, desired: DesiredState): Promise<string> {
-      const lines = new Map(
-        desired.pools.map(({ name, servers }) => [name, renderServerLines(command, servers)]),
-      );
+      const lines = blockLines.render(desired.pools, template === undefined ? current : undefined);
       if (template !== undefined) return renderTemplate({ template, desired, lines });
       if (current === undefined) {
         throw new OperatorError(
@@ -71,14 +91,11 @@ export function createGenericProxyDriver(
     },
 
     populatedPools(text: string): ReadonlySet<string> {
-      if (template !== undefined) return new Set();
-      const isServer = (line: string): boolean =>
-        !["", command.emptyLine.trim()].includes(line.trim());
-      const blocks = findManagedBlocks(text, names, { file }).filter(({ lines }) =>
-        lines.some(isServer),
-      );
-      return new Set(blocks.map(({ name }) => name));
+      const pools = [...listStaticServers(text)].filter(([, servers]) => servers.length > 0);
+      return new Set(pools.map(([name]) => name));
     },
+
+    listStaticServers,
 
     shape: (text) => text,
 
@@ -91,30 +108,38 @@ export function createGenericProxyDriver(
       const reason = isLoaded
         ? undefined
         : "the reload command has not been run successfully for the current config";
-      return { steps: [], reload: reason, waits: [], recheckAfter: undefined };
+      const waits = describeDrainingServers(observed.servers);
+      const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
+      return { steps: [], reload: reason, waits, recheckAfter };
+    },
+
+    async closeConnections(server) {
+      const closed = await drains.closeConnections(server);
+      stateStore.write(removedKey, drains.servers);
+      return closed;
     },
 
     async reload(desired: DesiredState, text: string): Promise<void> {
       const version = computeShortHash(text);
       const servers =
         beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
-      beforeFailure ??= parseLastLoad(deps.stateStore.read(lastLoadKey));
+      beforeFailure ??= parseLastLoad(stateStore.read(lastLoadKey));
+      // A failed reload may have been applied, and a member may have had a hand-written line.
+      const before = [...beforeFailure.servers, ...attempted];
+      if (beforeFailure.version === undefined)
+        before.push(...toLiveServers(desired, ({ inheritedLine }) => inheritedLine !== undefined));
+      attempted = servers;
       // The live state is unknown until the reload and confirm commands succeed.
-      deps.stateStore.write(lastLoadKey, undefined);
+      stateStore.write(lastLoadKey, undefined);
       await runCommand(withFileName(reload, file), reloadTimeout);
       if (confirm !== undefined) await runCommand(confirm, reloadTimeout);
-      deps.stateStore.write(lastLoadKey, { version, servers });
+      drains.recordReload(before, servers);
+      stateStore.write(removedKey, drains.servers);
+      stateStore.write(lastLoadKey, { version, servers });
+      attempted = [];
       beforeFailure = undefined;
     },
   };
-}
-
-function renderServerLines(
-  { line, emptyLine }: GenericProxyConfig,
-  servers: readonly DesiredServer[],
-): string[] {
-  const lines = servers.filter(receivesTraffic).map((server) => expandLineFormat(line, server));
-  return lines.length > 0 || emptyLine === "" ? lines : [emptyLine];
 }
 
 function withFileName(argv: readonly string[], file: string): string[] {
@@ -132,15 +157,12 @@ async function runCommand(argv: readonly string[], timeout: Millis): Promise<und
   throw hasExitStatus ? new ConfigRejectedError(failure) : new OperatorError(failure);
 }
 
-function expandLineFormat(line: string, { node, ip, port, weight }: DesiredServer): string {
-  const h = formatHostPort(ip, port);
-  const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
-  return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));
-}
-
-function toLiveServers({ pools }: DesiredState): readonly LiveServer[] {
+function toLiveServers(
+  { pools }: DesiredState,
+  isIncluded = receivesTraffic,
+): readonly LiveServer[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.filter(receivesTraffic).map(({ node, ip, port, weight }) => {
+    servers.filter(isIncluded).map(({ node, ip, port, weight }) => {
       const name = formatHostPort(ip, port);
       return { pool, name, node, ip, port, weight, state: "ready", up: true, inUse: 0 } as const;
     }),

@@ -1,0 +1,141 @@
+import { basename } from "node:path";
+import type { Instant, Millis } from "../../base/units.js";
+import { hasListeningSocket } from "../../system/listening-sockets.js";
+import { listProcesses, type ProcessEntry, readProcessArgs } from "../../system/processes.js";
+import { readSocketInodes, type SocketTableRow } from "../../system/socket-table.js";
+import {
+  filterConnectionsTo,
+  listNamespaceConnections,
+  listTcpConnections,
+} from "../../system/tcp-connections.js";
+import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
+import { destroyTcpConnections } from "../destroy-connections.js";
+import type { LiveServer } from "../model.js";
+import { selectCountedServers } from "../removed-servers.js";
+
+/**
+ * How long a proxy may still open connections to a removed server after its reload command has
+ * returned, because many proxies reload in the background.
+ */
+const reloadDelay: Millis = 500;
+
+/** Maximum number of removed servers to follow. The oldest are dropped first. */
+const maxRemovedServers = 10_000;
+
+interface RemovedServer {
+  readonly server: LiveServer;
+  readonly removedAt: Instant;
+  /** Whether a connection to it was seen, which shows that the proxy's connections are visible. */
+  wasSeen: boolean;
+}
+
+/**
+ * Follows the servers that a reload has removed from a proxy about which nothing else is known.
+ *
+ * A server is in use while another process in the agent's network namespace is connected to it. If
+ * no connection is ever seen, the server may be idle or the proxy may run elsewhere, so the server
+ * is assumed to be in use for `linger`.
+ */
+export class CommandDrainMonitor {
+  readonly #config: BalancerConfig;
+  readonly #command: GenericProxyConfig;
+  readonly #now: () => Instant;
+  #removed: readonly RemovedServer[] = [];
+
+  constructor(config: BalancerConfig, command: GenericProxyConfig, now: () => Instant) {
+    this.#config = config;
+    this.#command = command;
+    this.#now = now;
+  }
+
+  /** The servers that are being followed. */
+  get servers(): readonly LiveServer[] {
+    return this.#removed.map(({ server }) => server);
+  }
+
+  /** Records that the proxy has switched from the servers `before` to the servers `after`. */
+  recordReload(before: readonly LiveServer[], after: readonly LiveServer[]): void {
+    const getKey = ({ pool, name }: LiveServer): string => `${pool} ${name}`;
+    const served = new Set(after.map(getKey));
+    const added = before.map((server) => ({ server, removedAt: this.#now(), wasSeen: false }));
+    const removed = [...added, ...this.#removed].filter((item) => !served.has(getKey(item.server)));
+    this.#removed = selectCountedServers(removed, after, this.#config.pools).slice(
+      0,
+      maxRemovedServers,
+    );
+  }
+
+  /** Returns the removed servers that may still be in use. Reads nothing if there are none. */
+  async observe(): Promise<readonly LiveServer[]> {
+    const removed = this.#removed;
+    if (removed.length === 0) return [];
+    const now = this.#now();
+    const connections = await listForeignConnections();
+    const { linger } = this.#command;
+    const finished = new Set<RemovedServer>();
+    const servers = removed.flatMap((item): LiveServer[] => {
+      const inUse = filterConnectionsTo(connections, item.server).length;
+      item.wasSeen ||= inUse > 0;
+      const wait = item.wasSeen ? Math.min(linger, reloadDelay) : linger;
+      const hasUncountedConnections = now < item.removedAt + wait;
+      if (inUse > 0 || hasUncountedConnections)
+        return [{ ...item.server, state: "drain", inUse, hasUncountedConnections }];
+      finished.add(item);
+      return [];
+    });
+    this.#removed = this.#removed.filter((item) => !finished.has(item));
+    return servers;
+  }
+
+  /**
+   * Stops following a server, and resets the connections to it that are known to be the proxy's.
+   * Returns how many were closed. The connections of any other program are left open.
+   */
+  async closeConnections(server: LiveServer): Promise<number> {
+    let closed = 0;
+    if (filterConnectionsTo(await listForeignConnections(), server).length > 0) {
+      const pids = await this.#findProxyProcesses();
+      const list = async () =>
+        filterConnectionsTo((await listTcpConnections(pids)) ?? [], server).filter(
+          ({ pid }) => pid !== undefined,
+        );
+      const targets = await list();
+      await destroyTcpConnections(targets);
+      const remaining = new Set((await list()).map(({ inode }) => inode));
+      closed = targets.filter(({ inode }) => !remaining.has(inode)).length;
+    }
+    this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
+    return closed;
+  }
+
+  /**
+   * Returns the processes that are taken for the proxy: those that listen on a port and either have
+   * the config file on their command line or are named in the balancer's commands, and their
+   * workers.
+   */
+  async #findProxyProcesses(): Promise<readonly number[]> {
+    const { check = [], reload } = this.#command;
+    const names = [...check, ...reload].map((word) => basename(word));
+    const isProxy = async ({ name, pid }: ProcessEntry): Promise<boolean> => {
+      const args = (await readProcessArgs(pid)) ?? [];
+      const isNamed = names.includes(name) || args.some((arg) => arg.includes(this.#config.file));
+      return isNamed && pid !== process.pid && (await hasListeningSocket(pid)) === true;
+    };
+    const processes = await listProcesses();
+    const proxies: ProcessEntry[] = [];
+    for (const entry of processes) if (await isProxy(entry)) proxies.push(entry);
+    const workers = processes.filter(({ name, ppid }) =>
+      proxies.some((proxy) => proxy.pid === ppid && proxy.name === name),
+    );
+    return [...proxies, ...workers].map(({ pid }) => pid).filter((pid) => pid !== process.pid);
+  }
+}
+
+/** Returns the connections in this network namespace, except for the agent's own health checks. */
+async function listForeignConnections(): Promise<readonly SocketTableRow[]> {
+  // A check may end while the table is being read, or start just before it.
+  const before = await readSocketInodes(process.pid);
+  const connections = (await listNamespaceConnections("self")) ?? [];
+  const after = await readSocketInodes(process.pid);
+  return connections.filter(({ inode }) => !before?.has(inode) && !after?.has(inode));
+}

@@ -1,0 +1,140 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
+import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../../src/lb/model.js";
+import { tempDir } from "../agent/temp-dir.js";
+import { RecordedLog } from "../support/recorded-log.js";
+import { createMemoryStore } from "./support/samples.js";
+
+function createServerEntry(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
+  const usual = {
+    ip: "10.0.0.1",
+    port: 80,
+    weight: 100,
+    admission: "ready",
+    cause: "alive",
+  } as const;
+  return { node, tags: new Map(), ...usual, ...overrides };
+}
+
+function createState(servers: DesiredServer[], rest: Partial<DesiredPool> = {}): DesiredState {
+  const pools = [{ name: "web", servers, ...rest }];
+  return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
+}
+
+function createHarness() {
+  const balancer = {
+    config: join(tempDir(), "proxy.conf"),
+    reload: ["true"],
+    line: "to %h",
+    linger: "60s",
+    pools: [{ members: "role=web" }],
+  };
+  const [config] = decodeLbConfig({ balancers: [balancer] }, "test").balancers;
+  const command = config?.proxy;
+  if (config === undefined || command?.kind !== "command") throw new Error("wrong kind");
+  const clock = { now: 0 };
+  const deps = { log: new RecordedLog(), now: () => clock.now, stateStore: createMemoryStore() };
+  const open = () => createGenericProxyDriver(config, command, deps);
+  const driver = open();
+  const addAndRemove = async (server: DesiredServer): Promise<void> => {
+    await driver.reload(createState([server]), "with");
+    await driver.reload(createState([]), "without");
+  };
+  return { clock, driver, open, addAndRemove, stateStore: deps.stateStore };
+}
+
+/** Starts a server, and another process that is connected to it. */
+async function startConnection() {
+  const listener = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
+  await once(listener, "listening");
+  const { port } = listener.address() as AddressInfo;
+  const client = spawn(process.execPath, ["-e", `net.connect(${port}, "127.0.0.1")`]);
+  onTestFinished(() => {
+    client.kill();
+    listener.close();
+  });
+  const [socket] = await once(listener, "connection");
+  return { client, socket, server: createServerEntry("web1", { ip: "127.0.0.1", port }) };
+}
+
+describe("draining a server of a command balancer", () => {
+  test("waits for linger if no connection is visible, also after a restart", async () => {
+    const { addAndRemove, clock, driver, open } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    const draining = [{ node: "web1", state: "drain", inUse: 0, hasUncountedConnections: true }];
+    expect((await open().observe()).servers).toMatchObject(draining);
+    clock.now = 59_999;
+    expect((await driver.observe()).servers).toMatchObject(draining);
+    clock.now = 60_000;
+    expect((await driver.observe()).servers).toEqual([]);
+    expect((await open().observe()).servers).toEqual([]);
+  });
+
+  test("ends the drain when the server returns", async () => {
+    const { addAndRemove, driver } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    await driver.reload(createState([createServerEntry("web1")]), "with");
+    expect((await driver.observe()).servers).toMatchObject([{ state: "ready" }]);
+  });
+
+  test.runIf(process.platform === "linux")(
+    "follows a visible connection instead of waiting for linger",
+    async () => {
+      const { addAndRemove, clock, driver } = createHarness();
+      const { client, server } = await startConnection();
+      await addAndRemove(server);
+      clock.now = 1_000;
+      expect((await driver.observe()).servers).toMatchObject([{ state: "drain", inUse: 1 }]);
+      client.kill();
+      await once(client, "exit");
+      expect((await driver.observe()).servers).toEqual([]);
+    },
+  );
+
+  test.runIf(process.platform === "linux")(
+    "does not close the connection of a program that is not the proxy",
+    async () => {
+      const { addAndRemove, driver } = createHarness();
+      const { server, socket } = await startConnection();
+      await addAndRemove(server);
+      const [live] = (await driver.observe()).servers;
+      expect(await driver.closeConnections?.(live as LiveServer)).toBe(0);
+      expect(socket.destroyed).toBe(false);
+      expect((await driver.observe()).servers).toEqual([]);
+    },
+  );
+});
+
+describe("hand-written lines of a command balancer", () => {
+  const wrap = (...lines: string[]): string =>
+    ["# gossipd begin web", ...lines, "# gossipd end web", ""].join("\n");
+
+  test("keeps static lines and inherited lines, and tells them from its own lines", async () => {
+    const { driver, open } = createHarness();
+    const current = wrap("to app1:80 max 5", "# a comment", "to 10.0.0.2:80");
+    const [named, plain] = driver.listStaticServers?.(current).get("web") ?? [];
+    expect([named, plain]).toMatchObject([
+      { host: "app1", port: 80 },
+      { host: "10.0.0.2", port: 80 },
+    ]);
+    const servers = [
+      createServerEntry("a", { ip: "10.0.0.3" }),
+      createServerEntry("b", { inheritedLine: named.line, inheritedOptions: "" }),
+    ];
+    const desired = createState(servers, { staticServers: [plain] });
+    const text = await driver.render(current, desired, await driver.observe());
+    expect(text).toBe(wrap("to app1:80 max 5", "to 10.0.0.2:80", "to 10.0.0.3:80"));
+    expect(open().listStaticServers?.(text).get("web")).toEqual([plain]);
+  });
+
+  test("does not take the lines that version 0.1.0 wrote for static ones", () => {
+    const { open, stateStore } = createHarness();
+    stateStore.write("command", { version: "0123456789ab", servers: [] });
+    expect(open().listStaticServers?.(wrap("to 10.0.0.2:80")).get("web")).toEqual([]);
+  });
+});
