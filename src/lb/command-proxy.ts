@@ -54,8 +54,6 @@ export function createGenericProxyDriver(
   const drains = new CommandDrainMonitor(config, command, deps.now);
   const saved = stateStore.read(removedKey);
   drains.recordReload(Array.isArray(saved) ? saved.filter(isLiveServer) : [], initial.servers);
-  const listStaticServers = (text: string) =>
-    template === undefined ? blockLines.listStaticServers(text) : new Map<string, never[]>();
   /**
    * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
    * record the same servers again.
@@ -90,12 +88,8 @@ export function createGenericProxyDriver(
       return replaceManagedBlocks(current, lines, { file });
     },
 
-    populatedPools(text: string): ReadonlySet<string> {
-      const pools = [...listStaticServers(text)].filter(([, servers]) => servers.length > 0);
-      return new Set(pools.map(([name]) => name));
-    },
-
-    listStaticServers,
+    listStaticServers: (text) =>
+      template === undefined ? blockLines.listStaticServers(text) : new Map(),
 
     shape: (text) => text,
 

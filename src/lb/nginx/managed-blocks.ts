@@ -89,12 +89,6 @@ export class NginxManagedBlocks {
     return replaceManagedBlocks(current, blocks, { file, optional: [generationBlock] });
   }
 
-  populatedPools(text: string): ReadonlySet<string> {
-    if (this.#config.template !== undefined) return new Set();
-    const blocks = [...this.#readBlocks(text)];
-    return new Set(blocks.flatMap(([pool, lines]) => (parseServerLines(lines)[0] ? [pool] : [])));
-  }
-
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
     if (this.#config.template !== undefined) return new Map();
     return new Map(

@@ -63,9 +63,9 @@ export class NginxDriver implements ProxyDriver {
   }
 
   async observe(): Promise<ProxyObservation> {
+    let text: string | undefined;
     try {
-      const text = await this.#readFile();
-      this.#reader.setManagedText(text);
+      text = await this.#readFile();
       const { installation, processes } = await this.#locator.findInstance(text);
       const { workers } = processes;
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
@@ -87,6 +87,9 @@ export class NginxDriver implements ProxyDriver {
       return observation;
     } catch (error) {
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
+    } finally {
+      // This comes last, so that no transport is derived from one file while the first dump runs.
+      if (text !== undefined) this.#reader.setManagedText(text);
     }
   }
 
@@ -97,10 +100,6 @@ export class NginxDriver implements ProxyDriver {
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
     if (current !== undefined) this.#reader.setManagedText(current);
     return this.#blocks.render(current, desired, (pool) => this.#reader.neighbours(pool));
-  }
-
-  populatedPools(text: string): ReadonlySet<string> {
-    return this.#blocks.populatedPools(text);
   }
 
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
