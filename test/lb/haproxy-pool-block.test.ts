@@ -153,6 +153,15 @@ test("keeps the address of an adopted line while its member's connections are op
   ]);
 });
 
+test("removes the address of a draining server that an agent check could enable again", () => {
+  const block = ["server a 10.0.0.1:80 weight 1 # web1 [adopted]"];
+  const text = buildConfig(block, "backend web\ndefault-server agent-check agent-port 81");
+  const draining = [1, 2].map((number) => member(number, { admission: "drain" }));
+  expect(render(text, draining, { kind: "named" })).toEqual([
+    "server a 127.0.0.1:1 disabled # (web1) [adopted]",
+  ]);
+});
+
 test("appends server_options to an adopted line once", () => {
   const line = "server a 10.0.0.1:80 backup";
   const scenario = { kind: "named", serverOptions: "check" } as const;

@@ -141,6 +141,11 @@ function assignLine(line: ServerLine, owner: DesiredServer): ServerLine {
 /** Disables a line whose member is gone. It keeps its address until its connections have ended. */
 function releaseLine(line: ServerLine, { isBusy }: AdoptionRequest): ServerLine {
   if (line.node !== undefined && isBusy(line.name)) return { ...line, disabled: true };
+  return vacateLine(line);
+}
+
+/** Removes the member and its address from an adopted line. */
+export function vacateLine(line: ServerLine): ServerLine {
   const previousOwner = line.node ?? line.previousOwner;
   const unowned = { weight: undefined, disabled: true, node: undefined, previousOwner };
   return { ...line, ...freeSlotAddress, ...unowned };

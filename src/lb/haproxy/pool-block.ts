@@ -2,7 +2,8 @@ import type { BalancerConfig } from "../config/config.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../proxy.js";
 import { defaultWeight, type ScaledPool } from "../weights.js";
-import { adoptLines } from "./adopted-lines.js";
+import { adoptLines, vacateLine } from "./adopted-lines.js";
+import { honoursDisabled } from "./backend-behavior.js";
 import { type BlockEntry, listBlockEntries } from "./block-entries.js";
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
@@ -71,18 +72,8 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
   });
   const others = { ...scaled.pool, servers: [...members.values()] };
   const generated = generateLines(others, kept, request);
-  const startsDisabled =
-    location && splitWords(getPoolServerDefaults(location)).includes("disabled");
-  const render = (line: ServerLine): string =>
-    renderServerLine(
-      startsDisabled && !line.disabled
-        ? { ...line, options: joinOptions(line.options, "enabled") }
-        : line,
-    );
   return {
-    lines: mergeLines(kept, generated).map((line) =>
-      typeof line === "string" ? line : render(line),
-    ),
+    lines: mergeLines(kept, generated).flatMap(createLineFormatter(request)),
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
     toNominalWeight: scaled.toNominalWeight,
   };
@@ -107,6 +98,21 @@ function updateEntries(
     implicitWeight,
     isBusy,
   });
+}
+
+/** Returns a function that renders a line so that HAProxy starts its server in the right state. */
+function createLineFormatter({ kind, location }: PoolRequest) {
+  const defaults = location === undefined ? [] : splitWords(getPoolServerDefaults(location));
+  const enabled = defaults.includes("disabled") ? "enabled" : "";
+  return (line: ServerLine | string): string | [] => {
+    if (typeof line === "string") return line;
+    if (!line.disabled)
+      return renderServerLine({ ...line, options: joinOptions(line.options, enabled) });
+    if (kind !== "named" || location === undefined || honoursDisabled(location, line))
+      return renderServerLine(line);
+    // Without the runtime API, only removing the address keeps requests away from this server.
+    return line.adopted === undefined ? [] : renderServerLine(vacateLine(line));
+  };
 }
 
 function appendMissing(options: string, added: string): string {
