@@ -35,7 +35,14 @@ function createFixture(text: string | undefined = "old\n", backups = 3): Fixture
   return {
     file,
     directory,
-    open: (disk) => ConfigStore.open({ file, directory, backups, ...(disk && { disk }) }),
+    open: (disk) =>
+      ConfigStore.open({
+        file,
+        directory,
+        backups,
+        requireFinished: async () => {},
+        ...(disk && { disk }),
+      }),
     text: () => readFileSync(file, "utf8"),
   };
 }

@@ -1,4 +1,3 @@
-import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
@@ -7,7 +6,7 @@ import {
   encodeFileText,
   type FileEncoding,
 } from "../../system/text-encoding.js";
-import { planInPlaceWrites, requiresInPlaceWrite } from "../../system/write-in-place.js";
+import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,
@@ -22,6 +21,8 @@ import {
   writeNewFile,
   writePrivateFile,
 } from "./disk.js";
+import { requireFinishedFile } from "./external-writes.js";
+import { isPartialOverwrite, overwrite } from "./overwrite.js";
 
 export interface ConfigStoreOptions {
   /** The proxy's configuration file. */
@@ -31,6 +32,8 @@ export interface ConfigStoreOptions {
   /** Number of backups to keep. */
   readonly backups: number;
   readonly disk?: FileSystemOps;
+  /** Replaces {@link requireFinishedFile} in tests. */
+  readonly requireFinished?: typeof requireFinishedFile;
 }
 
 interface StagedFile {
@@ -61,6 +64,7 @@ export class ConfigStore {
   readonly #journal: string;
   readonly #disk: FileSystemOps;
   readonly #ring: BackupRing;
+  readonly #requireFinished: typeof requireFinishedFile;
   #staged: StagedFile | undefined;
   /** Contents at the last read, on which the staged text is based. */
   #lastRead: Buffer | undefined;
@@ -81,6 +85,7 @@ export class ConfigStore {
     this.#journal = join(options.directory, "rewrite");
     this.#disk = disk;
     this.#ring = ring;
+    this.#requireFinished = options.requireFinished ?? requireFinishedFile;
   }
 
   /** Creates the directory, removes stale temporary files and finishes an interrupted write. */
@@ -99,7 +104,10 @@ export class ConfigStore {
     }
   }
 
-  /** Returns the file's contents, or undefined if it does not exist. */
+  /**
+   * Returns the file's contents, or undefined if it does not exist. Throws if another program is
+   * still writing it.
+   */
   async read(): Promise<string | undefined> {
     try {
       await this.#replayJournal();
@@ -112,7 +120,7 @@ export class ConfigStore {
       ) {
         return this.#cache.text;
       }
-      this.#lastRead = await readFileIfExists(this.#disk, target);
+      this.#lastRead = await this.#readFinished(target);
       if (this.#lastRead === undefined) return undefined;
       const { text, encoding } = decodeFileLossless(this.#lastRead);
       this.#encoding = encoding;
@@ -215,7 +223,7 @@ export class ConfigStore {
     if (bytes === undefined) return undefined;
     try {
       const target = await this.#resolveTarget();
-      const before = await readFileIfExists(this.#disk, target);
+      const before = await this.#readFinished(target);
       const good = decodeFileLossless(bytes);
       const onDisk = before === undefined ? undefined : decodeFileLossless(before);
       this.#lastRead = before;
@@ -235,6 +243,14 @@ export class ConfigStore {
       await this.discard();
       throw toFileSystemError(`cannot restore ${this.#file}`, error);
     }
+  }
+
+  async #readFinished(target: string): Promise<Buffer | undefined> {
+    const bytes = await readFileIfExists(this.#disk, target);
+    // The first read does not wait, because the file is often created just before the agent starts.
+    if (bytes !== undefined && !buffersEqual(bytes, this.#lastRead))
+      await this.#requireFinished(target, bytes, this.#cache !== undefined);
+    return bytes;
   }
 
   /** Resolves symlinks on every call, because they can change at any time. */
@@ -265,6 +281,8 @@ export class ConfigStore {
         if (!requiresInPlaceWrite(getErrnoCode(error)) || before === undefined) throw error;
       }
     }
+    // Replaying the journal relies on the newest backup being the contents that are overwritten.
+    await this.#ring.backUp(before);
     await writePrivateFile(this.#disk, this.#journal, staged.bytes);
     await this.#rewriteInPlace(target, staged.bytes, before);
     this.#lastWritten = staged.bytes;
@@ -302,14 +320,18 @@ export class ConfigStore {
     await syncDirectory(this.#disk, this.#directory);
   }
 
-  /** Finishes an in-place write that a crash or an I/O error interrupted. */
+  /**
+   * Finishes an in-place write that a crash or an I/O error interrupted, unless someone has edited
+   * the file since.
+   */
   async #replayJournal(): Promise<void> {
     const intended = await readFileIfExists(this.#disk, this.#journal);
     if (intended === undefined) return;
     const target = await this.#resolveTarget();
     const onDisk = await readFileIfExists(this.#disk, target);
-    const before = await this.#ring.newest();
-    if (onDisk !== undefined && !onDisk.equals(intended) && !buffersEqual(onDisk, before)) {
+    const before = (await this.#ring.newest()) ?? Buffer.alloc(0);
+    const isDamaged = onDisk !== undefined && !onDisk.equals(intended) && !onDisk.equals(before);
+    if (isDamaged && isPartialOverwrite(onDisk, before, intended)) {
       const torn = join(this.#directory, "torn");
       await writePrivateFile(this.#disk, torn, onDisk);
       const file = await this.#disk.open(target, "r+");
@@ -329,18 +351,6 @@ function getStagingPath(target: string): string {
  * writable.
  */
 const unwritableDirectoryCodes: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
-
-async function overwrite(file: FileHandle, content: Buffer, oldLength: number): Promise<void> {
-  for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
-    for (let offset = 0; offset < bytes.length; ) {
-      offset += (await file.write(bytes, offset, bytes.length - offset, position + offset))
-        .bytesWritten;
-    }
-    await file.sync();
-  }
-  await file.truncate(content.length);
-  await file.sync();
-}
 
 function buffersEqual(a: Buffer | undefined, b: Buffer | undefined): boolean {
   return a === undefined || b === undefined ? a === b : a.equals(b);
