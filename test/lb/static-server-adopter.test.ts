@@ -112,3 +112,14 @@ test("removes the static servers on accept, and keeps a line that is added again
   harness.file.text += "static 10.0.0.2 check\nstatic 10.0.0.3 check\n";
   expect(await harness.settle()).toContain("static 10.0.0.2 check");
 });
+
+test("does not roll back a static server that the operator added when a reload is rejected", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 ssl", "10.0.0.2 check"]);
+  harness.setMember("web1");
+  await harness.settle();
+  // Like the real drivers, treat the static lines as part of the managed block.
+  harness.proxy.copyManagedBlocks = (_text, lastGood) => `${lastGood}trap\n`;
+  harness.file.text += "static 10.0.0.3 check\ntrap\n";
+  expect(await harness.settle()).toContain("static 10.0.0.3 check");
+  expect(harness.status.counters.reloadFailures).toBeGreaterThan(0);
+});

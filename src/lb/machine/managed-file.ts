@@ -36,6 +36,8 @@ export class ManagedConfigFile {
   #confirmedHash: string | undefined;
   #rejected: Readonly<{ hash: string; until: Instant; reason: string }> | undefined;
   #validationFailures = 0;
+  /** Whether the operator has changed the static servers since the last known good version. */
+  #hasStaticEdits = false;
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
@@ -65,7 +67,10 @@ export class ManagedConfigFile {
   }
 
   *read(): Coroutine<void> {
-    this.#setText(yield* runBalancerTask("read"));
+    const text = yield* runBalancerTask("read");
+    const before = this.adopter.staticLines;
+    this.#setText(text);
+    if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
     yield* this.adopter.resolveHostNames();
   }
 
@@ -184,6 +189,7 @@ export class ManagedConfigFile {
     try {
       yield* runBalancerTask("confirm");
       this.#confirmedHash = hash;
+      this.#hasStaticEdits = false;
     } catch (error) {
       const fields = { balancer: this.#ctx.config.name, error: getErrorMessage(error) };
       this.#ctx.host.log.warn(fields, "failed to back up last known-good config");
@@ -201,6 +207,8 @@ export class ManagedConfigFile {
    * true if the whole file now equals that version. Throws on I/O errors.
    */
   *restore(): Coroutine<boolean> {
+    // The backup is older than the operator's edit, and restoring it would revert that edit.
+    if (this.#hasStaticEdits) return false;
     const { isWhole, text } = yield* runBalancerTask("restore");
     this.#setText(text);
     this.#recordWritten(text, undefined);

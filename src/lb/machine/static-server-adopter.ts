@@ -30,6 +30,8 @@ interface AdoptedState {
  * current file and their addresses, and stores what must outlive the lines.
  */
 export class StaticServerAdopter {
+  /** The static server lines of the current file, as one text. */
+  staticLines = "";
   readonly #ctx: ReconcilerContext;
   /** The records of the pools that have been written, by pool name. */
   readonly #records = new Map<string, AdoptionRecord>();
@@ -70,6 +72,10 @@ export class StaticServerAdopter {
         ? undefined
         : runIgnoringOperatorError(() => proxy.listStaticServers?.(text));
     this.#statics = statics ?? new Map();
+    this.staticLines = [...this.#statics.values()]
+      .flat()
+      .map(({ line }) => line)
+      .join("\n");
     this.#cache = new WeakMap();
   }
 
